@@ -1,6 +1,8 @@
 //! The type check: it turns the syntax of an expression into one that can be evaluated. A [`Scope`] gives the columns.
 //! Not here: the types of each operator (`operators`) and function (`functions`).
 
+use levada_model::Needs;
+
 use crate::call::Call;
 use crate::coercion::{Operand, Typed};
 use crate::error::{Span, SqlError};
@@ -24,6 +26,9 @@ pub(crate) trait Scope {
 
     /// Gets the place of each quotient that has fewer decimals than it needs.
     fn note_short_quotient(&mut self, _: Span) {}
+
+    /// Gets the features of each expression. A scope that compiles a part of a document keeps them.
+    fn note_needs(&mut self, _: Needs) {}
 }
 
 struct Binder<'a> {
@@ -32,16 +37,21 @@ struct Binder<'a> {
     variables: Vec<(String, Type)>,
     /// A function may bind its lambda several times, so nested ones multiply.
     visits: usize,
+    needs: Needs,
 }
 
 pub(crate) fn bind(expr: &Expr, scope: &mut dyn Scope) -> Result<Bound, SqlError> {
-    Ok(Binder { scope, variables: Vec::new(), visits: 0 }.bind(expr, false)?.bound)
+    let mut binder = Binder { scope, variables: Vec::new(), visits: 0, needs: Needs::default() };
+    let operand = binder.bind(expr, false)?;
+    binder.scope.note_needs(binder.needs);
+    Ok(operand.bound)
 }
 
 /// Binds an expression where this type is expected.
 pub(crate) fn bind_as(expr: &Expr, ty: &Type, scope: &mut dyn Scope) -> Result<Bound, SqlError> {
     let mut operand = Operand { bound: bind(expr, scope)?, span: expr.span };
     operand.expect(ty)?;
+    scope.note_needs(operand.bound.needs);
     Ok(operand.bound)
 }
 
@@ -68,7 +78,7 @@ impl Binder<'_> {
         }
         let typed = match &expr.kind {
             ExprKind::Call { name, arguments, .. } => self.bind_call(expr, name, arguments, operands),
-            _ => bind_operator(expr, operands, wants_interval),
+            _ => bind_operator(expr, operands, wants_interval, &mut self.needs),
         };
         self.finish(expr, typed?)
     }
@@ -102,6 +112,7 @@ impl Binder<'_> {
             _ => has_only_constants(&node),
         };
         let bound = Bound::new(ty, node, excerpt(expr));
+        self.needs.merge(bound.needs);
         Ok(Operand { bound: if is_constant { bound.folded(expr.span) } else { bound }, span: expr.span })
     }
 
@@ -116,11 +127,14 @@ impl Binder<'_> {
     fn bind_call(&mut self, expr: &Expr, name: &Name, syntax: &[Expr], operands: Vec<Operand>) -> Typed {
         let open_lambdas = (0..syntax.len()).filter(|index| is_lambda(&syntax[*index])).collect();
         let bind_lambda = &mut |body: &Expr, names: &[Name], types: &[Type]| self.bind_lambda(body, names, types);
-        let mut call = Call { name, span: expr.span, syntax, operands, open_lambdas, bind_lambda };
+        let mut call =
+            Call { name, span: expr.span, syntax, operands, open_lambdas, bind_lambda, needs: Needs::default() };
         let function = bind_scalar(&mut call)?;
-        match call.open_lambdas.first() {
+        let Call { operands, open_lambdas, needs, .. } = call;
+        self.needs.merge(needs);
+        match open_lambdas.first() {
             Some(index) => Err(misplaced_lambda(&syntax[*index])),
-            None => Ok(function.with_arguments(call.operands)),
+            None => Ok(function.with_arguments(operands)),
         }
     }
 
@@ -165,18 +179,6 @@ fn misplaced_lambda(lambda: &Expr) -> SqlError {
 
 /// Whether it is an operation, and all its operands are constants.
 fn has_only_constants(node: &Node) -> bool {
-    let operands: Vec<&Bound> = match node {
-        Node::Constant(_) | Node::Slot(_) | Node::Variable(_) | Node::Case { .. } => return false,
-        Node::Not(one)
-        | Node::IsNull(one)
-        | Node::InSet(one, _)
-        | Node::Convert(one, _)
-        | Node::Like(one, _)
-        | Node::Field(one, _)
-        | Node::Member { object: one, .. } => vec![one],
-        Node::Logic { operands, .. } | Node::Array(operands) | Node::Call(_, operands) => operands.iter().collect(),
-        Node::Arithmetic(_, two) | Node::Index(two) => two.iter().collect(),
-        Node::Tests { value, tests, .. } => tests.iter().map(|test| &test.other).chain([&**value]).collect(),
-    };
-    operands.iter().all(|operand| operand.constant().is_some())
+    !matches!(node, Node::Constant(_) | Node::Slot(_) | Node::Variable(_) | Node::Case { .. })
+        && node.operands().iter().all(|operand| operand.constant().is_some())
 }

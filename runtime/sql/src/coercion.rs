@@ -2,10 +2,11 @@
 
 use std::mem;
 
+use levada_model::Feature;
+
 use crate::conversion::Conversion;
 use crate::error::{Span, SqlError};
 use crate::expression::{Bound, Node, Test};
-use crate::newer;
 use crate::syntax::Operator;
 use crate::time_order::has_iso_day;
 use crate::time_units::Doubts;
@@ -28,6 +29,11 @@ impl Operand {
 
     pub(crate) fn ty(&self) -> &Type {
         self.bound.ty()
+    }
+
+    /// Notes that only nodes with this feature can use it in this way.
+    pub(crate) fn need(&mut self, feature: Feature) {
+        self.bound.needs.add(feature);
     }
 
     /// Converts it where this type is expected. A text literal also serves as a time.
@@ -57,8 +63,8 @@ impl Operand {
             _ => None,
         };
         if let Some((ty, node)) = read {
-            newer::note();
             self.bound = Bound::new(ty, node, self.bound.label());
+            self.need(Feature::SqlConversions);
         }
     }
 
@@ -70,10 +76,12 @@ impl Operand {
     }
 
     /// Checks that `CAST` allows it.
-    pub(crate) fn check_cast(&self, to: &Type) -> Result<(), SqlError> {
+    pub(crate) fn check_cast(&mut self, to: &Type) -> Result<(), SqlError> {
         match (self.ty(), to) {
             (from, _) if from.casts_to(to) => (),
-            (Type::Boolean, Type::Int | Type::BigInt) | (Type::Int | Type::BigInt, Type::Date) => newer::note(),
+            (Type::Boolean, Type::Int | Type::BigInt) | (Type::Int | Type::BigInt, Type::Date) => {
+                self.need(Feature::SqlConversions)
+            }
             (from, _) => {
                 let is_ms = *from == Type::BigInt && to.is_time();
                 let remedy = if is_ms { ": for milliseconds, write FROM_UNIXTIME around it" } else { "" };
@@ -168,7 +176,7 @@ pub(crate) fn unify(operands: &mut [Operand]) -> Result<Type, SqlError> {
     let ty = match common_type(operands, Type::common) {
         Ok(ty) => ty,
         Err(_) => {
-            newer::note();
+            operands[0].need(Feature::SqlConversions);
             read_literals(operands)?;
             common_type(operands, Type::merged)?
         }

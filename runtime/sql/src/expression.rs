@@ -5,8 +5,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use levada_model::Timestamp;
 use levada_model::json::{self, Choice};
+use levada_model::{Needs, Timestamp};
 use rust_decimal::Decimal;
 
 use crate::cast::expected;
@@ -32,6 +32,8 @@ pub(crate) struct Bound {
     node: Node,
     /// The start of its SQL text, for the counts.
     label: Box<str>,
+    /// The features of its conversions and operators, also of those that were folded into a constant.
+    pub(crate) needs: Needs,
 }
 
 pub(crate) enum Node {
@@ -102,9 +104,31 @@ struct Context<'a, 'r> {
     faults: &'r mut Faults,
 }
 
+impl Node {
+    pub(crate) fn operands(&self) -> Vec<&Bound> {
+        match self {
+            Self::Constant(_) | Self::Slot(_) | Self::Variable(_) => Vec::new(),
+            Self::Not(one)
+            | Self::IsNull(one)
+            | Self::InSet(one, _)
+            | Self::Convert(one, _)
+            | Self::Like(one, _)
+            | Self::Field(one, _)
+            | Self::Member { object: one, .. } => vec![one],
+            Self::Logic { operands, .. } | Self::Array(operands) | Self::Call(_, operands) => operands.iter().collect(),
+            Self::Arithmetic(_, two) | Self::Index(two) => two.iter().collect(),
+            Self::Tests { value, tests, .. } => tests.iter().map(|test| &test.other).chain([&**value]).collect(),
+            Self::Case { value, tests, results } => {
+                tests.iter().map(|test| &test.other).chain([&**value]).chain(results).collect()
+            }
+        }
+    }
+}
+
 impl Bound {
     pub(crate) fn new(ty: Type, node: Node, label: impl Into<Box<str>>) -> Self {
-        Self { ty, node, label: label.into() }
+        let needs = node.operands().iter().map(|operand| operand.needs).collect();
+        Self { ty, node, label: label.into(), needs }
     }
 
     pub(crate) fn ty(&self) -> &Type {

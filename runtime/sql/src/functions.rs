@@ -24,6 +24,7 @@ mod words;
 use std::ops::RangeInclusive;
 
 use levada_api::echo;
+use levada_model::{Feature, Needs};
 
 pub(crate) use aggregates::{Aggregate, Basis, Statistic};
 pub(crate) use over::{OverFunction, over_function};
@@ -31,7 +32,6 @@ pub(crate) use over::{OverFunction, over_function};
 use crate::call::{Arguments, Call, Function};
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::newer;
 use crate::syntax::{Name, closest};
 use crate::types::Type;
 use crate::value::Failure;
@@ -123,8 +123,9 @@ const FIRST_RELEASE: &str = "\
     NULLIF PARSE_DATE PARSE_TIMESTAMP POWER REDUCE REGEXP_EXTRACT REGEXP_EXTRACT_ALL REGEXP_REPLACE REPLACE ROUND \
     RPAD SIGN SLICE SPLIT SQRT STDDEV_SAMP SUBSTRING SUM TIMESTAMPADD TIMESTAMPSUB TOPK TOPKDISTINCT TO_BYTES \
     TO_JSON_STRING TRANSFORM TRIM TRUNC UCASE UNIX_TIMESTAMP UPPER";
-/// The names that nodes below feature level 15 do not know.
-const NEWEST: [&str; 4] = ["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"];
+/// The functions that came after [`Feature::SqlFunctions`].
+const LATER_FUNCTIONS: &[(Feature, &[&str])] =
+    &[(Feature::SqlDialectFunctions, &["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"])];
 /// The functions that read the clock if they have no argument.
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
 /// The end of a range of arguments that has no limit of its own.
@@ -268,16 +269,25 @@ pub(crate) fn unknown_function(name: &Name, declared: &[String]) -> SqlError {
     }
 }
 
+/// The features of a built-in function or aggregate, with any arguments.
+pub(crate) fn needs_of(name: &Name) -> Needs {
+    let mut needs = Needs::default();
+    if !is_of_first_release(&name.text) {
+        needs.add(Feature::SqlFunctions);
+    }
+    for (feature, names) in LATER_FUNCTIONS {
+        if names.iter().any(|later| later.eq_ignore_ascii_case(&name.text)) {
+            needs.add(*feature);
+        }
+    }
+    needs
+}
+
 /// Checks a call that the scope has not resolved.
 pub(crate) fn bind_scalar(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let function = find(call.name()).ok_or_else(|| unknown_function(call.name, &[]).at(call.span))?;
     function.check_count(call.len()).map_err(|detail| call.error(None, detail))?;
-    if !is_of_first_release(call.name()) {
-        newer::note();
-    }
-    if NEWEST.iter().any(|name| name.eq_ignore_ascii_case(call.name())) {
-        newer::note_newest();
-    }
+    call.needs.merge(needs_of(call.name));
     let detail = match function.code {
         Code::Scalar(bind) => return bind(call),
         Code::Aggregate(_) => "use it in the columns of SELECT or in HAVING, and not inside another aggregate",

@@ -6,11 +6,12 @@
 
 use std::sync::LazyLock;
 
+use levada_model::Feature;
+
 use crate::calendar::{DAY_MS, Interval, civil};
 use crate::call::{Arguments, Function};
 use crate::coercion::{Operand, Typed};
 use crate::error::SqlError;
-use crate::newer;
 use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -69,7 +70,7 @@ impl Operand {
     /// Turns an interval into its milliseconds. Other values stay.
     pub(crate) fn measure_interval(&mut self) {
         if self.is_interval() {
-            newer::note();
+            self.need(Feature::SqlIntervals);
             self.apply(Function::new(Type::BigInt, |args| args.interval(0)?.total_ms().map(Value::Int)));
         }
     }
@@ -119,7 +120,7 @@ impl TimeOperation {
     }
 
     pub(crate) fn bind(self, operator: Operator, mut left: Operand, mut right: Operand) -> Typed {
-        newer::note();
+        left.need(Feature::SqlIntervals);
         let is_swapped = match self {
             Self::Scale => right.is_interval(),
             Self::Shift => left.is_interval(),

@@ -23,7 +23,6 @@ mod functions;
 mod intervals;
 mod like;
 pub mod limits;
-mod newer;
 mod once;
 mod operators;
 mod over;
@@ -42,7 +41,6 @@ pub use aggregates::{AggregateFaults, AggregatePlan, GroupState, SqlAggregator};
 pub use error::{Position, Span, SqlError, SqlErrorKind};
 pub use faults::{Fault, FaultKind, Faults};
 pub use functions::{FunctionInfo, FunctionKind, functions};
-pub use newer::with_newer_sql;
 pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};
 pub use over::{OverPlan, OverRows};
 pub use rows::{

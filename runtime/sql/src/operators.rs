@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use levada_model::{Feature, Needs};
+
 use crate::arithmetic;
 use crate::call::Function;
 use crate::coercion::{Operand, Typed, number, unify};
@@ -11,7 +13,6 @@ use crate::faults::excerpt;
 use crate::intervals::{INTERVAL, TimeOperation, is_comparison};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::newer;
 use crate::syntax::{Expr, ExprKind, Name, Operator, check_unique};
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 use crate::value::{Failure, Value};
@@ -22,8 +23,9 @@ const QUOTIENT_SCALE_MIN: u8 = 6;
 /// The operands that an operator has not taken yet.
 struct Operands(std::vec::IntoIter<Operand>);
 
-/// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda.
-pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool) -> Typed {
+/// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda. `needs` gets the features of
+/// the operands that the node does not keep.
+pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool, needs: &mut Needs) -> Typed {
     if is_comparison(expr) {
         operands.iter_mut().for_each(Operand::measure_interval);
     }
@@ -48,12 +50,13 @@ pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_inter
             Ok(condition(Node::IsNull(operands.take().bound.into()), *is_negated, expr))
         }
         ExprKind::Between { is_negated, .. } => Ok(condition(between(operands)?, *is_negated, expr)),
-        ExprKind::In { is_negated, .. } => Ok(condition(member_of(operands)?, *is_negated, expr)),
-        ExprKind::Like { escape, is_negated, .. } => Ok(condition(like(operands, *escape)?, *is_negated, expr)),
+        ExprKind::In { is_negated, .. } => Ok(condition(member_of(operands, needs)?, *is_negated, expr)),
+        ExprKind::Like { escape, is_negated, .. } => Ok(condition(like(operands, *escape, needs)?, *is_negated, expr)),
         ExprKind::Case { operand, branches, .. } => case(operands, operand.is_some(), branches.len()),
         ExprKind::Cast { to, .. } => {
             let mut operand = operands.take();
             operand.cast(to)?;
+            needs.merge(operand.bound.needs);
             Ok((to.clone(), operand.bound.into_node()))
         }
         ExprKind::Field { name, .. } => field(operands.take(), name),
@@ -100,7 +103,7 @@ fn between(mut operands: Operands) -> Result<Node, SqlError> {
     Ok(Node::Tests { decisive: false, value: value.bound.into(), tests: vec![low, high] })
 }
 
-fn member_of(mut operands: Operands) -> Result<Node, SqlError> {
+fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError> {
     let mut value = operands.take();
     let tests = operands.0.map(|other| value.test(Operator::Equal, other)).collect::<Result<Vec<_>, _>>()?;
     let conversion = tests.first().and_then(|test| test.conversion.clone());
@@ -113,16 +116,18 @@ fn member_of(mut operands: Operands) -> Result<Node, SqlError> {
     if let Some(conversion) = conversion {
         value.convert(conversion, &Type::Null);
     }
+    needs.merge(tests.iter().map(|test| test.other.needs).collect());
     set.sort_by(Value::compare);
     Ok(Node::InSet(value.bound.into(), set))
 }
 
-fn like(mut operands: Operands, escape: Option<char>) -> Result<Node, SqlError> {
+fn like(mut operands: Operands, escape: Option<char>, needs: &mut Needs) -> Result<Node, SqlError> {
     let value = operands.take_as(&Type::String)?;
     let pattern = operands.take_as(&Type::String)?;
     if let Some(Value::String(text)) = pattern.bound.constant() {
         let compiled = LikePattern::new(text, escape);
         let compiled = compiled.map_err(|_| pattern.error("it ends with its escape character: write that twice"))?;
+        needs.merge(pattern.bound.needs);
         return Ok(Node::Like(value.bound.into(), compiled));
     }
     let function = Function::new(Type::Boolean, move |arguments| {
@@ -163,7 +168,7 @@ fn condition(node: Node, is_negated: bool, expr: &Expr) -> (Type, Node) {
 
 fn negate(mut value: Operand) -> Typed {
     if value.is_interval() {
-        newer::note();
+        value.need(Feature::SqlIntervals);
         let function = Function::new(INTERVAL.clone(), |args| Ok(args.interval(0)?.repeated(-1)?.value()));
         return Ok(function.with_arguments(vec![value]));
     }
@@ -261,7 +266,7 @@ fn concatenate(mut left: Operand, mut right: Operand) -> Typed {
 fn field(mut value: Operand, name: &Name) -> Typed {
     // A JSON string is opened where an object is needed.
     if *value.ty() == Type::String {
-        newer::note();
+        value.need(Feature::SqlConversions);
         value.cast(&Type::Json)?;
     }
     match value.ty() {

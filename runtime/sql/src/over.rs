@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use levada_api::{ProcessorOver, ProcessorRank};
 use levada_extension::{Aggregator, CallBatch, Groups, ModuleCallError, OrderedCall, OrderedRows};
-use levada_model::Timestamp;
+use levada_model::{Needs, Timestamp};
 use rust_decimal::Decimal;
 
 use self::calls::{Function, OverColumn};
@@ -27,7 +27,7 @@ use crate::faults::Faults;
 use crate::formats::{invalid, read_text_key, write_partition_key, write_text_key};
 use crate::limits::SQL_TOP_ROWS_MAX;
 use crate::rows::RowDecoder;
-use crate::syntax::{self, Expr, ExprKind, FrameUnit, List, OverCall, SelectItem, SortOrder};
+use crate::syntax::{Expr, ExprKind, FrameUnit, List, OverCall, PartParser, SelectItem, SortOrder};
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Value, decimal_to_double};
@@ -93,6 +93,12 @@ impl OverPlan {
     #[must_use]
     pub fn columns(&self) -> &[(String, Type)] {
         &self.columns
+    }
+
+    /// The features of its SQL.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        self.decoder.needs
     }
 
     /// The names of the columns of `PARTITION BY`.
@@ -260,12 +266,16 @@ impl OverPlan {
     }
 
     fn of_texts(input: &str, calls: &str) -> Result<Self, SqlError> {
-        let input = syntax::parse_columns(input)?.into_iter().map(|column| (column.name.text, column.sql_type));
-        let calls = syntax::parse_select_list(calls)?.into_iter().map(|item| match item {
+        let mut needs = Needs::default();
+        let input =
+            PartParser(&mut needs).columns(input)?.into_iter().map(|column| (column.name.text, column.sql_type));
+        let calls = PartParser(&mut needs).select_list(calls)?.into_iter().map(|item| match item {
             SelectItem::Value { value, alias: Some(name) } => Ok((name.text, value)),
             _ => Err(invalid("expected calls with OVER, each with AS and a name")),
         });
-        Self::new(&input.collect::<Vec<_>>(), &calls.collect::<Result<Vec<_>, _>>()?, None)
+        let mut plan = Self::new(&input.collect::<Vec<_>>(), &calls.collect::<Result<Vec<_>, _>>()?, None)?;
+        plan.decoder.needs.merge(needs);
+        Ok(plan)
     }
 }
 

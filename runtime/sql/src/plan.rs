@@ -52,7 +52,6 @@ pub use types::{
 
 use self::views::Expansion;
 use crate::error::SqlError;
-pub use crate::newer::with_newest_sql;
 pub use crate::syntax::{ControlAction, IfExists, ObjectKind, ShowKind};
 use crate::syntax::{Statement, StatementKind};
 

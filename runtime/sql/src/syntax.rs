@@ -39,6 +39,8 @@ pub(crate) use tree::SelectItem;
 pub use tree::{ColumnDefinition, ColumnRole, Expr, ExprKind, Operator};
 pub(crate) use windows::SourceWindow;
 
+use levada_model::Needs;
+
 use self::lexer::{TokenKind, tokens};
 use self::parser::Parser;
 use crate::error::{Span, SqlError};
@@ -51,6 +53,32 @@ pub struct StatementText {
     pub span: Span,
     /// How many `?` it has.
     pub parameters: usize,
+}
+
+/// Parses the texts of a document, and collects the features that their spellings need.
+pub(crate) struct PartParser<'a>(pub(crate) &'a mut Needs);
+
+impl PartParser<'_> {
+    pub(crate) fn expression(self, text: &str) -> Result<Expr, SqlError> {
+        Parser::whole(text, Parser::expression, self.0)
+    }
+
+    /// With commas between them. An empty text has none.
+    pub(crate) fn expressions(self, text: &str) -> Result<Vec<Expr>, SqlError> {
+        Parser::whole_list(text, Parser::expression, self.0)
+    }
+
+    pub(crate) fn select_list(self, text: &str) -> Result<Vec<SelectItem>, SqlError> {
+        Parser::whole_list(text, Parser::select_item, self.0)
+    }
+
+    pub(crate) fn columns(self, text: &str) -> Result<Vec<ColumnDefinition>, SqlError> {
+        columns::checked(Parser::whole_list(text, Parser::column, self.0)?)
+    }
+
+    pub(crate) fn sql_type(self, text: &str) -> Result<Type, SqlError> {
+        Parser::whole(text, Parser::sql_type, self.0)
+    }
 }
 
 /// Parses statements with `;` between them. A text of only comments has none.
@@ -68,27 +96,22 @@ pub(crate) fn parse_view(text: &str, start: u32) -> Result<CreateView, SqlError>
 
 /// Parses one expression.
 pub fn parse_expression(text: &str) -> Result<Expr, SqlError> {
-    Parser::whole(text, Parser::expression)
-}
-
-/// Parses expressions with commas between them. An empty text has none.
-pub(crate) fn parse_expressions(text: &str) -> Result<Vec<Expr>, SqlError> {
-    Parser::whole_list(text, Parser::expression)
+    PartParser(&mut Needs::default()).expression(text)
 }
 
 /// Parses what follows `SELECT`. An empty text has no items.
 pub(crate) fn parse_select_list(text: &str) -> Result<Vec<SelectItem>, SqlError> {
-    Parser::whole_list(text, Parser::select_item)
+    PartParser(&mut Needs::default()).select_list(text)
 }
 
 /// Parses the columns of a declaration, without their parentheses. An empty text has none.
 pub fn parse_columns(text: &str) -> Result<Vec<ColumnDefinition>, SqlError> {
-    columns::checked(Parser::whole_list(text, Parser::column)?)
+    PartParser(&mut Needs::default()).columns(text)
 }
 
 /// Parses a type.
 pub fn parse_type(text: &str) -> Result<Type, SqlError> {
-    Parser::whole(text, Parser::sql_type)
+    PartParser(&mut Needs::default()).sql_type(text)
 }
 
 /// Divides a script of any length at each `;` outside quotes and comments. It does not check the statements.

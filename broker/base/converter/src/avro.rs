@@ -13,7 +13,7 @@ mod types;
 
 use std::collections::HashMap;
 
-use levada_model::ConnectType;
+use levada_model::{ConnectType, Feature};
 
 pub(crate) use cells::cells;
 pub(crate) use compatibility::conflicts;
@@ -37,5 +37,5 @@ pub(crate) struct Avro {
     /// What the text has that is ignored, or that some libraries reject.
     pub(crate) warnings: Vec<String>,
     /// What it has that nodes below feature level 15 reject.
-    pub(crate) newer_syntax: Option<&'static str>,
+    pub(crate) newer_syntax: Option<Feature>,
 }

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use levada_model::limits::SCHEMA_BYTES_MAX;
-use levada_model::{CompatibilityPolicy, ConnectPlaces, SchemaType, Unmarked as _};
+use levada_model::{CompatibilityPolicy, ConnectPlaces, Feature, SchemaType, Unmarked as _};
 
 pub use self::encoding::Encoded;
 pub use self::spelling::{Difference, MovedMessages, SoughtSchema};
@@ -155,9 +155,9 @@ impl Schema {
         self
     }
 
-    /// What it has that nodes below feature level 15 cannot compile, in words.
+    /// The feature that a node needs to compile it.
     #[must_use]
-    pub fn newer_syntax(&self) -> Option<&'static str> {
+    pub fn newer_syntax(&self) -> Option<Feature> {
         if let Compiled::Avro(avro) = &self.compiled { avro.newer_syntax } else { self.protobuf()?.newer_syntax() }
     }
 

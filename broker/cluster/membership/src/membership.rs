@@ -15,10 +15,9 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_metadata::Command;
-use levada_model::{ClusterId, NodeId};
+use levada_model::{ClusterId, Feature, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::{PeerError, PeerRejection};
-use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -181,7 +180,7 @@ impl Membership {
         let node = self.metadata.node();
         let kafka = &metadata.host.options.kafka_listeners;
         while metadata.image().nodes.get(node).is_some_and(|own| own.kafka_listeners != *kafka)
-            && self.wait_until(|| metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL).await
+            && self.wait_until(|| metadata.image().nodes.has(Feature::NamedListeners)).await
         {
             match metadata.propose(Command::SetListeners { node, kafka: kafka.clone() }).await {
                 Ok(_) | Err(MetadataError::Refused(_)) => return,

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::Invitation;
+use levada_model::{FEATURE_LEVEL, FeatureLevel};
 use levada_peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
 use levada_raft::QuorumOptions;
-use levada_replication::{ClusterTiming, FEATURE_LEVEL, NodeDetails};
+use levada_replication::{ClusterTiming, NodeDetails};
 
 /// How a node takes part in a cluster. The default is a single node that cannot call others.
 #[derive(Clone)]
@@ -70,7 +71,7 @@ impl ClusterOptions {
             address: self.advertise.clone(),
             kafka_address: self.kafka_address.clone(),
             rack: self.rack.clone(),
-            feature_level: self.feature_level,
+            feature_level: FeatureLevel::new(self.feature_level),
         }
     }
 

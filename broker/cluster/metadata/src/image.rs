@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
 use levada_model::{
-    CleanupPolicy, ClusterId, ConfigError, GroupName, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex,
-    Principal, ProcessorName, ProducerId, SharedMap, Timestamp, TopicConfig, TopicId, TopicName, WireFormat,
-    dead_letter,
+    CleanupPolicy, ClusterId, ConfigError, Feature, GroupName, ModuleDigest, ModuleName, ModuleWorld, Offset,
+    PartitionIndex, Principal, ProcessorName, ProducerId, SharedMap, Timestamp, TopicConfig, TopicId, TopicName,
+    WireFormat, dead_letter,
 };
-use levada_replication::{Nodes, PartitionImage, RELEASE_5_LEVEL, RowView, Stage, TopicRules};
+use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -217,7 +217,7 @@ impl Image {
     /// Whether a topic that is created now [follows Confluent](TopicImage::follows_confluent).
     #[must_use]
     pub fn new_topics_follow_confluent(&self) -> bool {
-        self.nodes.feature_level() >= RELEASE_5_LEVEL
+        self.nodes.has(Feature::WireFormat)
     }
 
     /// The format of a topic's records, also of one that a produce would create. Dead letters have the bytes of their source, so they

@@ -10,6 +10,7 @@ mod apply;
 pub mod arbitrary;
 mod command;
 mod cycle;
+mod features;
 mod image;
 mod misfit;
 mod nodes;
@@ -35,6 +36,7 @@ mod webhook;
 
 pub use command::{Applied, Command, Refusal};
 pub use cycle::{Cycle, find_cycle};
+pub use features::DocumentFeature;
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
 pub use levada_replication::{PartitionImage, Stage};
 pub use misfit::Misfit;

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName, limits};
+use levada_model::{
+    ClusterId, DirectoryId, Feature, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName, limits,
+};
 use levada_replication::{Departure, FIRST_NODE, Membership, NodeDetails, NodeImage};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -79,8 +81,8 @@ impl Image {
     pub fn recover(&mut self, node: NodeId, cluster_id: ClusterId) {
         self.cluster_id = cluster_id;
         self.next_producer_id.0 += RECOVERY_PRODUCER_IDS;
-        // Below this level no schema was registered, and an older version can still open the result.
-        if self.nodes.feature_level() >= levada_replication::RELEASE_4_LEVEL {
+        // Without the registry no schema was registered, and an older version can still open the result.
+        if self.nodes.has(Feature::Schemas) {
             Arc::make_mut(&mut self.registry).skip_ids();
         }
         for (id, image) in &mut Arc::make_mut(&mut self.nodes).0 {
@@ -201,8 +203,8 @@ impl Image {
     }
 
     fn check_level(&self, details: &NodeDetails) -> Result<(), NodeRefusal> {
-        let level = details.feature_level;
-        let needed = self.nodes.feature_level();
+        let level = details.feature_level.number();
+        let needed = self.nodes.feature_level().number();
         if level < needed { Err(NodeRefusal::OldVersion { level, needed }) } else { Ok(()) }
     }
 

@@ -316,47 +316,6 @@ impl ProcessorSpec {
         following.map(|(_, config)| config)
     }
 
-    /// A JSON pointer to the first field of the document that nodes below
-    /// [`RELEASE_3_LEVEL`](levada_replication::RELEASE_3_LEVEL) do not know.
-    #[must_use]
-    pub fn newer_field(&self) -> Option<String> {
-        let rekeys = self.steps.iter().enumerate().filter_map(|(index, step)| match step {
-            ProcessorStep::Rekey(key) => Some((format!("/steps/{index}/rekey"), key)),
-            _ => None,
-        });
-        let operator = self.operator.as_ref();
-        let group_by = operator.and_then(|it| Some(("/group_by".to_owned(), it.group_by.as_ref()?)));
-        let key = rekeys.chain(group_by).find(|(_, key)| key.is_of_key() || key.as_slice().is_empty());
-        let window = operator.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
-        let offset = window.map(|window| format!("/window/{}/offset_ms", window.shape.name()));
-        self.time_unit.map(|_| "/timestamp/unit".to_owned()).or(key.map(|(at, _)| at)).or(offset)
-    }
-
-    /// A JSON pointer to the first field of the document that nodes below [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL)
-    /// do not know.
-    #[must_use]
-    pub fn stateful_field(&self) -> Option<String> {
-        if self.stateful().is_some() {
-            return Some("/stateful".to_owned());
-        }
-        self.sources.iter().enumerate().find_map(|(index, source)| {
-            let field = match source {
-                SourceSpec { name: Some(_), .. } => "name",
-                SourceSpec { group_by: Some(_), .. } => "group_by",
-                SourceSpec { timestamp: Some(_), .. } => "timestamp",
-                _ => return None,
-            };
-            Some(format!("/sources/{index}/{field}"))
-        })
-    }
-
-    /// Whether it has a field that nodes below [`RELEASE_5_LEVEL`](levada_replication::RELEASE_5_LEVEL) do not know.
-    #[must_use]
-    pub fn needs_level_15(&self) -> bool {
-        !self.rules_topics().is_empty()
-            || self.stateful().is_some_and(|it| it.sorted || it.shared_time || it.state_bytes_max.is_some())
-    }
-
     /// The topics with the rules of its modules, each once.
     #[must_use]
     pub fn rules_topics(&self) -> BTreeSet<&TopicName> {

@@ -138,16 +138,6 @@ pub enum RegistryRefusal {
 }
 
 impl RegistryChange {
-    /// Whether it has a field that nodes below feature level 15 cannot read.
-    #[must_use]
-    pub fn needs_level_15(&self) -> bool {
-        match self {
-            Self::Register { schema, .. } | Self::Import { schema, .. } => schema.is_revised,
-            Self::Configure { normalize, validates, .. } => normalize.is_some() || validates.is_some(),
-            Self::Delete { .. } | Self::SetMode { .. } => false,
-        }
-    }
-
     /// The subject that it changes.
     #[must_use]
     pub fn subject(&self) -> Option<&Subject> {

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{LeaderEpoch, NodeId};
-use levada_replication::{Placement, RELEASE_3_LEVEL, RowChange, RowView};
+use levada_model::{Feature, LeaderEpoch, NodeId};
+use levada_replication::{Placement, RowChange, RowView};
 
 use crate::{Applied, Command, Image, PartitionImage, Refusal, Stage, TopicImage};
 
@@ -23,7 +23,7 @@ impl Image {
     #[must_use]
     pub fn with_spread(&self, command: Command) -> Command {
         match command {
-            _ if self.was_always_alone() || self.nodes.feature_level() < RELEASE_3_LEVEL => command,
+            _ if self.was_always_alone() || !self.nodes.has(Feature::Rebalances) => command,
             Command::All(all) => Command::All(all.into_iter().map(|command| self.with_spread(command)).collect()),
             Command::Audited { entries, command } => {
                 Command::Audited { entries, command: Box::new(self.with_spread(*command)) }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_model::{ProcessorName, SharedMap, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep};
+use crate::{Applied, Image, ProcessorSpec, ProcessorStep};
 
 /// The parts of a document that SQL adds, besides steps and aggregates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct SqlSpec {
     /// The steps for the results of its state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<AfterSpec>,
-    /// A JSON pointer to the first part of the texts that nodes below [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL) do not know.
+    /// A JSON pointer to the first part of the texts that needs the schema registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_field: Option<String>,
 }
@@ -104,34 +104,12 @@ impl QuerySpec {
 }
 
 impl ProcessorSpec {
-    /// A JSON pointer to the first field of the document that nodes below [`RELEASE_3_LEVEL`](levada_replication::RELEASE_3_LEVEL) do not know.
+    /// Whether any of its parts is SQL.
     #[must_use]
-    pub fn sql_field(&self) -> Option<String> {
-        let step = self.steps.iter().enumerate().find_map(|(index, step)| match step {
-            ProcessorStep::Select(_) => Some(format!("/steps/{index}/select")),
-            ProcessorStep::Call { .. } => Some(format!("/steps/{index}/call")),
-            _ => None,
-        });
-        let field = match self.operator.as_ref().map(|operator| &operator.kind) {
-            _ if self.sql.row.is_some() => "/row",
-            _ if step.is_some() => return step,
-            Some(kind) if let Some(field) = kind.sql_field() => field,
-            _ if let Some(field) = self.relation_field() => return Some(field),
-            _ if self.sql.sink_row.is_some() => "/sink/row",
-            _ if self.sql.is_unused() => return None,
-            _ => "",
-        };
-        Some(field.to_owned())
-    }
-
-    /// The same for [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL).
-    #[must_use]
-    pub fn relation_field(&self) -> Option<String> {
-        match self.operator.as_ref().map(|operator| &operator.kind) {
-            Some(operator @ (OperatorKind::Rank(_) | OperatorKind::Over(_))) => Some(operator.field().to_owned()),
-            _ if self.sql.after.is_some() => Some("/after".to_owned()),
-            _ => self.sql.inputs.first().map(InputSpec::pointer),
-        }
+    pub fn has_sql(&self) -> bool {
+        !self.sql.is_unused()
+            || self.steps.iter().any(|step| matches!(step, ProcessorStep::Select(_) | ProcessorStep::Call { .. }))
+            || self.operator.as_ref().is_some_and(|operator| operator.kind.sql_field().is_some())
     }
 }
 

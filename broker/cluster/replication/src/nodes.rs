@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{DirectoryId, Incarnation, NodeId, RegistrationId};
+use levada_model::{DirectoryId, Feature, FeatureLevel, Incarnation, NodeId, OlderNode, RegistrationId};
 use serde::{Deserialize, Serialize};
 
 /// The node that founds a cluster. It has all partitions of a data directory from before there were clusters.
@@ -29,7 +29,7 @@ pub struct NodeImage {
     pub membership: Membership,
     /// What it has reported about itself.
     pub details: NodeDetails,
-    /// `HOST:PORT` for the Kafka clients of each listener that has a name. Empty below [`RELEASE_3_LEVEL`].
+    /// `HOST:PORT` for the Kafka clients of each listener that has a name. Empty without [`Feature::NamedListeners`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kafka_listeners: BTreeMap<String, String>,
 }
@@ -44,8 +44,8 @@ pub struct NodeDetails {
     pub kafka_address: Option<String>,
     /// Nodes of one rack can fail together.
     pub rack: Option<String>,
-    /// The [`FEATURE_LEVEL`](crate::FEATURE_LEVEL) of its version.
-    pub feature_level: u32,
+    /// The level of its version.
+    pub feature_level: FeatureLevel,
 }
 
 /// Whether a node is meant to stay.
@@ -113,15 +113,29 @@ impl Nodes {
         self.get(node)?.details.rack.as_deref()
     }
 
-    /// The lowest feature level of all members. No command or peer call of a higher level may be used.
+    /// The lowest feature level of all members, also of dead ones.
     #[must_use]
-    pub fn feature_level(&self) -> u32 {
-        self.members().map(|(_, node)| node.details.feature_level).min().unwrap_or_default()
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.members()
+            .map(|(_, node)| node.details.feature_level)
+            .min_by_key(|level| level.number())
+            .unwrap_or_default()
     }
 
-    /// The first member whose version does not have this feature level.
+    /// Whether the cluster may use a feature. Before its first node has joined, it has none.
     #[must_use]
-    pub fn first_below(&self, level: u32) -> Option<NodeId> {
-        self.members().find(|(_, node)| node.details.feature_level < level).map(|(id, _)| id)
+    pub fn has(&self, feature: Feature) -> bool {
+        self.feature_level().has(feature)
+    }
+
+    /// Checks that all members know a feature that a request needs.
+    ///
+    /// # Errors
+    /// With the first member that does not know it.
+    pub fn require(&self, feature: Feature) -> Result<(), OlderNode> {
+        match self.members().find(|(_, node)| !node.details.feature_level.has(feature)) {
+            Some((node, _)) => Err(OlderNode { node, feature: Some(feature) }),
+            None => Ok(()),
+        }
     }
 }

@@ -2,11 +2,10 @@
 //!
 //! Every change ends in `finish`, which also elects a leader if there is none. So a failover is a single command.
 
-use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use levada_model::{Feature, Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
-use crate::levels::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use crate::row::{EpochStart, PartitionImage, RowView};
 
 /// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
@@ -193,8 +192,8 @@ impl RowView<'_> {
     #[must_use]
     pub fn recover(&self, node: NodeId) -> PartitionImage {
         let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
-        // From this level on, webhooks have sent ids. Keeping them unique is worth a result that only this version opens.
-        let has_ids = self.nodes.0.values().any(|it| it.details.feature_level >= RELEASE_4_LEVEL);
+        // Webhooks may have sent ids. Keeping them unique is worth a result that only this version opens.
+        let has_ids = self.nodes.0.values().any(|it| it.details.feature_level.has(Feature::Webhooks));
         PartitionImage {
             stage: self.row.stage,
             start_at: self.row.start_at,
@@ -276,7 +275,7 @@ impl RowView<'_> {
         }
         self.make_leader(next, node);
         next.unclean = Some(next.leader_epoch);
-        if self.nodes.feature_level() >= RELEASE_5_LEVEL {
+        if self.nodes.has(Feature::ReusedOffsets) {
             next.reused_from.get_or_insert(next.leader_epoch);
         }
         next.last = None;

@@ -3,7 +3,7 @@
 use levada_access::AccessRefusal;
 use levada_membership::MetadataError;
 use levada_metadata::Refusal;
-use levada_model::{ClusterError, Denied, NodeId};
+use levada_model::{ClusterError, Denied, NodeId, OlderNode};
 use levada_partition::FenceError;
 use thiserror::Error;
 
@@ -16,9 +16,9 @@ pub enum AccessError {
     /// The change is not possible.
     #[error(transparent)]
     Refused(#[from] AccessRefusal),
-    /// A node does not know logins.
-    #[error("node {0} runs an older version; upgrade all nodes first")]
-    OlderNode(NodeId),
+    /// A node does not know a feature of the request.
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
     /// A node would let everyone in.
     #[error("node {0} runs with --auth=off; restart it without that flag first")]
     OpenNode(NodeId),

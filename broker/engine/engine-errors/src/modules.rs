@@ -4,7 +4,7 @@ use levada_extension::{ModuleConfigError, ModuleLoadError};
 use levada_log::StorageError;
 use levada_membership::MetadataError;
 use levada_metadata::{ModuleUse, Refusal};
-use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, NodeId, ProcessorName, ShareUsed, limits};
+use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, OlderNode, ProcessorName, ShareUsed, limits};
 use levada_partition::{FenceError, PartitionError};
 use thiserror::Error;
 
@@ -84,13 +84,8 @@ pub enum ModuleError {
         reason: String,
     },
     /// A node does not know a feature of the request.
-    #[error("node {node} runs an older version, which has no {feature}; upgrade all nodes first")]
-    OlderNode {
-        /// The first such node.
-        node: NodeId,
-        /// In the plural.
-        feature: &'static str,
-    },
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
     /// The activation cannot have a trial. The active version stays.
     #[error("version {version} of module {name} cannot have a trial: {reason}")]
     NoTrial {

@@ -2,7 +2,7 @@
 
 use levada_api::RefusedReceipt;
 use levada_coordinator::KafkaMemberError;
-use levada_model::{ClusterError, ConfigError, Denied, GroupName, TopicName};
+use levada_model::{ClusterError, ConfigError, Denied, GroupName, OlderNode, TopicName};
 use thiserror::Error;
 
 use crate::{FetchError, GroupError};
@@ -13,9 +13,9 @@ pub enum QueueError {
     /// Not allowed, for the group or for a topic.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A node could not read the state of a queue.
-    #[error("a node of the cluster has a version without queues; upgrade all nodes first")]
-    OlderNode,
+    /// A node does not know a feature of the request.
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
     /// No queue has this name.
     #[error("there is no queue {0}")]
     NotFound(GroupName),

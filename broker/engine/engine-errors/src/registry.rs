@@ -2,7 +2,7 @@
 
 use levada_membership::MetadataError;
 use levada_metadata::{Refusal, RegistryRefusal};
-use levada_model::{ClusterError, Compatibility, Denied, NodeId, SchemaId, ShareUsed, Subject};
+use levada_model::{ClusterError, Compatibility, Denied, OlderNode, SchemaId, ShareUsed, Subject};
 use levada_partition::FenceError;
 use thiserror::Error;
 
@@ -50,17 +50,9 @@ pub enum RegistryError {
     /// An import could meet the schemas that the subject, or the registry, has.
     #[error("the mode IMPORT is for a subject or a registry without schemas; add force=true to import beside them")]
     NotEmpty,
-    /// A node does not know the registry.
-    #[error("node {0} runs an older version without a schema registry; upgrade all nodes first")]
-    OlderNode(NodeId),
-    /// A node could not read the change, or not compile the schema.
-    #[error("node {node} runs an older version, which does not know {feature}; upgrade all nodes first")]
-    NewerFeature {
-        /// The node.
-        node: NodeId,
-        /// What the change has.
-        feature: &'static str,
-    },
+    /// A node does not know a feature of the request.
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
     /// The metadata cannot be written.
     #[error("{0}")]
     Fenced(FenceError),

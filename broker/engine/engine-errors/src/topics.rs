@@ -1,7 +1,7 @@
 //! Why calls on topics are refused.
 
 use levada_log::StorageError;
-use levada_model::{ConfigError, Denied, NodeId, Offset, PartitionIndex, TopicName};
+use levada_model::{ConfigError, Denied, Offset, OlderNode, PartitionIndex, TopicName};
 use levada_partition::{FenceError, PartitionUnavailable};
 use thiserror::Error;
 
@@ -122,14 +122,9 @@ pub enum TopicError {
     /// A setting needs an object store, and the cluster has none that all nodes can use. The text has the remedy.
     #[error("{0}")]
     StoreRequired(String),
-    /// A node does not know a setting.
-    #[error("node {node} runs a version that does not know {setting}; upgrade all nodes first")]
-    OlderNode {
-        /// The setting.
-        setting: String,
-        /// The node.
-        node: NodeId,
-    },
+    /// A node does not know a feature of the request.
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
     /// The cluster cannot serve it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

@@ -82,7 +82,7 @@ pub use levada_reads::{
     TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
 };
 pub use levada_replicas::ReplicationStats;
-pub use levada_replication::{ClusterTiming, FEATURE_LEVEL, RELEASE_3_LEVEL, RELEASE_5_LEVEL};
+pub use levada_replication::ClusterTiming;
 pub use levada_running_coordinators::{
     Acknowledge, Acquired, AssignorName, CommitWhat, CommittedOffset, DEFAULT_REJECT_REASON, Forecast, GroupActivity,
     GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart,

@@ -18,11 +18,10 @@ use levada_extension::{
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal};
 use levada_model::limits::{MODULE_TIME_LIMIT_MS, MODULES_MAX};
-use levada_model::{ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
+use levada_model::{Feature, ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error, host_error};
 use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, Context};
 use levada_partition::FenceError;
-use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_running_coordinators::{AssignorVote, Groups};
 use levada_threads::{CpuWork, run_blocking, run_for};
 use serde_json::Value;
@@ -170,9 +169,7 @@ impl ModuleChanges {
         check_time_limit("record_ms", record_ms, max.record_ms)?;
         check_time_limit("start_ms", start_ms, max.start_ms)?;
         if record_ms.or(start_ms).is_some() {
-            if let Some(node) = self.context.metadata.image().nodes.first_below(RELEASE_5_LEVEL) {
-                return Err(ModuleError::OlderNode { node, feature: "time limits of modules" });
-            }
+            self.context.metadata.image().nodes.require(Feature::ModuleTimeLimits)?;
             self.propose(&who, Command::LimitModule { name: name.clone(), record_ms, start_ms }, |_| true).await?;
             self.announce().await;
         }
@@ -249,10 +246,8 @@ impl ModuleChanges {
         let new = version_image(version.describe(), self.context.directory.now())?;
         let image = self.context.metadata.image();
         // An older node cannot read metadata with this world.
-        if new.worlds.contains(&ModuleWorld::Stateful)
-            && let Some(node) = image.nodes.first_below(RELEASE_4_LEVEL)
-        {
-            return Err(ModuleError::OlderNode { node, feature: "stateful modules" });
+        if new.worlds.contains(&ModuleWorld::Stateful) {
+            image.nodes.require(Feature::StatefulModules)?;
         }
         // Before the metadata name it, so that it is not loaded again.
         self.context.modules.add_loaded(digest, version.clone());

@@ -10,11 +10,10 @@ use levada_converter::{InvalidSchema, Schema};
 use levada_engine_errors::{RegistryError, TopicError};
 use levada_metadata::{Applied, Command, Image, RegistryChange, RegistryImage, RegistryRefusal, SchemaImage};
 use levada_model::{
-    DenialCause, Denied, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType, ShareUse,
-    Subject, check_share, leaves_reserve, limits, share_of,
+    DenialCause, Denied, Feature, OlderNode, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference,
+    SchemaType, ShareUse, Subject, check_share, leaves_reserve, limits, share_of,
 };
 use levada_node_context::{CatchUp, Context};
-use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
 use levada_threads::{CpuWork, run_for};
 
@@ -97,7 +96,7 @@ pub(crate) async fn plan_import(
     let registry = image.registry.clone();
     let is_revised = is_revised(image, new.kind);
     let (schema, newer_syntax) = compile(who, move || new.import(&registry, is_revised)).await?;
-    check_feature(image, newer_syntax)?;
+    require_all(image, newer_syntax)?;
     Ok(Arc::new(SchemaImage { guid: guid.unwrap_or(schema.guid), is_revised, ..schema }))
 }
 
@@ -119,19 +118,12 @@ pub(crate) fn with_numbers(registry: &RegistryImage, mut new: NewSchema) -> Resu
     Ok(new)
 }
 
-/// Checks that all nodes know the registry.
-pub(crate) fn check_level(image: &Image) -> Result<(), RegistryError> {
-    image.nodes.first_below(RELEASE_4_LEVEL).map_or(Ok(()), |node| Err(RegistryError::OlderNode(node)))
-}
-
-/// Checks that all nodes know a feature of level 15, if a change has one.
-fn check_feature(image: &Image, feature: Option<&'static str>) -> Result<(), RegistryError> {
-    let older = image.nodes.first_below(RELEASE_5_LEVEL).zip(feature);
-    older.map_or(Ok(()), |(node, feature)| Err(RegistryError::NewerFeature { node, feature }))
+fn require_all(image: &Image, features: impl IntoIterator<Item = Feature>) -> Result<(), OlderNode> {
+    features.into_iter().try_for_each(|feature| image.nodes.require(feature))
 }
 
 fn is_revised(image: &Image, kind: SchemaType) -> bool {
-    kind != SchemaType::Avro && image.nodes.first_below(RELEASE_5_LEVEL).is_none()
+    kind != SchemaType::Avro && image.nodes.has(Feature::RevisedSchemas)
 }
 
 /// The subjects of the registry at this node: their permissions, and the checks of their schemas.
@@ -354,9 +346,9 @@ impl<'a> Subjects<'a> {
         if versions_of(registry, subject, true).next().is_none() && !image.topics.contains_key(&subject.topic()) {
             self.authorize_subject(who, Operation::Create, subject)?;
         }
-        check_level(image)?;
+        image.nodes.require(Feature::Schemas)?;
         let (candidate, conflicts) = self.compare(who, registry, subject, request, None).await?;
-        check_feature(image, candidate.schema.newer_syntax())?;
+        require_all(image, candidate.schema.newer_syntax())?;
         let schema = SchemaImage { is_revised: is_revised(image, candidate.image.kind), ..candidate.image };
         let change = RegistryChange::Register { subject: subject.clone(), schema: Arc::new(schema) };
         registry.check_mode(&change)?;
@@ -385,9 +377,7 @@ impl TopicChanges {
         change: RegistryChange,
     ) -> Result<Option<Applied>, RegistryError> {
         let subjects = Subjects::of(self.context());
-        check_level(seen)?;
-        let newer_setting = change.needs_level_15().then_some("the configs normalize and validateNewSchemas");
-        check_feature(seen, newer_setting)?;
+        require_all(seen, change.features())?;
         // A large schema that is refused, or changes nothing, stays out of the log.
         let changed = seen.registry.with_change(&change);
         let (next, applied) = changed.map_err(|refusal| subjects.explain_refusal(who, &seen.registry, refusal))?;
@@ -402,7 +392,7 @@ impl TopicChanges {
         })?;
         let command = self.context().audited(who, Command::ChangeRegistry(change.clone()));
         let proposed = self.propose_if(command, |now| {
-            check_level(now).and(check_feature(now, newer_setting)).is_ok()
+            require_all(now, change.features()).is_ok()
                 && has_same_input(&change, &seen.registry, &now.registry)
                 && subjects.check_registry_share(who, &now.registry, new_bytes).is_ok()
         });

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
 use levada_metadata::{Command, Image, RebalanceChange, RegistryChange, Rollback, StoreChange};
-use levada_model::{Compatibility, CredentialId, Principal, RegistryMode, TableConfig};
-use levada_replication::{RELEASE_3_LEVEL, RELEASE_5_LEVEL, ReplicaChange, RowChange};
+use levada_model::{Compatibility, CredentialId, Feature, Principal, RegistryMode, TableConfig};
+use levada_replication::{ReplicaChange, RowChange};
 
 use crate::context::Context;
 
@@ -18,8 +18,7 @@ impl Context {
         let image = self.metadata.image();
         let turns_login_on =
             matches!(&command, Command::ChangeAccess(all) if all.iter().any(AccessChange::stores_subject));
-        let is_audited =
-            (self.access.needs_login() || turns_login_on) && image.nodes.feature_level() >= RELEASE_3_LEVEL;
+        let is_audited = (self.access.needs_login() || turns_login_on) && image.nodes.has(Feature::Audit);
         let is_routine = *who == Principal::broker() && !matches!(command, Command::RollBackModule { .. });
         if !is_audited || is_routine {
             return command;
@@ -28,7 +27,7 @@ impl Context {
         let now = self.access.now();
         let entries =
             actions.into_iter().map(|(action, resource)| Arc::new(AuditEntry::new(who, action, resource, now)));
-        let has_owners = image.nodes.feature_level() >= RELEASE_5_LEVEL;
+        let has_owners = image.nodes.has(Feature::WorkOwners);
         let command = if has_owners { with_table_owner(who, command) } else { command };
         Command::Audited { entries: entries.collect(), command: Box::new(command) }
     }

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use levada_engine_errors::TopicError;
 use levada_membership::MetadataError;
-use levada_metadata::{Command, Image, Refusal, StoreChange, StoreImage};
-use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName, WireFormat};
+use levada_metadata::{Command, Refusal, StoreChange, StoreImage};
+use levada_model::{ConfigKey, Feature, StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
 use levada_object_store::StoreRoot;
-use levada_replication::{RELEASE_3_LEVEL, RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::{boxed, random_id};
 use serde_json::Value;
 
@@ -19,7 +18,7 @@ const SHARE_STORE: &str = "start all nodes with the same --store-url";
 impl Context {
     /// With `--store-url`, the settings of a new user topic turn the tier on, unless they say otherwise.
     pub fn add_default_tier(&self, name: &TopicName, set: &mut BTreeMap<String, Value>) {
-        if self.has_store_url() && !name.is_internal() && check_level(&self.metadata.image()).is_ok() {
+        if self.has_store_url() && !name.is_internal() && self.metadata.image().nodes.has(Feature::ObjectStore) {
             set.entry(TierConfig::ENABLE.to_owned()).or_insert(true.into());
         }
     }
@@ -31,24 +30,20 @@ impl Context {
         new: &BTreeMap<String, Value>,
     ) -> Result<TopicConfig, TopicError> {
         let config = TopicConfig::check_change(old, new)?;
+        let nodes = &self.metadata.image().nodes;
         if let Some((name, _)) = new.iter().find(|(name, value)| ConfigKey::needs_store_level(name, value)) {
-            check_level(&self.metadata.image())
-                .map_err(|cause| TopicError::StoreRequired(format!("{name}: {cause}")))?;
+            nodes
+                .require(Feature::ObjectStore)
+                .map_err(|older| TopicError::StoreRequired(format!("{name}: {older}")))?;
         }
-        if let Some(setting) = new.keys().find(|name| ConfigKey::needs_schemas_level(name))
-            && let Some(node) = self.metadata.image().nodes.first_below(RELEASE_4_LEVEL)
+        for feature in new.keys().filter_map(|name| ConfigKey::feature_of(name)) {
+            nodes.require(feature)?;
+        }
+        if let Err(older) = nodes.require(Feature::TableColumnForms)
+            && TableConfig::needs_forms_level(old, new)
         {
-            return Err(TopicError::OlderNode { setting: setting.clone(), node });
-        }
-        if new.contains_key(WireFormat::SETTING)
-            && let Some(node) = self.metadata.image().nodes.first_below(RELEASE_5_LEVEL)
-        {
-            return Err(TopicError::OlderNode { setting: WireFormat::SETTING.to_owned(), node });
-        }
-        if self.metadata.image().nodes.feature_level() < RELEASE_4_LEVEL && TableConfig::needs_forms_level(old, new) {
-            let message = "iceberg.schema: a node runs a version that finds other columns in it; upgrade all nodes first, or \
-                give each property one \"type\"";
-            return Err(TopicError::StoreRequired(message.to_owned()));
+            let message = format!("iceberg.schema: {older}, or give each property one \"type\"");
+            return Err(TopicError::StoreRequired(message));
         }
         let turned_on = if config.tier.is_some() && !old.is_some_and(TierConfig::is_on) {
             TierConfig::ENABLE
@@ -91,7 +86,7 @@ impl Context {
         self.metadata.catch_up().await.map_err(|error| error.to_string())?;
         let image = self.metadata.image();
         if image.store.is_none() {
-            check_level(&image)?;
+            image.nodes.require(Feature::ObjectStore).map_err(|older| older.to_string())?;
             if !self.has_shared_store() {
                 return Err(format!("node {} has no --store-url; {SHARE_STORE}", self.node()));
             }
@@ -130,12 +125,5 @@ impl Context {
 
     fn has_store_url(&self) -> bool {
         self.store.as_ref().is_some_and(|store| store.has_url)
-    }
-}
-
-fn check_level(image: &Image) -> Result<(), String> {
-    match image.nodes.first_below(RELEASE_3_LEVEL) {
-        Some(node) => Err(format!("node {node} runs a version without object storage; upgrade all nodes first")),
-        None => Ok(()),
     }
 }

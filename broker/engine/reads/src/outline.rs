@@ -23,7 +23,7 @@ use super::counting::{is_dense, unpacking_bytes, without_aborted};
 /// How long a node waits for the outline of a leader, before it reads the records itself.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
 
-/// Asks for an outline. From `RELEASE_4_LEVEL` on.
+/// Asks for an outline. Needs `Feature::Queues`.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ReadOutline {
     /// The partition to read.
@@ -36,7 +36,7 @@ pub struct ReadOutline {
     pub spans_max: usize,
     /// What the outline says about the records.
     pub form: OutlineForm,
-    /// Whose work it is. Nodes below `RELEASE_5_LEVEL` neither send nor read it.
+    /// Whose work it is. Nodes without `Feature::WorkOwners` neither send nor read it.
     #[serde(default = "Principal::broker")]
     pub owner: Principal,
 }

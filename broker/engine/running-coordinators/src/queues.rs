@@ -19,10 +19,9 @@ use levada_access_control::PermitPoolsByKey;
 use levada_api::RefusedReceipt;
 use levada_coordinator::{QueueRefusal, QueueScope, QueueView};
 use levada_engine_errors::{GroupError, QueueError};
-use levada_model::{Denied, GroupName, LockId, Operation, Principal, Resource, TopicName};
+use levada_model::{Denied, Feature, GroupName, LockId, Operation, Principal, Resource, TopicName};
 use levada_node_context::Context;
 use levada_reads::RecentBatches;
-use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::{boxed, random_id};
 
 use crate::groups::{GroupKind, Groups, refuse_internal};
@@ -58,7 +57,7 @@ impl Queues {
 
     /// Whether all nodes know queues.
     fn are_enabled(&self) -> bool {
-        self.context.metadata.image().nodes.feature_level() >= RELEASE_4_LEVEL
+        self.context.metadata.image().nodes.has(Feature::Queues)
     }
 
     /// The coordinator of an existing queue.
@@ -118,7 +117,7 @@ impl Queues {
             // The last older node may have been upgraded just now.
             self.context.catch_up().await?;
         }
-        if self.are_enabled() { Ok(()) } else { Err(QueueError::OlderNode) }
+        Ok(self.context.metadata.image().nodes.require(Feature::Queues)?)
     }
 }
 

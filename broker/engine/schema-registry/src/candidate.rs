@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_converter::{InvalidSchema, Numbering, Reference, Schema, Strictness, guid};
 use levada_metadata::{RegistryImage, SchemaImage};
 use levada_model::limits::{REFERENCE_NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
-use levada_model::{ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now};
+use levada_model::{ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now, Feature};
 
 use crate::schemas::Schemas;
 
@@ -61,7 +61,7 @@ impl NewSchema {
         &self,
         registry: &RegistryImage,
         is_revised: bool,
-    ) -> Result<(SchemaImage, Option<&'static str>), InvalidSchema> {
+    ) -> Result<(SchemaImage, Option<Feature>), InvalidSchema> {
         self.used(registry)?;
         let compiled = self.parse_as_sent(registry, Strictness::Stored).and_then(|sent| {
             if sent.schema.was_descriptor() {

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use levada_engine_errors::{ColdReadError, FetchError, QueryError};
 use levada_log::{AbortedBatches, ReadError};
-use levada_model::{LeaderEpoch, Offset, Principal, Timestamp, limits};
+use levada_model::{Feature, LeaderEpoch, Offset, Principal, Timestamp, limits};
 use levada_object_store::{Entry, StoreError};
 use levada_partition::Isolation;
-use levada_replication::RELEASE_5_LEVEL;
 use levada_threads::boxed;
 use tokio::time::{Instant, timeout_at};
 
@@ -31,8 +30,7 @@ impl PartitionHandle {
         bound: Offset,
         isolation: Isolation,
     ) -> Result<Option<(Offset, Timestamp)>, QueryError> {
-        let owner =
-            (self.routes.metadata.image().nodes.feature_level() >= RELEASE_5_LEVEL).then(|| who.without_login());
+        let owner = self.routes.metadata.image().nodes.has(Feature::WorkOwners).then(|| who.without_login());
         let (answer, cold_end) = self.ask(LogQuery::OffsetForTime(time, bound, isolation, owner)).await?.split();
         if let Some(end) = cold_end.map(|end| end.min(bound))
             && let Some(Objects { tier, manifest, start, .. }) = self.objects_below(end).await?

@@ -89,7 +89,7 @@ pub(crate) enum Query {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogQuery {
-    /// With the owner of the search, from `RELEASE_5_LEVEL` on.
+    /// With the owner of the search, if the cluster has `Feature::WorkOwners`.
     OffsetForTime(
         Timestamp,
         Offset,

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use levada_node::FEATURE_LEVEL;
+use levada_model::FEATURE_LEVEL;
 
 /// The commit that the program is built from; none if the build had no git.
 pub(crate) fn commit() -> Option<&'static str> {

@@ -20,7 +20,7 @@ pub use directory_lock::DirectoryLock;
 pub use jwt_keys::JwtSettings;
 pub use kafka_settings::KafkaSettings;
 pub use levada_access::Secret;
-pub use levada_engine::{FEATURE_LEVEL, RecoveryLosses, Watermarks};
+pub use levada_engine::{RecoveryLosses, Watermarks};
 pub use levada_extension::ModuleHost;
 pub use levada_http::{ClusterSecret, OidcOptions, OptionError, ServerOptions, StartError as ServerStartError};
 pub use node::{

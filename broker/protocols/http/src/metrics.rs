@@ -19,8 +19,8 @@ use std::time::Duration;
 use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
 use levada_access::Quota;
-use levada_engine::{Durations, FEATURE_LEVEL, GroupStats, Health};
-use levada_model::Principal;
+use levada_engine::{Durations, GroupStats, Health};
+use levada_model::{FEATURE_LEVEL, Principal};
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{

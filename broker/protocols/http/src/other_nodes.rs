@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use levada_api::{Reader, RunningQuery};
-use levada_engine::{PeerCall, PeerMessage, PeerRejection, RELEASE_3_LEVEL};
+use levada_engine::{PeerCall, PeerMessage, PeerRejection};
 use levada_model::limits::READERS_LISTED_MAX;
-use levada_model::{Principal, TopicName};
+use levada_model::{Feature, Principal, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
@@ -56,20 +56,15 @@ impl PeerCall for ReadQueries {
 }
 
 /// All other members of the cluster by id, each with its answer, if it has given one.
-pub(crate) async fn ask_others<C: PeerCall>(backend: &Backend, call: &C) -> Vec<(u32, Option<C::Response>)> {
-    ask_others_from_level(backend, call, RELEASE_3_LEVEL).await
-}
-
-/// The same for a call that needs a feature level. Below that level, no node is asked.
-pub(crate) async fn ask_others_from_level<C: PeerCall>(
+/// While a node lacks the feature of the call, no node is asked.
+pub(crate) async fn ask_others<C: PeerCall>(
     backend: &Backend,
     call: &C,
-    level: u32,
+    feature: Feature,
 ) -> Vec<(u32, Option<C::Response>)> {
     let engine = backend.processors.engine();
     let nodes = engine.image().nodes.clone();
-    let mut answers =
-        if nodes.feature_level() >= level { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
+    let mut answers = if nodes.has(feature) { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
     let others = nodes.members().filter(|(node, _)| *node != engine.node()).map(|(node, _)| {
         let index = answers.iter().position(|(asked, _)| *asked == node);
         (node.0, index.and_then(|index| answers.swap_remove(index).1.ok()))

@@ -97,7 +97,7 @@ impl From<TopicError> for Failure {
             TopicError::Config(_)
             | TopicError::Module { .. }
             | TopicError::Keyless { .. }
-            | TopicError::OlderNode { .. }
+            | TopicError::OlderNode(_)
             | TopicError::StoreRequired(_) => ErrorCode::INVALID_CONFIG,
             TopicError::PartitionCount { .. } => ErrorCode::INVALID_PARTITIONS,
             TopicError::Assignment(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,

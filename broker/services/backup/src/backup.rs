@@ -10,9 +10,8 @@ use futures_util::future::join_all;
 use levada_engine::{EngineHandle, UploadMark};
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
-use levada_model::{BackupId, PartitionIndex, Principal, ProcessorName, Timestamp, TopicName};
+use levada_model::{BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicName};
 use levada_object_store::{Store, names};
-use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::boxed;
 
 use crate::check::Depth;
@@ -130,7 +129,7 @@ async fn upload(
 
 fn needs_cut(image: &Image) -> bool {
     let has_processors = !image.processors.is_empty() || !image.states.is_empty();
-    has_processors && image.nodes.feature_level() >= RELEASE_4_LEVEL
+    has_processors && image.nodes.has(Feature::StateInBackups)
 }
 
 /// Lists the partitions that are behind, by their ids in the positions, and by their names in the result.

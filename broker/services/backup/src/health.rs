@@ -7,10 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, HealthChange, Image, StoreChange, StoreHealth};
-use levada_model::{Principal, StoreId, TopicId};
+use levada_model::{Feature, Principal, StoreId, TopicId};
 use levada_object_store::names::{self, Name};
 use levada_object_store::{Sighting, Store};
-use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::boxed;
 use parking_lot::Mutex;
 
@@ -102,7 +101,7 @@ impl Health {
         for bad in after.bad.iter().filter(|bad| !before.is_bad(bad.key())) {
             tracing::error!(object = %bad, "the store is not whole; run `levada store verify --repair`");
         }
-        if self.engine.image().nodes.feature_level() < RELEASE_4_LEVEL {
+        if !self.engine.image().nodes.has(Feature::StoreHealth) {
             *self.local.lock() = Some((store.id(), after));
             return Ok(());
         }

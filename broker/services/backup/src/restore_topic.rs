@@ -15,9 +15,8 @@ use std::time::Duration;
 use levada_api::RestoredTopic;
 use levada_engine::{EngineHandle, RestoredLogs, TopicError};
 use levada_metadata::{Command, Image, ObjectKind, RestoredTopicSpec, StoreChange, TopicImage};
-use levada_model::{Denied, Operation, Principal, Resource, TopicId, TopicName};
+use levada_model::{Denied, Feature, Operation, Principal, Resource, TopicId, TopicName};
 use levada_object_store::Store;
-use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 
@@ -163,9 +162,7 @@ async fn check_request(engine: &EngineHandle, request: &RestoreTopic) -> Result<
     }
     engine.catch_up().await.map_err(BackupError::from)?;
     let image = engine.image();
-    if let Some(node) = image.nodes.first_below(RELEASE_4_LEVEL) {
-        return Err(RestoreTopicError::OlderNode(node));
-    }
+    image.nodes.require(Feature::TopicRestore)?;
     let store = store_of(engine, &image).ok_or(BackupError::Unused)?;
     if image.topics.contains_key(&request.name) {
         return Err(RestoreTopicError::NameTaken(request.name.clone()));

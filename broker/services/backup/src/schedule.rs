@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use levada_engine::EngineHandle;
 use levada_metadata::{HealthChange, Image};
-use levada_model::Principal;
+use levada_model::{Feature, Principal};
 use levada_object_store::{STORE_BACKOFF, Store};
-use levada_replication::RELEASE_3_LEVEL;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::backup::{back_up_and_check, store_of, uses_store};
@@ -168,7 +167,7 @@ async fn wait_for_duty(engine: &EngineHandle) -> bool {
             engine.is_controller()
                 && uses_store(engine, image)
                 && !is_taken_over
-                && image.nodes.feature_level() >= RELEASE_3_LEVEL
+                && image.nodes.has(Feature::ObjectStore)
         })
         .await;
     !engine.is_closing()

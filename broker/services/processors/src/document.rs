@@ -14,7 +14,7 @@ use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAUL
 use crate::fields::{Errors, key_pointers};
 use operator::operator;
 pub use sql::{decodes_connect_types, reads_stored};
-pub(crate) use sql::{has_sink_time, is_table, rows_of};
+pub(crate) use sql::{features_of_rows, has_sink_time, is_table, rows_of};
 
 /// The rule for a start.
 pub const START_RULE: &str = "expected earliest, latest, time:MS, time:DATE or tail:N";
@@ -161,7 +161,7 @@ mod tests {
         let dead = TopicName::new("dead").expect("a name");
         assert_eq!(spec.on_error, OnError { attempts: 3, then: Then::DeadLetter(Some(dead)) });
         assert!(matches!(&spec.steps[1], ProcessorStep::Transform { config, .. } if config == "{}"));
-        assert_eq!((spec.sql_field(), spec.document.as_str()), (None, text));
+        assert_eq!((spec.has_sql(), spec.document.as_str()), (false, text));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use levada_access::QuotaExceeded;
 use levada_engine::{FenceError, GroupError, TransactionError};
 use levada_log::StorageError;
-use levada_model::{ClusterError, Denied, NodeId, ProcessorName, ShareUsed};
+use levada_model::{ClusterError, Denied, OlderNode, ProcessorName, ShareUsed};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -40,9 +40,9 @@ pub enum ProcessorError {
         /// Its query.
         query: ProcessorName,
     },
-    /// A node does not know the statements of SQL, stateful modules, or the own fields of a source.
-    #[error("node {0} runs an older version; upgrade all nodes first")]
-    OlderNode(NodeId),
+    /// A node does not know a feature of the request.
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
     /// The call needs a processor with an aggregate.
     #[error("processor {0} has no aggregate, so it has no state that can be queried")]
     Stateless(ProcessorName),

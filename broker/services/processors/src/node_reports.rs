@@ -10,10 +10,9 @@ use futures_util::future::join_all;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::{LogPage, ModuleStats, ModuleVersion};
 use levada_model::{
-    ClusterError, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits,
+    ClusterError, Feature, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits,
 };
 use levada_peers::PeerCall;
-use levada_replication::RELEASE_5_LEVEL;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -137,7 +136,7 @@ impl NodeReports {
 
     fn for_all_nodes(&self, version: VersionName) -> VersionName {
         match version {
-            VersionName::Named(_, digest) if self.engine.image().nodes.first_below(RELEASE_5_LEVEL).is_some() => {
+            VersionName::Named(_, digest) if !self.engine.image().nodes.has(Feature::NamedModuleReports) => {
                 VersionName::Unnamed(digest)
             }
             version => version,

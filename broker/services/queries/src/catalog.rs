@@ -10,10 +10,9 @@ use std::sync::Arc;
 use levada_engine::EngineHandle;
 use levada_metadata::Image;
 use levada_model::{
-    DecodedSchemas, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource, SchemaId,
-    SchemaType, Subject, TopicConfig, TopicName,
+    DecodedSchemas, Feature, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource,
+    SchemaId, SchemaType, Subject, TopicConfig, TopicName,
 };
-use levada_replication::RELEASE_5_LEVEL;
 use levada_sql::plan::{
     self, Declaration, FunctionDeclaration, NamedSchema, ObjectKind, Plan, SchemaFacts, Settings, TopicFacts,
 };
@@ -243,7 +242,7 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn has_connect_types(&self) -> bool {
-        self.image.nodes.feature_level() >= RELEASE_5_LEVEL
+        self.image.nodes.has(Feature::ConnectTypes)
     }
 
     fn schema(&self, topic: &str, part: RecordPart, named: &NamedSchema) -> Result<Option<SchemaFacts>, String> {

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use levada_api::SqlRequest;
 use levada_engine::EngineHandle;
-use levada_model::Principal;
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, Principal};
 use levada_sql::SqlError;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
@@ -103,7 +102,7 @@ impl PlanJob {
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,
             sampled_fields: &fields,
-            has_older_node: engine.image().nodes.feature_level() < RELEASE_4_LEVEL,
+            has_older_node: !engine.image().nodes.has(Feature::RowOptions),
         };
         let mut planned = catalog::plan(&engine, &who, &statement, &settings)?;
         // `SET` does not apply to a bounded query, which would have no row after `latest`.

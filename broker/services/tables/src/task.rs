@@ -12,11 +12,10 @@ use levada_engine::{EngineHandle, TableColumns, Topic, Wanted, value_versions, w
 use levada_iceberg::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{
-    DecodedSchemas, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig, TopicId,
-    TopicName,
+    DecodedSchemas, Feature, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig,
+    TopicId, TopicName,
 };
 use levada_object_store::{STORE_BACKOFF, names};
-use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::{boxed, random_id};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -45,7 +44,7 @@ pub(crate) struct Task {
     memory: Memory,
     name: TopicName,
     id: TopicId,
-    /// The settings, with the version of the topic that has them, and whether all nodes had [`RELEASE_4_LEVEL`].
+    /// The settings, with the version of the topic that has them, and whether all nodes had [`Feature::TableColumnForms`].
     config: Option<((u64, bool), Arc<TableConfig>)>,
     /// `schema.decode` in that version.
     decoded: DecodedSchemas,
@@ -179,7 +178,7 @@ impl Task {
             return Err(TaskError::TakenOver);
         }
         // An older node can take the task over. It must read the manifests, and find the same columns in the schema.
-        let is_upgraded = all.nodes.feature_level() >= RELEASE_4_LEVEL;
+        let is_upgraded = all.nodes.has(Feature::TableColumnForms);
         if self.config.as_ref().is_none_or(|(read_for, _)| *read_for != (image.version, is_upgraded)) {
             let config = TopicConfig::new(&image.config).map_err(|error| TaskError::Node(error.to_string()))?;
             (self.decoded, self.columns) = (config.schema_decode, None);
@@ -216,7 +215,7 @@ impl Task {
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
     async fn set_columns(&mut self, Turn { config, folder, .. }: &Turn, table: &mut Table) {
         // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's types.
-        let has_older_node = self.engine.image().nodes.feature_level() < RELEASE_5_LEVEL;
+        let has_older_node = !self.engine.image().nodes.has(Feature::ConnectTypes);
         if !config.follows_subject {
             return table.set_schema(&if has_older_node {
                 config.schema.without_dates()

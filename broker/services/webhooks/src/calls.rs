@@ -7,14 +7,13 @@ use levada_api::{PutWebhook, SecretText, Webhook, WebhookFailure};
 use levada_engine::QueueError;
 use levada_metadata::{Command, Image, WebhookImage};
 use levada_model::limits::WEBHOOKS_MAX;
-use levada_model::{GroupName, Operation, Principal, Resource, ShareUse, TopicName, check_share};
+use levada_model::{Feature, GroupName, Operation, Principal, Resource, ShareUse, TopicName, check_share};
 use levada_processors::{ProcessorError, RecordSteps};
-use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::boxed;
 
 use crate::addresses::Responses;
 use crate::client::check_url;
-use crate::document::{describe, level_15_field, origin_of, to_image};
+use crate::document::{describe, features_of, origin_of, to_image};
 use crate::error::WebhookError;
 use crate::permissions::{check_owner, check_permissions};
 use crate::service::{ReadWebhookError, WebhookService};
@@ -39,20 +38,16 @@ impl WebhookService {
         let engine = &self.senders.engine;
         engine.access().authorize(who, Operation::Alter, Resource::Group(queue))?;
         engine.catch_up().await.map_err(ProcessorError::from)?;
-        if engine.image().nodes.first_below(RELEASE_4_LEVEL).is_some() {
-            return Err(QueueError::OlderNode.into());
-        }
+        engine.image().nodes.require(Feature::Webhooks).map_err(QueueError::from)?;
         loop {
             let topic = self.topic_of(queue).await?;
             let image = engine.image();
             let old = image.webhooks.get(queue);
             let (webhook, url) =
                 to_image(&document, old.map(|old| &**old), (who.without_login(), topic), engine.now())?;
-            if let Some((node, (field, feature))) =
-                image.nodes.first_below(RELEASE_5_LEVEL).zip(level_15_field(&webhook))
-            {
-                let reason = format!("the version of node {node} cannot {feature}; upgrade it first");
-                return Err(WebhookError::Document(vec![(field.to_owned(), reason)]));
+            for (field, feature) in features_of(&webhook) {
+                let known = image.nodes.require(feature);
+                known.map_err(|older| WebhookError::Document(vec![(field.to_owned(), older.to_string())]))?;
             }
             check_permissions(queue, &webhook, &|operation, resource| {
                 engine.access().authorize(who, operation, resource)

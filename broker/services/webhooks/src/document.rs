@@ -12,7 +12,7 @@ use levada_model::limits::{
     WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_CONCURRENCY_MAX, WEBHOOK_TEXT_BYTES_MAX, WEBHOOK_TIMEOUT_MS_DEFAULT,
     WEBHOOK_TIMEOUT_MS_MAX,
 };
-use levada_model::{GroupName, Principal, Timestamp, TopicName};
+use levada_model::{Feature, GroupName, Principal, Timestamp, TopicName};
 use levada_processors::to_steps;
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
@@ -95,16 +95,17 @@ pub(crate) fn to_image(
     Ok((webhook, url))
 }
 
-/// The first field that needs feature level 15, and what older nodes cannot do.
-pub(crate) fn level_15_field(webhook: &WebhookImage) -> Option<(&'static str, &'static str)> {
-    let mut names = webhook.headers.keys();
+/// The fields that need a feature of their own, each as a JSON pointer.
+pub(crate) fn features_of(webhook: &WebhookImage) -> Vec<(&'static str, Feature)> {
+    let mut features = Vec::new();
     if webhook.replies.is_some() {
-        Some(("/reply_topic", "store replies"))
-    } else if names.any(|name| ["content-type", "user-agent"].iter().any(|own| name.eq_ignore_ascii_case(own))) {
-        Some(("/headers", "send your Content-Type or User-Agent"))
-    } else {
-        None
+        features.push(("/reply_topic", Feature::WebhookReplies));
     }
+    let mut names = webhook.headers.keys();
+    if names.any(|name| ["content-type", "user-agent"].iter().any(|own| name.eq_ignore_ascii_case(own))) {
+        features.push(("/headers", Feature::WebhookHeaders));
+    }
+    features
 }
 
 /// The row as responses show it, without a secret and a last error.

@@ -8,9 +8,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
 use levada_engine::{Acknowledge, EngineHandle, QueueError, QueueScope, Receive, Received, ReceivedPart};
-use levada_model::GroupName;
 use levada_model::limits::READ_BYTES_DEFAULT;
-use levada_replication::RELEASE_5_LEVEL;
+use levada_model::{Feature, GroupName};
 use levada_threads::spawn_task;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -131,7 +130,7 @@ impl Intake {
             lock: None,
             accept: Vec::new(),
         };
-        let scope = if engine.image().nodes.feature_level() >= RELEASE_5_LEVEL {
+        let scope = if engine.image().nodes.has(Feature::QueueScopes) {
             context.status.lock().pace.scope(self.lane)
         } else {
             QueueScope::Topic

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_api::SqlAggregate;
 use levada_extension::Aggregator;
-use levada_model::json;
+use levada_model::{Needs, json};
 
 use super::aggregator::SqlAggregator;
 use super::call::AggregateCall;
@@ -16,7 +16,7 @@ use crate::error::{Span, SqlError};
 use crate::expression::Bound;
 use crate::functions;
 use crate::rows::RowDecoder;
-use crate::syntax::{self, Expr, ExprKind, Name, SelectItem};
+use crate::syntax::{Expr, ExprKind, Name, PartParser, SelectItem};
 use crate::types::Type;
 
 /// The aggregation of a query, with its aggregates inside the expressions.
@@ -99,12 +99,13 @@ impl AggregatePlan {
     /// # Errors
     /// With a span in the text of the wrong field.
     pub fn of_document(sql: &SqlAggregate, is_windowed: bool) -> Result<Self, SqlError> {
-        let definitions = syntax::parse_columns(&sql.input)?;
+        let mut needs = Needs::default();
+        let definitions = PartParser(&mut needs).columns(&sql.input)?;
         let keys = definitions.iter().filter(|column| column.role.is_key());
         let keys: Vec<_> = keys.map(|column| column.name.text.clone()).collect();
         let input: Vec<_> = definitions.into_iter().map(|column| (column.name.text, column.sql_type)).collect();
         let mut scope = GroupScope::new(&input, &keys, is_windowed, sql.subtract)?;
-        for (index, item) in syntax::parse_select_list(&sql.calls)?.iter().enumerate() {
+        for (index, item) in PartParser(&mut needs).select_list(&sql.calls)?.iter().enumerate() {
             let (name, call) = named_value(item, index)?;
             let slot = scope.built_in_call(call)?;
             let slot =
@@ -112,19 +113,19 @@ impl AggregatePlan {
             scope.named.push((name, slot));
         }
         if let Some(call) = &sql.module {
-            let arguments = syntax::parse_expressions(&call.arguments)?;
+            let arguments = PartParser(&mut needs).expressions(&call.arguments)?;
             let arguments = arguments.iter().map(|argument| scope.module_argument(argument, None));
             let arguments = arguments.collect::<Result<_, _>>()?;
             scope.set_module(ModuleCall {
                 text: call.column.clone(),
                 arguments,
-                returns: syntax::parse_type(&call.returns)?,
+                returns: PartParser(&mut needs).sql_type(&call.returns)?,
             });
             scope.named.push((call.column.clone(), Slot::Module));
         }
         scope.has_all_calls = true;
         let columns = match &sql.columns {
-            Some(columns) => syntax::parse_select_list(columns)?,
+            Some(columns) => PartParser(&mut needs).select_list(columns)?,
             None => {
                 let names = keys.iter().chain(scope.named.iter().map(|(name, _)| name));
                 names
@@ -132,7 +133,15 @@ impl AggregatePlan {
                     .collect()
             }
         };
-        scope.finish(&columns, sql.having.as_deref().map(syntax::parse_expression).transpose()?.as_ref())
+        let having = sql.having.as_deref().map(|having| PartParser(&mut needs).expression(having)).transpose()?;
+        scope.note_needs(needs);
+        scope.finish(&columns, having.as_ref())
+    }
+
+    /// The features of its SQL.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        self.0.input.decoder.needs
     }
 
     /// The names and types of the result.
@@ -319,6 +328,10 @@ impl<'a> GroupScope<'a> {
 }
 
 impl Scope for GroupScope<'_> {
+    fn note_needs(&mut self, needs: Needs) {
+        self.input.decoder.needs.merge(needs);
+    }
+
     // An aggregate may be in a lambda: its arguments do not see the lambda's variables.
     fn resolve(&mut self, expr: &Expr, _: bool) -> Result<Option<(usize, Type)>, SqlError> {
         if let ExprKind::Column { source: None, name } = &expr.kind {

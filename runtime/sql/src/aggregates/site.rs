@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use levada_model::Feature;
+
 use super::call::{AggregateCall, Ending, Item, KEYED_FIELDS, ListCall, Nulls, Output, Parts};
 use super::list::{Keep, ListRule, Order, Total};
 use super::split::{Cut, Fraction, Split};
@@ -12,7 +14,6 @@ use crate::expression::Bound;
 use crate::faults::excerpt;
 use crate::functions::{self, Aggregate, Statistic};
 use crate::limits::SQL_COLLECTED_VALUES_MAX;
-use crate::newer;
 use crate::syntax::{AggregateClauses, Expr, ExprKind, Name, SortOrder};
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 use crate::value::Value;
@@ -39,9 +40,11 @@ pub(super) fn bind_call(
     layout: &mut Layout,
 ) -> Result<AggregateCall, SqlError> {
     let ExprKind::Call { name, arguments, clauses } = &call.kind else { unreachable!("only a call has a function") };
-    if clauses.is_some() || !functions::is_of_first_release(&name.text) {
-        newer::note();
+    let mut needs = functions::needs_of(name);
+    if clauses.is_some() {
+        needs.add(Feature::SqlFunctions);
     }
+    scope.note_needs(needs);
     let clauses = &clauses.as_deref().cloned().unwrap_or_default();
     let filter = clauses.filter.as_ref().map(|filter| bind_as(filter, &Type::Boolean, scope)).transpose()?;
     let (argument, parts, ty) = CallSite { function, call, name, arguments, clauses, scope, layout }.check()?;

@@ -20,7 +20,6 @@ use serde_json::{Value as Json, json};
 use super::{AggregateModule, AggregatePlan, AggregateQuery, SqlAggregator};
 use crate::faults::Faults;
 use crate::functions::{FunctionKind, functions};
-use crate::newer::with_newer_sql;
 use crate::syntax::{parse_expression, parse_select_list};
 use crate::types::Type;
 
@@ -303,7 +302,8 @@ fn a_percentile_and_an_ordered_list_keep_their_format() {
 #[test]
 fn only_new_aggregates_and_clauses_need_a_newer_node() {
     let calls = ["COUNT(DISTINCT x), STDDEV_SAMP(x)", "STDDEV(x)", "MEDIAN(x)", "COUNT(*) FILTER (WHERE x > 1)"];
-    assert_eq!(calls.map(|calls| with_newer_sql(|| aggregator("INT", calls, false)).1), [false, true, true, true]);
+    let needs = calls.map(|calls| plan(json!({"input": "x INT", "calls": calls})).needs().newest());
+    assert_eq!(needs.map(|feature| feature.is_some()), [false, true, true, true]);
 }
 
 #[test]

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::mem;
 use std::slice::from_ref;
 
+use levada_model::Feature;
+
 use super::conditions::extreme_of;
 use super::prepared::Prepared;
 use super::{Code, FunctionInfo, check_bytes, expect_types};
@@ -14,7 +16,6 @@ use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::expression::{Bound, Node};
 use crate::faults::Faults;
-use crate::newer;
 use crate::syntax::Operator;
 use crate::time_order::warn_of_text_order;
 use crate::types::Type;
@@ -163,7 +164,7 @@ impl ElementTest {
                 call.operands[1].bound = test.other;
                 conversion = test.conversion;
                 if ty.is_time() {
-                    newer::note_newest();
+                    call.needs.add(Feature::TimesInJsonArrays);
                 }
             }
             (Type::Null, _) => (),

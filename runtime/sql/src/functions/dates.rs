@@ -4,6 +4,7 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
+use levada_model::Feature;
 
 use super::prepared::Prepared;
 use super::times::zone;
@@ -12,7 +13,6 @@ use crate::calendar::{DAY_MS, Interval, UNKNOWN_UNIT, civil, from_local, to_loca
 use crate::call::{Call, Function};
 use crate::error::SqlError;
 use crate::intervals::{self, INTERVAL, shifted};
-use crate::newer;
 use crate::syntax::UNITS;
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
@@ -421,7 +421,7 @@ fn unit(call: &mut Call<'_>) -> Result<Prepared<Interval>, SqlError> {
             .iter()
             .any(|(name, _)| name.trim_end_matches('S').eq_ignore_ascii_case(word.trim_end_matches(['S', 's'])))
     {
-        newer::note();
+        call.needs.add(Feature::SqlFunctions);
     }
     Prepared::new(call, 0, "the unit is unknown", |word| Interval::of_unit(word).ok_or_else(|| UNKNOWN_UNIT.to_owned()))
 }

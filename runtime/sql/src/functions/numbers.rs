@@ -2,13 +2,14 @@
 
 use std::f64::consts::PI;
 
+use levada_model::Feature;
+
 use super::prepared::Prepared;
 use super::{Code, FunctionInfo, expect_types};
 use crate::arithmetic;
 use crate::call::{Call, Function};
 use crate::error::SqlError;
 use crate::intervals::INTERVAL;
-use crate::newer;
 use crate::operators::expect_numbers;
 use crate::scaled::{Rounding, Scaled};
 use crate::syntax::Operator;
@@ -164,7 +165,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
 
 fn abs(call: &mut Call<'_>) -> Result<Function, SqlError> {
     if call.operands[0].is_interval() {
-        newer::note();
+        call.needs.add(Feature::SqlIntervals);
         return Ok(Function::new(INTERVAL.clone(), |args| {
             let interval = args.interval(0)?;
             Ok(interval.repeated(interval.total_ms()?.signum())?.value())

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use levada_model::Feature;
 use memchr::memmem;
 
 use super::{Code, FunctionInfo, MANY, check_bytes, expect_types, spend_search};
 use crate::call::{Arguments, Call, Function};
 use crate::error::SqlError;
-use crate::newer;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -322,7 +322,7 @@ fn substring(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn concat(call: &mut Call<'_>, has_separator: bool) -> Result<Function, SqlError> {
     for operand in &mut call.operands {
         if operand.ty().is_number() || operand.ty().is_time() || *operand.ty() == Type::Boolean {
-            newer::note();
+            operand.need(Feature::SqlConversions);
             operand.cast(&Type::String)?;
         }
     }

@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use levada_model::Feature;
+
 use super::strings::at_least_zero;
 use super::{Code, FunctionInfo, check_bytes, expect_types, spend_search};
 use crate::call::{Call, Function};
 use crate::error::SqlError;
-use crate::newer;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -140,7 +141,7 @@ enum Ends {
 
 fn trim(call: &mut Call<'_>, ends: Ends) -> Result<Function, SqlError> {
     if call.len() == 2 {
-        newer::note();
+        call.needs.add(Feature::SqlFunctions);
     }
     expect_types(call, 0, &[Type::String, Type::String])?;
     Ok(Function::new(Type::String, move |args| {

@@ -2,7 +2,7 @@
 
 use levada_api::{CallStep, ProcessorStep};
 use levada_extension::{CallBatch, CallRecord, MalformedRecord, Part, SectionWriter, Verdict};
-use levada_model::json;
+use levada_model::{Needs, json};
 
 use super::chain::{Columns, RowChain};
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
@@ -14,7 +14,7 @@ use crate::error::SqlError;
 use crate::faults::{Faults, excerpt};
 use crate::formats::invalid;
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::syntax::{Name, parse_expressions, parse_type};
+use crate::syntax::{Name, PartParser};
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -38,14 +38,20 @@ impl RowCall {
             return Err(invalid(format!("the column {} is there twice: rename one", Name::exact(&call.column))));
         }
         let mut chain = RowChain::of_rows(columns);
-        let list = parse_expressions(&call.arguments)?;
+        let list = PartParser(&mut chain.needs).expressions(&call.arguments)?;
         let list = list.iter().map(|argument| bind(argument, &mut chain)).collect::<Result<_, _>>()?;
         let slots = chain.compute(list);
+        let returns = PartParser(&mut chain.needs).sql_type(&call.returns)?;
         let arguments = chain.into_program(KeyEnd::Dropped, ValueEnd::Arguments(slots), GroupEnd::None);
-        let returns = parse_type(&call.returns)?;
         let mut columns = columns.clone();
         columns.named.push((call.column.clone(), returns.clone()));
         Ok(Self { step, arguments, column: call.column.clone(), returns, columns })
+    }
+
+    /// The features of its SQL.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        self.arguments.needs
     }
 
     /// The columns after it.

@@ -2,13 +2,14 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use levada_model::Feature;
+
 use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::Parser;
 use super::printer::List;
 use super::tree::{Expr, ExprKind};
 use crate::error::SqlError;
-use crate::newer;
 
 /// Which rows an aggregate gets, and in which order.
 #[derive(Clone, Debug, Default)]
@@ -195,7 +196,7 @@ impl Parser<'_> {
     fn null_treatment(&mut self) -> Result<(), SqlError> {
         if self.is_at("RESPECT NULLS OVER") || self.is_at("RESPECT NULLS ) OVER") {
             self.take("RESPECT NULLS");
-            newer::note_newest();
+            self.needs.add(Feature::SqlDefaultWords);
         }
         let remedy = "for the last value that is not NULL, write LATEST_BY_OFFSET(value) OVER (…)";
         self.reject(&[("IGNORE NULLS", ("IGNORE NULLS is", remedy))])

@@ -1,13 +1,13 @@
 //! The grammar of types, and of the columns of a declaration.
 
 use levada_api::echo;
+use levada_model::Feature;
 
 use super::name::Name;
 use super::parser::Parser;
 use super::tree::{ColumnDefinition, ColumnRole};
 use crate::error::SqlError;
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX};
-use crate::newer;
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 
 const PLAIN_TYPES: [(&str, Type); 12] = [
@@ -120,7 +120,7 @@ impl Parser<'_> {
     fn decimal(&mut self) -> Result<Type, SqlError> {
         let start = self.peek().span;
         if !self.take("(") {
-            newer::note();
+            self.needs.add(Feature::SqlSpellings);
             return Ok(DEFAULT_DECIMAL);
         }
         let precision = self.whole_number()?;

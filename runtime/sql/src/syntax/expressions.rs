@@ -1,5 +1,7 @@
 //! The grammar of expressions, by precedence climbing. Another spelling of a form, such as `::`, gives the tree of that form.
 
+use levada_model::Feature;
+
 use super::calls::AggregateClauses;
 use super::lexer::{Token, TokenKind};
 use super::name::Name;
@@ -7,7 +9,6 @@ use super::parser::Parser;
 use super::tree::{Expr, ExprKind, Operator, Precedence};
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_DEPTH_MAX, SQL_PATTERNS_MAX};
-use crate::newer;
 use crate::types::Type;
 
 const OPERATORS: [(&str, Operator); 13] = [
@@ -142,7 +143,7 @@ impl Parser<'_> {
         if !matches!(kind, TokenKind::String | TokenKind::Number) {
             return Ok(ExprKind::Field { value, name: self.member()? });
         }
-        newer::note();
+        self.needs.add(Feature::SqlSpellings);
         if kind == TokenKind::Number {
             let position = ExprKind::Number(self.whole_number()?.saturating_add(1).to_string());
             return Ok(ExprKind::Index { value, index: Expr { kind: position, span }.into() });
@@ -309,7 +310,7 @@ impl Parser<'_> {
         match self.peek().kind {
             TokenKind::Number => Ok(ExprKind::Number(format!("{sign}{}", self.advance().text))),
             _ if sign.is_empty() => {
-                newer::note();
+                self.needs.add(Feature::SqlSpellings);
                 Ok(self.operators(Precedence::Negate)?.kind)
             }
             _ => Ok(ExprKind::Negate(self.operators(Precedence::Negate)?.into())),
@@ -325,7 +326,7 @@ impl Parser<'_> {
         let name = self.name()?;
         let is_moment = name.is("TIMESTAMPTZ") && self.peek().kind == TokenKind::String;
         if is_moment || (name.is("TIMESTAMP") && self.take("WITH TIME ZONE")) {
-            newer::note();
+            self.needs.add(Feature::SqlSpellings);
             return Ok(ExprKind::Cast { value: self.operand()?.into(), to: Type::Timestamp });
         }
         let types = [("TIMESTAMP", Type::Timestamp), ("DATE", Type::Date), ("TIME", Type::Time)];
@@ -390,7 +391,7 @@ impl Parser<'_> {
         if name.is("COUNT") && self.is_at("* )") {
             self.advance();
         } else if self.take_all() {
-            newer::note_newest();
+            self.needs.add(Feature::SqlDefaultWords);
         } else if self.take("DISTINCT") {
             match name.is("COUNT") {
                 true => "COUNT_DISTINCT".clone_into(&mut name.text),

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use levada_api::echo;
+use levada_model::Needs;
 
 use super::lexer::{Token, TokenKind, tokens};
 use super::name::{Name, closest, is_reserved};
@@ -38,6 +39,8 @@ pub(super) struct Parser<'a> {
     pub(super) queries: usize,
     /// The queries of `WITH` that a source can name, the innermost last.
     pub(super) named: Vec<NamedQuery>,
+    /// The features of the spellings so far. The tree does not show them.
+    pub(super) needs: Needs,
 }
 
 /// Parses one part of the grammar.
@@ -68,6 +71,7 @@ impl<'a> Parser<'a> {
             depth: 0,
             queries: 0,
             named: Vec::new(),
+            needs: Needs::default(),
         })
     }
 
@@ -81,16 +85,18 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a text that has nothing else.
-    pub(super) fn whole<T>(text: &'a str, rule: Rule<'a, T>) -> Result<T, SqlError> {
+    pub(super) fn whole<T>(text: &'a str, rule: Rule<'a, T>, needs: &mut Needs) -> Result<T, SqlError> {
         let mut parser = Self::new(text)?;
         let parsed = rule(&mut parser)?;
+        needs.merge(parser.needs);
         if parser.is_at_end() { Ok(parsed) } else { Err(parser.unexpected("the end")) }
     }
 
     /// Parses a text that is empty, or a list with an item for each column.
-    pub(super) fn whole_list<T>(text: &'a str, rule: Rule<'a, T>) -> Result<Vec<T>, SqlError> {
+    pub(super) fn whole_list<T>(text: &'a str, rule: Rule<'a, T>, needs: &mut Needs) -> Result<Vec<T>, SqlError> {
         let mut parser = Self::new(text)?;
         let list = if parser.is_at_end() { Vec::new() } else { parser.short_list(rule)? };
+        needs.merge(parser.needs);
         if parser.is_at_end() { Ok(list) } else { Err(parser.unexpected("a comma or the end")) }
     }
 

@@ -2,12 +2,13 @@
 //!
 //! Without its word, such a name is that of a plain call, perhaps of a declared function.
 
+use levada_model::Feature;
+
 use super::lexer::TokenKind;
 use super::name::is_reserved;
 use super::parser::Parser;
 use super::tree::{Expr, ExprKind};
 use crate::error::{Span, SqlError};
-use crate::newer;
 
 /// Each name, with a word that only this form has among its arguments.
 const WORDED_CALLS: [(&str, &str); 7] = [
@@ -25,7 +26,7 @@ impl Parser<'_> {
     pub(super) fn take_newer(&mut self, phrase: &str) -> bool {
         let is_there = self.take(phrase);
         if is_there {
-            newer::note();
+            self.needs.add(Feature::SqlSpellings);
         }
         is_there
     }
@@ -39,7 +40,7 @@ impl Parser<'_> {
     }
 
     pub(super) fn worded_call(&mut self) -> Result<ExprKind, SqlError> {
-        newer::note();
+        self.needs.add(Feature::SqlSpellings);
         let name = self.advance();
         self.advance();
         let rule = match &*name.text.to_ascii_uppercase() {
@@ -112,5 +113,26 @@ impl Parser<'_> {
         let first = self.peek().span;
         let to = Expr { kind: ExprKind::String(self.sql_type()?.to_string()), span: self.since(first) };
         Ok(Expr::call("TRY_CAST", vec![value, to], start).kind)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_words_of_other_spellings_stay_names() {
+        for items in [
+            "interval, interval day, interval - 5 day, interval-5 day, interval(a), CASE WHEN a THEN interval END day",
+            "interval -5 day, a + interval -5 day",
+            "a ilike, ilike, a at, left, position, extract, try_cast, timestamptz, unknown, a ilike",
+            "position(a NOT IN (1)), trim(both), extract(a IS DISTINCT FROM b), substring(a->from, for)",
+            "substring(CASE for WHEN a THEN for END, 1)",
+        ] {
+            let text = format!("SELECT {items} FROM t");
+            let mut parser = Parser::new(&text).expect("it is short");
+            assert_eq!(parser.statements().err(), None, "{items}");
+            assert_eq!(parser.needs.newest(), None, "{items}");
+        }
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use levada_model::Needs;
+
 use super::columns::checked;
 use super::lexer::TokenKind;
 use super::name::Name;
@@ -273,7 +275,7 @@ impl Statement {
 impl Property {
     /// Its value as a duration in milliseconds, such as `'5 MINUTES'`.
     pub(crate) fn duration_ms(&self) -> Result<u64, SqlError> {
-        Parser::whole(&self.value, Parser::duration).map_err(|_| {
+        Parser::whole(&self.value, Parser::duration, &mut Needs::default()).map_err(|_| {
             SqlError::invalid(self.span, format!("invalid {}: expected a duration, such as '5 MINUTES'", self.name))
         })
     }

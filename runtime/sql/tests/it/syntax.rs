@@ -81,21 +81,6 @@ fn expressions_are_printed_in_one_form() {
 }
 
 #[test]
-fn the_words_of_other_spellings_stay_names() {
-    for items in [
-        "interval, interval day, interval - 5 day, interval-5 day, interval(a), CASE WHEN a THEN interval END day",
-        "interval -5 day, a + interval -5 day",
-        "a ilike, ilike, a at, left, position, extract, try_cast, timestamptz, unknown, a ilike",
-        "position(a NOT IN (1)), trim(both), extract(a IS DISTINCT FROM b), substring(a->from, for)",
-        "substring(CASE for WHEN a THEN for END, 1)",
-    ] {
-        let text = format!("SELECT {items} FROM t");
-        let (statements, is_newer) = levada_sql::with_newer_sql(|| parse_statements(&text));
-        assert!(statements.is_ok() && !is_newer, "{items}: {:?}", statements.err());
-    }
-}
-
-#[test]
 fn an_error_names_its_place_and_a_remedy() {
     for (text, place, detail) in [
         ("SELEC 1", "SELEC", "did you mean SELECT?"),

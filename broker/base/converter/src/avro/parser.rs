@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{ConnectType, Number, json};
+use levada_model::{ConnectType, Feature, Number, json};
 
 use super::Avro;
 use super::document::{Attributes, Json, fingerprint};
@@ -38,7 +38,7 @@ struct Parser {
     place: String,
     size_bytes: usize,
     warnings: Vec<String>,
-    newer_syntax: Option<&'static str>,
+    newer_syntax: Option<Feature>,
 }
 
 /// Where a type stands in its text.
@@ -181,7 +181,7 @@ impl Parser {
         self.count(error.0.len())?;
         let id = self.add_unfinished(&full)?;
         self.awaited.insert(full.clone(), (id, error));
-        self.newer_syntax = Some("a type that is used before its definition");
+        self.newer_syntax = Some(Feature::LooseAvroTypes);
         *name = full;
         Ok(id)
     }
@@ -232,7 +232,7 @@ impl Parser {
             ));
         }
         if is_repeated {
-            self.newer_syntax = Some("a type that is defined twice");
+            self.newer_syntax = Some(Feature::LooseAvroTypes);
         }
         self.definitions.insert(full, fingerprint);
         self.place = outer_place;

@@ -18,7 +18,7 @@ use thiserror::Error;
 pub use queue::{OffsetReset, QueueConfig};
 pub use stored::{TableConfig, TierConfig};
 
-use crate::{DecodedSchemas, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, limits};
+use crate::{DecodedSchemas, Feature, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, limits};
 
 /// Why a configuration was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -466,10 +466,14 @@ impl ConfigKey {
         Self::named(name).is_some() || KafkaSetting::named(name).is_some()
     }
 
-    /// Whether versions without a schema registry reject a setting of this name.
+    /// The feature without which a node rejects each value of this setting.
     #[must_use]
-    pub fn needs_schemas_level(name: &str) -> bool {
-        name.starts_with("schema.") || name == "iceberg.columns"
+    pub fn feature_of(name: &str) -> Option<Feature> {
+        match name {
+            WireFormat::SETTING => Some(Feature::WireFormat),
+            "iceberg.columns" => Some(Feature::Schemas),
+            _ => name.starts_with("schema.").then_some(Feature::Schemas),
+        }
     }
 
     /// The value in use on a single node if the setting is not set.

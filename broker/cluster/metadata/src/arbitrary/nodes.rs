@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use levada_model::{DirectoryId, Incarnation, NodeId, Offset, PartitionIndex, RegistrationId};
-use levada_replication::{FEATURE_LEVEL, IsrProposal, NodeDetails, ReplicaChange, RowChange};
+use levada_model::{
+    DirectoryId, FEATURE_LEVEL, FeatureLevel, Incarnation, NodeId, Offset, PartitionIndex, RegistrationId,
+};
+use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use uuid::Uuid;
 
 use super::draw::{Draw, one_of};
@@ -20,7 +22,7 @@ impl Draw<'_> {
     }
 
     pub(super) fn details(&mut self) -> NodeDetails {
-        let feature_level = FEATURE_LEVEL - u32::from(self.one_in(8));
+        let feature_level = FeatureLevel::new(FEATURE_LEVEL - u32::from(self.one_in(8)));
         NodeDetails { rack: self.maybe(Self::text), feature_level, ..NodeDetails::default() }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_metadata::{Applied, Command, Image, NodeRefusal, PartitionImage, Refusal, Registration};
 use levada_model::{
-    ClusterId, DirectoryId, Incarnation, LeaderEpoch, NodeId, RegistrationId, TopicId, TopicName, limits,
+    ClusterId, DirectoryId, FeatureLevel, Incarnation, LeaderEpoch, NodeId, RegistrationId, TopicId, TopicName, limits,
 };
 use levada_replication::NodeDetails;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ fn name() -> TopicName {
 }
 
 fn add(image: &mut Image, directory: u32, feature_level: u32) -> Result<Applied, Refusal> {
-    let details = NodeDetails { feature_level, ..NodeDetails::default() };
+    let details = NodeDetails { feature_level: FeatureLevel::new(feature_level), ..NodeDetails::default() };
     image.apply(&Command::AddNode { directory: DirectoryId(Uuid::from_u128(directory.into())), details })
 }
 
@@ -27,7 +27,7 @@ fn register(image: &mut Image, node: u32, incarnation: u64, copy: u64) -> Result
         node: NodeId(node),
         incarnation: Incarnation(incarnation),
         id: RegistrationId(Uuid::from_u64_pair(incarnation, copy)),
-        details: NodeDetails { feature_level: 1, ..NodeDetails::default() },
+        details: NodeDetails { feature_level: FeatureLevel::new(1), ..NodeDetails::default() },
         kept: false,
     }))
 }

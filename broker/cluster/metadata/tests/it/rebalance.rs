@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use levada_metadata::{Command, Image, RebalanceChange, RebalanceState, Registration};
-use levada_model::{DirectoryId, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicId, TopicName, limits};
-use levada_replication::{FEATURE_LEVEL, IsrProposal, NodeDetails, ReplicaChange, RowChange};
+use levada_model::{
+    DirectoryId, FEATURE_LEVEL, FeatureLevel, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicId, TopicName,
+    limits,
+};
+use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -23,7 +26,7 @@ fn apply(image: &mut Image, command: &Command) {
 
 fn join(image: &mut Image, count: u32, feature_level: u32) {
     for node in (image.nodes.0.len() as u32 + 1..).take(count as usize) {
-        let details = NodeDetails { feature_level, ..NodeDetails::default() };
+        let details = NodeDetails { feature_level: FeatureLevel::new(feature_level), ..NodeDetails::default() };
         let id = Uuid::from_u128(node.into());
         apply(image, &Command::AddNode { directory: DirectoryId(id), details: details.clone() });
         let node = NodeId(node);
@@ -211,7 +214,7 @@ fn obstacles_are_named_only_if_no_wait_removes_them() {
     let node = NodeId(1);
     let incarnation = Incarnation(1);
     let id = RegistrationId(Uuid::max());
-    let details = NodeDetails { feature_level: FEATURE_LEVEL, ..NodeDetails::default() };
+    let details = NodeDetails { feature_level: FeatureLevel::new(FEATURE_LEVEL), ..NodeDetails::default() };
     apply(&mut image, &Command::RegisterNode(Registration { node, incarnation, id, details, kept: true }));
     assert!(image.obstacles().concat().contains("no replica is known to have all records"), "it is an old copy");
 }

@@ -319,8 +319,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":17,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 17 }));
+    let newer = Command::from_bytes(br#"{"format":18,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 18 }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use levada_metadata::{Command, Image, ProcessorSpec, Refusal, StateImage, StateLayout};
-use levada_model::{ModuleName, Principal, ProcessorName, TopicId, TopicName};
+use levada_metadata::{Command, DocumentFeature, Image, ProcessorSpec, Refusal, StateImage, StateLayout};
+use levada_model::{Feature, ModuleName, Principal, ProcessorName, TopicId, TopicName};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -114,7 +114,8 @@ fn each_part_of_sql_needs_the_newest_format_and_names_its_modules() {
         (&json!({ "table": "{}" }), json!({}), Some("/table"), 0),
     ] {
         let spec = spec("a", "b", aggregate, more);
-        assert_eq!((spec.sql_field().as_deref(), spec.modules().count()), (field, modules));
+        assert_eq!(spec.features(), Vec::from_iter(field.map(|field| DocumentFeature::at(Feature::Sql, field))));
+        assert_eq!(spec.modules().count(), modules);
         let command = Command::Audited { entries: Vec::new(), command: Box::new(put("p", spec, layout(1, false))) };
         let stored: Value = serde_json::from_slice(&command.to_bytes()).expect("JSON");
         assert_eq!(stored["format"], if field.is_some() { 7 } else { 6 }, "{field:?}");

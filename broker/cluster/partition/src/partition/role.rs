@@ -8,10 +8,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::{PartitionLog, StorageError};
-use levada_model::{ClusterError, Incarnation, LeaderEpoch, NodeId, Offset};
-use levada_replication::{
-    ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RELEASE_5_LEVEL, RowView, TierMarks,
-};
+use levada_model::{ClusterError, Feature, Incarnation, LeaderEpoch, NodeId, Offset};
+use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierMarks};
 use tokio::time::timeout;
 
 use super::following::Following;
@@ -99,9 +97,9 @@ impl Partition {
         self.announce_role();
         changed?;
         let Some(log) = &mut *log else { return Ok(()) };
-        // Below that level, this node may return to a program that cannot recover such a log.
-        let has_level = assignment.view.nodes.feature_level() >= RELEASE_5_LEVEL;
-        log.allow_unsynced_rolls(has_level && self.page_cache.load(Ordering::Acquire));
+        // Without the feature, this node may return to a program that cannot recover such a log.
+        let is_known = assignment.view.nodes.has(Feature::UnsyncedRolls);
+        log.allow_unsynced_rolls(is_known && self.page_cache.load(Ordering::Acquire));
         if self.leads_in() > led_in && self.directory.fenced().is_none() {
             self.flush(log)?;
         }

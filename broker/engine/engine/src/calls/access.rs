@@ -11,10 +11,9 @@ use levada_access_control::LoginMode;
 use levada_engine_errors::AccessError;
 use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
-use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
+use levada_model::{DenialCause, Denied, Feature, Operation, Principal, Resource, Timestamp};
 use levada_node_context::{ANSWER_WAIT_MAX, CatchUp};
 use levada_peers::PeerCall;
-use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
@@ -146,8 +145,7 @@ impl Engine {
     /// Checks that all nodes know the commands about principals and keys.
     pub(super) async fn check_access_level(&self) -> Result<(), AccessError> {
         self.parts.context.metadata.catch_up().await?;
-        let older = self.parts.context.metadata.image().nodes.first_below(RELEASE_3_LEVEL);
-        older.map_or(Ok(()), |node| Err(AccessError::OlderNode(node)))
+        Ok(self.parts.context.metadata.image().nodes.require(Feature::Logins)?)
     }
 
     /// Returns when all nodes that answer in time have the change, so that a new token works at once at any node.

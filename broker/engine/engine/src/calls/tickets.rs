@@ -12,9 +12,9 @@ use levada_model::limits::{
     TICKET_SUBJECT_BYTES_MAX, TICKET_TOPICS_MAX, TICKET_WRITES_MAX,
 };
 use levada_model::{
-    DenialCause, Denied, Header, Login, Operation, Principal, Record, Resource, TicketRights, TicketSubject, TopicName,
+    DenialCause, Denied, Feature, Header, Login, Operation, Principal, Record, Resource, TicketRights, TicketSubject,
+    TopicName,
 };
-use levada_replication::RELEASE_5_LEVEL;
 use levada_threads::boxed;
 
 use super::credentials::Issued;
@@ -113,10 +113,10 @@ impl Engine {
     /// An older node would ignore the subject, the queries and the writes.
     async fn check_subject_level(&self) -> Result<(), AccessError> {
         let metadata = &self.parts.context.metadata;
-        if metadata.image().nodes.first_below(RELEASE_5_LEVEL).is_some() {
+        if !metadata.image().nodes.has(Feature::PageTickets) {
             metadata.catch_up().await?;
         }
-        metadata.image().nodes.first_below(RELEASE_5_LEVEL).map_or(Ok(()), |node| Err(AccessError::OlderNode(node)))
+        Ok(metadata.image().nodes.require(Feature::PageTickets)?)
     }
 }
 

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use levada_api::DiskState;
 use levada_engine_errors::{AdminError, ClusterError};
 use levada_metadata::{Command, Image, Move, Rebalance, RebalanceChange, RebalancePlan, RebalanceProgress};
-use levada_model::{NodeId, limits};
+use levada_model::{Feature, NodeId, limits};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +62,7 @@ impl ReplicaSizes {
 impl Sizes {
     async fn read(context: &Context, call: ReplicaSizes) -> Self {
         let mut answers = vec![(context.node(), Ok(call.answer(context)))];
-        if context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL {
+        if context.metadata.image().nodes.has(Feature::Rebalances) {
             answers.extend(context.ask_others(&call, ANSWER_WAIT_MAX).await);
         }
         let mut sizes = Self { replicas: BTreeMap::new(), failure: None };
@@ -92,9 +91,7 @@ pub(super) fn full_nodes(context: &Context) -> Vec<NodeId> {
 
 /// Plans a rebalance of this image.
 pub(crate) async fn plan(context: &Context, image: &Arc<Image>) -> Result<RebalancePlan, AdminError> {
-    if let Some(node) = image.nodes.first_below(RELEASE_3_LEVEL) {
-        return Err(AdminError::RebalanceBlocked(format!("node {node} has an older version; upgrade it")));
-    }
+    image.nodes.require(Feature::Rebalances).map_err(|older| AdminError::RebalanceBlocked(older.to_string()))?;
     if let Some(obstacle) = image.rebalance_obstacle() {
         return Err(AdminError::RebalanceBlocked(obstacle));
     }

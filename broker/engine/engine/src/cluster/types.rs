@@ -104,7 +104,7 @@ impl ClusterDescription {
     /// The lowest feature level of all nodes, also of dead ones. A version with a lower level cannot run in the cluster.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
-        self.image.nodes.feature_level()
+        self.image.nodes.feature_level().number()
     }
 
     /// Whether a rebalance runs.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_metadata::{Command, Image};
-use levada_model::{NodeId, limits};
+use levada_model::{Feature, NodeId, limits};
 use levada_node_context::Context;
-use levada_replication::RELEASE_3_LEVEL;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::controller::ROUND_PAUSE;
@@ -24,7 +23,7 @@ pub(crate) async fn run_upkeep(context: Arc<Context>) {
         let image = context.metadata.image();
         // A single node has work here too, if it comes from a larger cluster or from the backup of one.
         let is_in_charge =
-            context.metadata.controller() == Some(context.node()) && image.nodes.feature_level() >= RELEASE_3_LEVEL;
+            context.metadata.controller() == Some(context.node()) && image.nodes.has(Feature::Rebalances);
         let is_waiting = is_in_charge && run_round(&context, &image, &mut joined).await;
         drop(image);
         let changed = changes.wait_for(|count| (*count != Some(seen)).then_some(()));

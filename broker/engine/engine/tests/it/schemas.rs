@@ -14,8 +14,7 @@ use levada_harness::modules::{engine, put};
 use levada_harness::schemas::{OrderForm, Orders, avro_string, framed, register};
 use levada_harness::{Bench, START, create, fetch, me, name, p, produce, record, request, simulate};
 use levada_log::{BatchBuilder, NewBatch};
-use levada_model::{Header, LeaderEpoch, Offset, Record, SchemaType};
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, Header, LeaderEpoch, Offset, Record, SchemaType};
 use serde_json::{Value, json};
 
 use crate::cluster::versions;
@@ -176,12 +175,12 @@ async fn a_small_request_that_would_grow_beyond_the_limit_is_refused() {
 #[test]
 fn the_settings_wait_for_the_upgrade_of_the_last_node() {
     simulate(1, async {
-        let (cluster, level) = versions::start(3, RELEASE_4_LEVEL - 1, 3).await;
+        let (cluster, level) = versions::start(3, Feature::Schemas.level() - 1, 3).await;
         create(&cluster.node(1), "t", 1, &[]).await;
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::Schemas.level(), Ordering::Relaxed);
         for node in [1, 2, 3] {
             let refused = alter(&cluster.node(1), "schema.required", json!("value")).await;
-            assert!(matches!(refused, Err(TopicError::OlderNode { .. })), "{refused:?}");
+            assert!(matches!(refused, Err(TopicError::OlderNode(_))), "{refused:?}");
             versions::upgrade(&cluster, node).await;
             cluster.in_sync().await;
         }

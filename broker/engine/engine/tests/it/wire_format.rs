@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 
 use levada_engine::{AlterTopic, Engine, TopicError};
 use levada_harness::{create, me, name, simulate};
-use levada_model::WireFormat;
-use levada_replication::RELEASE_5_LEVEL;
+use levada_model::{Feature, WireFormat};
 use serde_json::Value;
 
 use crate::cluster::versions;
@@ -21,14 +20,14 @@ async fn alter(engine: &Engine, topic: &str, format: Option<&str>) -> Result<Val
 #[test]
 fn an_older_topic_keeps_its_format_until_it_is_set() {
     simulate(1, async {
-        let (cluster, level) = versions::start(3, RELEASE_5_LEVEL - 1, 3).await;
-        level.store(RELEASE_5_LEVEL, Ordering::Relaxed);
+        let (cluster, level) = versions::start(3, Feature::WireFormat.level() - 1, 3).await;
+        level.store(Feature::WireFormat.level(), Ordering::Relaxed);
         for node in [1, 2, 3] {
             let of_missing = cluster.node(1).wire_format(&me(), &name("missing")).await.expect("it may write");
             assert_eq!(of_missing, WireFormat::Legacy);
             create(&cluster.node(1), &format!("old{node}"), 1, &[]).await;
             let refused = alter(&cluster.node(1), "old1", Some("confluent")).await;
-            assert!(matches!(refused, Err(TopicError::OlderNode { .. })), "{refused:?}");
+            assert!(matches!(refused, Err(TopicError::OlderNode(_))), "{refused:?}");
             versions::upgrade(&cluster, node).await;
             cluster.in_sync().await;
         }

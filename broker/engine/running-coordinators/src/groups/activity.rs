@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use levada_coordinator::{Coordinator, GroupState, GroupView};
-use levada_model::{GroupName, Offset, PartitionIndex, TopicName, limits};
+use levada_model::{Feature, GroupName, Offset, PartitionIndex, TopicName, limits};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
-use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +23,7 @@ const ANSWER_WAIT: Duration = Duration::from_millis(400);
 /// Groups by name, and the number of all groups of their nodes.
 type SelectedGroups = (BTreeMap<GroupName, GroupActivity>, u64);
 
-/// Asks a node below [`RELEASE_3_LEVEL`] for all groups that it coordinates.
+/// Asks a node without [`Feature::NodeReports`] for all groups that it coordinates.
 #[derive(Serialize, Deserialize)]
 pub struct ReadGroupActivity;
 
@@ -93,7 +92,7 @@ impl Groups {
     #[boxed]
     pub async fn activity(&self, selection: &GroupSelection) -> SelectedGroups {
         let (mut all, mut count) = self.activity_here(selection);
-        let answers: Vec<_> = if self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL {
+        let answers: Vec<_> = if self.context.metadata.image().nodes.has(Feature::NodeReports) {
             self.context
                 .ask_others(selection, ANSWER_WAIT)
                 .await

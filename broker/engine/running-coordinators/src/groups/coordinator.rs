@@ -97,7 +97,7 @@ coordinator_calls! {
     Repeatable SessionTimeout = session_timeout(group: GroupName) -> Option<u64>;
     Gathered ConfiguredGroups = configured_groups() -> Vec<GroupName>;
 
-    // From `RELEASE_4_LEVEL` on.
+    // These need `Feature::Queues`.
     OncePerEpoch PutQueue = put_queue(queue: GroupName, new: NewQueue, config: QueueConfig, start: QueueStart)
         -> QueueResult<bool>;
     OncePerEpoch ConfigureQueue = configure_queue(
@@ -125,7 +125,7 @@ coordinator_calls! {
     ) -> QueueResult<Option<ShareAssignment>>;
     Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>;
 
-    // From `RELEASE_5_LEVEL` on.
+    // This needs `Feature::WorkOwners`.
     OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
         queue: GroupName, owner: QueueOwner, known: QueueConfig, config: QueueConfig, dry_run: bool
     ) -> QueueResult<bool>;
@@ -215,7 +215,7 @@ impl GroupCoordinator {
         Ok(self.read_durable(Coordinator::groups).await?)
     }
 
-    /// From [`RELEASE_3_LEVEL`](levada_replication::RELEASE_3_LEVEL) on.
+    /// Needs `Feature::GroupPages`.
     async fn summaries_after(&self, after: Option<GroupName>, count: usize) -> Result<Vec<GroupSummary>, GroupError> {
         Ok(self.read_durable(|machine| machine.groups_after(after.as_ref(), count)).await?)
     }

@@ -9,9 +9,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_api::ForecastState;
 use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading};
-use levada_model::{GroupName, NodeId, PartitionIndex, TopicName};
+use levada_model::{Feature, GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
-use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::boxed;
 use tokio::time::timeout;
 
@@ -149,7 +148,7 @@ impl Groups {
     }
 
     fn has_forecasts(&self) -> bool {
-        self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
+        self.context.metadata.image().nodes.has(Feature::NodeReports)
     }
 
     /// Takes the outlooks of one reader. Without one, the lag counts up to the last end that this node knows.

@@ -3,8 +3,7 @@
 
 use levada_coordinator::GroupSummary;
 use levada_engine_errors::GroupError;
-use levada_model::{GroupName, limits};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, GroupName, limits};
 use levada_threads::boxed;
 
 use super::{GroupKind, Groups};
@@ -27,7 +26,7 @@ impl Groups {
         is_visible: &(dyn Fn(&GroupName) -> bool + Sync),
     ) -> Result<Vec<GroupSummary>, GroupError> {
         let page = page_of(after, limit, name_of, is_visible, |after, count| async move {
-            if self.context.metadata.image().nodes.feature_level() < RELEASE_3_LEVEL {
+            if !self.context.metadata.image().nodes.has(Feature::GroupPages) {
                 return Ok((self.shards.summaries().await?.concat().await?, None));
             }
             first_of_all(self.shards.summaries_after(after, count).await?, count, name_of).await

@@ -4,8 +4,7 @@ use std::ops::RangeInclusive;
 
 use levada_coordinator::CONFIGURED_GROUPS_MAX;
 use levada_engine_errors::GroupError;
-use levada_model::{GroupName, limits};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, GroupName, OlderNode, limits};
 use levada_threads::boxed;
 use thiserror::Error;
 
@@ -31,9 +30,9 @@ pub enum GroupSettingError {
     /// Too many groups have settings.
     #[error("{CONFIGURED_GROUPS_MAX} groups of this coordinator have settings; delete those that are not needed")]
     TooManyGroups,
-    /// A node could not read the setting.
-    #[error("a node of the cluster has a version without settings of groups; upgrade all nodes first")]
-    OlderNode,
+    /// A node does not know a feature of the request.
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
 }
 
 impl Groups {
@@ -48,9 +47,7 @@ impl Groups {
         if let Some(timeout_ms) = timeout_ms.filter(|timeout_ms| !CONSUMER_SESSION_TIMEOUTS_MS.contains(timeout_ms)) {
             return Err(GroupSettingError::SessionTimeout(timeout_ms));
         }
-        if !self.stores_settings() {
-            return Err(GroupSettingError::OlderNode);
-        }
+        self.context.metadata.image().nodes.require(Feature::GroupSettings)?;
         if dry_run {
             return Ok(());
         }
@@ -78,6 +75,6 @@ impl Groups {
     }
 
     fn stores_settings(&self) -> bool {
-        self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
+        self.context.metadata.image().nodes.has(Feature::GroupSettings)
     }
 }

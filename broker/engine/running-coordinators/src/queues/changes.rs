@@ -9,11 +9,11 @@ use levada_engine_errors::{FetchError, QueueError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{
-    DenialCause, Denied, GroupName, Operation, Principal, QueueConfig, QueueEpoch, Resource, TopicName, dead_letter,
+    DenialCause, Denied, Feature, GroupName, Operation, Principal, QueueConfig, QueueEpoch, Resource, TopicName,
+    dead_letter,
 };
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
-use levada_replication::RELEASE_5_LEVEL;
 use levada_threads::boxed;
 use levada_topic_catalog::refresh_marks;
 
@@ -160,7 +160,7 @@ impl Queues {
             }
             Some(_) => {}
         }
-        if self.context.metadata.image().nodes.feature_level() < RELEASE_5_LEVEL {
+        if !self.context.metadata.image().nodes.has(Feature::WorkOwners) {
             return Ok(None);
         }
         Ok(Some(QueueOwner { name: who.as_str().into(), groups: who.read_login(|login| login.groups.clone()) }))

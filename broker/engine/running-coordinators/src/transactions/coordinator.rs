@@ -14,8 +14,7 @@ use levada_coordinator::{
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{GroupName, ProducerId, TransactionalId, limits};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, GroupName, ProducerId, TransactionalId, limits};
 use tokio::time::timeout;
 
 use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};
@@ -245,7 +244,7 @@ impl TransactionsCoordinator {
         durability: Durability,
         add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), AddError>>,
     ) -> Result<(), TransactionError> {
-        let allows_reservations = self.context().metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL;
+        let allows_reservations = self.context().metadata.image().nodes.has(Feature::ReservedParticipants);
         self.request(durability, |machine, now, _| {
             if allows_reservations {
                 machine.allow_reservations();

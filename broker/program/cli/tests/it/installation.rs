@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 
-use levada_node::FEATURE_LEVEL;
+use levada_model::FEATURE_LEVEL;
 use tempfile::TempDir;
 
 use crate::program::{Running, Server, http_client, levada, program, run, write_file};

@@ -44,7 +44,7 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
         ModuleError::Fetch(error) => fetch::problem(&error),
         ModuleError::Busy(_) => Problem::new(ErrorCode::Overloaded, detail),
         ModuleError::StateConflict { .. } => Problem::new(ErrorCode::ProcessorStateConflict, detail),
-        ModuleError::OlderNode { .. } => Problem::new(ErrorCode::UpgradePending, detail),
+        ModuleError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
         ModuleError::NoTrial { .. } => Problem::new(ErrorCode::TrialNotPossible, detail),
         ModuleError::NoHost => Problem::new(ErrorCode::ModulesOff, detail),
         ModuleError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),

@@ -38,7 +38,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::Busy(_)
         | ModuleError::NoTrial { .. }
         | ModuleError::TimeLimit { .. }
-        | ModuleError::OlderNode { .. }
+        | ModuleError::OlderNode(_)
         | ModuleError::NoHost
         | ModuleError::Closing
         | ModuleError::Storage(_)
@@ -73,7 +73,7 @@ impl From<TopicError> for ProblemResponse {
             TopicError::Damaged { .. } => ErrorCode::DamagedRecords,
             TopicError::Unavailable(_) => ErrorCode::PartitionUnavailable,
             TopicError::Module { .. } => ErrorCode::InvalidConfig,
-            TopicError::OlderNode { .. } => ErrorCode::UpgradePending,
+            TopicError::OlderNode(_) => ErrorCode::UpgradePending,
             TopicError::StoreRequired(_) => ErrorCode::StoreRequired,
             TopicError::Storage(_) => ErrorCode::StorageFailed,
             TopicError::Closing => ErrorCode::ShuttingDown,

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use http::Method;
 use levada_harness::patiently;
+use levada_model::FEATURE_LEVEL;
 use levada_model::limits::METRIC_NAMES_MAX;
-use levada_node::{FEATURE_LEVEL, Watermarks};
+use levada_node::Watermarks;
 use serde_json::{Value, json};
 
 use crate::contract::Contract;

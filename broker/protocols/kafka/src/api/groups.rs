@@ -135,7 +135,7 @@ async fn delete(call: &Call<'_>, group: &str) -> Result<(), Failure> {
         deleted => return Ok(deleted?),
     }
     match call.engine.delete_queue(call.who, &group).await {
-        Err(QueueError::OlderNode) => Err(GroupError::NotFound(group).into()),
+        Err(QueueError::OlderNode(_)) => Err(GroupError::NotFound(group).into()),
         deleted => Ok(deleted?),
     }
 }

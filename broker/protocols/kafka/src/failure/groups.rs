@@ -16,7 +16,7 @@ impl From<GroupSettingError> for Failure {
     fn from(error: GroupSettingError) -> Self {
         let code = match &error {
             GroupSettingError::Group(error) => group_code(error),
-            GroupSettingError::SessionTimeout(_) | GroupSettingError::OlderNode => ErrorCode::INVALID_CONFIG,
+            GroupSettingError::SessionTimeout(_) | GroupSettingError::OlderNode(_) => ErrorCode::INVALID_CONFIG,
             GroupSettingError::TooManyGroups => ErrorCode::POLICY_VIOLATION,
         };
         Self::new(code, error)

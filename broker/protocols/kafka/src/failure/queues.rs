@@ -33,7 +33,7 @@ impl From<QueueError> for Failure {
         let code = match &error {
             QueueError::Denied(denied) => denied_code(denied),
             // Clients retry until the upgrade has ended.
-            QueueError::OlderNode | QueueError::Read(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            QueueError::OlderNode(_) | QueueError::Read(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
             // For Kafka, a consumer group is not a group of this kind.
             QueueError::NotFound(_)
             | QueueError::ConsumerGroup(_)

@@ -9,8 +9,7 @@ use levada_api::RulesByTopic;
 use levada_engine::{Forecast, Lag};
 use levada_extension::LogPage;
 use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
-use levada_model::{Denied, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName};
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
@@ -61,9 +60,7 @@ impl ProcessorService {
         known: Arc<Image>,
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
-        if let Some(node) = known.nodes.first_below(RELEASE_3_LEVEL) {
-            return Err(ProcessorError::OlderNode(node));
-        }
+        known.nodes.require(Feature::Sql)?;
         if self.engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
@@ -412,9 +409,7 @@ fn hidden_details(spec: Option<&ProcessorSpec>) -> String {
 
 /// The principal of this name, or why it cannot own a processor.
 fn find_owner(image: &Image, name: &str) -> Result<Principal, String> {
-    if image.nodes.feature_level() < RELEASE_3_LEVEL {
-        return Err("a node of the cluster does not know this yet: upgrade all nodes first".to_owned());
-    }
+    image.nodes.require(Feature::Logins).map_err(|older| older.to_string())?;
     if name == Principal::operator().as_str() {
         return Ok(Principal::operator());
     }

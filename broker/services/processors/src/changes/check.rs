@@ -10,18 +10,14 @@ use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Stateful, Transform,
 };
 use levada_metadata::{
-    FieldSource, KeyPointers, OperatorSpec, ProcessorSpec, ProcessorStep, SourceKey, SourceTime, StatefulSpec, Then,
-    WindowShape, WindowSpec,
+    DocumentFeature, FieldSource, KeyPointers, OperatorSpec, ProcessorSpec, ProcessorStep, SourceKey, SourceTime,
+    StatefulSpec, Then, WindowShape, WindowSpec,
 };
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
-use levada_replication::{RELEASE_3_LEVEL, RELEASE_4_LEVEL, RELEASE_5_LEVEL};
-use levada_sql::plan::with_newest_sql;
-use levada_sql::with_newer_sql;
 use levada_streams::supports_merge;
 use levada_threads::{CpuWork, run_for};
 
-use crate::document::decodes_connect_types;
-use crate::document::has_sink_time;
+use crate::document::features_of_rows;
 use crate::document::permissions::is_between_stages;
 use crate::error::ProcessorError;
 use crate::fields::{WrongFields, check_ms};
@@ -30,7 +26,6 @@ use crate::steps::pipeline::Pipeline;
 use crate::steps::rules::keeps_rules;
 
 const INTERNAL: &str = "it is the broker's own topic";
-const OLDER_NODE: &str = "a node of the cluster does not know this yet: upgrade all nodes first";
 const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
 const RULES_ONLY_FOR_PROCESSORS: &str =
     "only the modules of a processor have rules: run this step in a processor, and deliver the records of its sink";
@@ -47,49 +42,21 @@ pub(crate) async fn check(
     if names_unknown_topic(engine, spec) {
         engine.catch_up().await?;
     }
-    if spec.stateful_field().is_some()
-        && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL)
-    {
-        return Err(ProcessorError::OlderNode(node));
-    }
-    if spec.sql.schema_field.is_some()
-        && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL)
-    {
-        return Err(ProcessorError::OlderNode(node));
-    }
-    if spec.needs_level_15()
-        && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL)
-    {
-        return Err(ProcessorError::OlderNode(node));
-    }
     let mut wrong = check_values(spec);
-    let mut needs_relations = spec.relation_field().is_some();
-    if wrong.is_empty() && spec.sql_field().is_some() {
-        let reads_connect_types = decodes_connect_types(spec);
+    let mut features = [spec.features(), features_of_rows(spec)].concat();
+    if wrong.is_empty() && spec.has_sql() {
         let spec = spec.clone();
-        let ((compiled, has_newer_sql), has_newest_sql) = run_for(who, CpuWork::Parse, usize::MAX, move || {
-            with_newest_sql(|| with_newer_sql(|| Pipeline::check(&spec)))
-        })
-        .await;
-        if (has_newest_sql || reads_connect_types)
-            && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL)
-        {
-            return Err(ProcessorError::OlderNode(node));
+        match run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await {
+            Ok(needs) => features.extend(needs.newest().map(DocumentFeature::from)),
+            Err(field) => wrong.push(field),
         }
-        wrong.extend(compiled.err());
-        needs_relations |= has_newer_sql;
     }
-    if needs_relations && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL) {
-        return Err(ProcessorError::OlderNode(node));
-    }
-    let level = engine.image().nodes.feature_level();
-    let sink_time = (level < RELEASE_4_LEVEL && has_sink_time(spec)).then(|| "/sink/row/timestamp".to_owned());
-    let unknown = spec.sql_field().filter(|_| level < RELEASE_3_LEVEL).or(sink_time);
-    if let Some(field) = unknown.or_else(|| spec.newer_field().filter(|_| level < RELEASE_3_LEVEL)) {
-        wrong.push((field, OLDER_NODE.to_owned()));
-    }
-    if level < RELEASE_4_LEVEL {
-        sql::reject_payloads(spec, &mut wrong);
+    for DocumentFeature { feature, field } in features {
+        match (engine.image().nodes.require(feature), field) {
+            (Ok(()), _) => {}
+            (Err(older), Some(field)) => wrong.push((field, older.to_string())),
+            (Err(older), None) => return Err(older.into()),
+        }
     }
     check_topics(engine, who, spec, new_topic, &mut wrong);
     check_rules_topics(engine, spec, &mut wrong);

@@ -244,7 +244,7 @@ fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
         return false;
     };
     // SQL decodes keys, so records with different bytes as their key can belong to one group. Only a regroup task can share time.
-    if spec.sql_field().is_some() || properties.stream_time == StreamTime::Shared {
+    if spec.has_sql() || properties.stream_time == StreamTime::Shared {
         return task_count == 1;
     }
     let has_rekey = spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));

@@ -1,8 +1,8 @@
 //! Converts the fields of a document that have SQL, and reads them again. Not here: the field of its operator (`kinds`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorTime, RowKindWord, SinkRow};
-use levada_metadata::{AfterSpec, InputSpec, ProcessorSpec, SqlSpec};
-use levada_model::TopicName;
+use levada_metadata::{AfterSpec, DocumentFeature, InputSpec, ProcessorSpec, SqlSpec};
+use levada_model::{Feature, TopicName};
 
 use crate::fields::Errors;
 use crate::kinds::fixed_parts::{fixed_inputs, input_lists};
@@ -103,6 +103,25 @@ pub(crate) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
 pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
     let rows = rows_of(spec, topic);
     [0, 1].map(|part| rows.iter().any(|row| row.format.reads_stored()[part]))
+}
+
+/// The features within the rows of a document, which [`ProcessorSpec::features`] has only as texts.
+pub(crate) fn features_of_rows(spec: &ProcessorSpec) -> Vec<DocumentFeature> {
+    let mut rows = Vec::from_iter(spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>).map(|row| ("", row)));
+    if let Some(ProcessorJoin { left, right, .. }) = join_of(spec) {
+        rows.extend([("/join/left", left.row), ("/join/right", right.row)]);
+    }
+    let mut features = Vec::new();
+    if has_sink_time(spec) {
+        features.push(DocumentFeature::at(Feature::RowOptions, "/sink/row/timestamp"));
+    }
+    for (part, _) in rows.iter().filter(|(_, row)| row.decodes_payload) {
+        features.push(DocumentFeature::at(Feature::RowOptions, format!("{part}/row/decodes_payload")));
+    }
+    if decodes_connect_types(spec) {
+        features.push(Feature::ConnectTypes.into());
+    }
+    features
 }
 
 /// Whether a document reads a source with the logical types of Kafka Connect.

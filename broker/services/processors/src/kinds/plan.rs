@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_api::{ProcessorDocument, ProcessorJoin};
 use levada_extension::{Aggregator, NativeAggregator, Stateful, StatefulAggregator, TopicAliases};
 use levada_metadata::{OperatorKind, ProcessorStep};
+use levada_model::Needs;
 use levada_sql::{AggregatePlan, Columns, OverPlan};
 use levada_streams::{OperatorOptions, TIME_MS_MAX};
 
@@ -101,6 +102,17 @@ pub(crate) enum Function {
     Aggregates(AggregatePlan),
     /// A rank or `OVER`.
     Over(Arc<OverPlan>),
+}
+
+impl Function {
+    /// The features of its SQL.
+    pub(crate) fn needs(&self) -> Needs {
+        match self {
+            Self::Aggregates(plan) => plan.needs(),
+            Self::Over(plan) => plan.needs(),
+            Self::None | Self::BuiltIn { .. } | Self::Module | Self::Stateful(_) => Needs::default(),
+        }
+    }
 }
 
 /// What a document says about the calls of its stateful module.

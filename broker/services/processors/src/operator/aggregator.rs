@@ -8,8 +8,7 @@ use levada_extension::{
     Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator, Stateful,
 };
 use levada_metadata::{OperatorKind, StatefulSpec};
-use levada_model::{ModuleRef, Principal};
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, ModuleRef, Principal};
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
 
 use crate::kinds::plan::{Function, StatefulPlan};
@@ -101,7 +100,9 @@ impl AggregatorSource {
             sql: Arc::default(),
             over: Arc::default(),
         };
-        if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= RELEASE_4_LEVEL) {
+        if let Some(exact) = &self.exact
+            && engine.image().nodes.has(Feature::ExactSums)
+        {
             loaded.source.native = exact.clone();
         }
         if let Some(named) = self.module.as_deref().map(OperatorModule::name) {

@@ -15,8 +15,7 @@ use std::collections::BTreeMap;
 use levada_engine::{Committed, EngineHandle, PartitionHandle, split_reset_epoch, with_reset_epoch};
 use levada_extension::TopicPartition;
 use levada_metadata::SourcePosition;
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, TaskId};
@@ -107,7 +106,7 @@ impl From<SourcePosition> for Position {
 
 /// Whether positions may have counts. An older node would give them to clients.
 pub(crate) fn commits_counts(engine: &EngineHandle) -> bool {
-    engine.image().nodes.feature_level() >= RELEASE_4_LEVEL
+    engine.image().nodes.has(Feature::CommittedCounts)
 }
 
 /// The counts that were committed with the position in a partition, as those of the present document. Steps may have changed with

@@ -120,7 +120,7 @@ async fn store(
         task.settle(processors, batch, first).await?;
         // The row of a query keeps its order also without a key.
         let kept = PartitionIndex(task.sources[0].partition.index().0 % plan.sink.state().active_count);
-        let kept = plan.spec.sql_field().map(|_| kept);
+        let kept = plan.spec.has_sql().then_some(kept);
         let records = portion
             .iter()
             .map(|output| ProduceRecord {

@@ -17,8 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::{CallBatch, LogLevel, ModuleDigest, Moment};
-use levada_model::{Offset, Timestamp, limits};
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, Offset, Timestamp, limits};
 use levada_streams::{Calls, MigrationCursor, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
@@ -146,7 +145,7 @@ impl Work for OperatorTask {
         if let Some(reason) = state.oversized_key.take() {
             return Err(Halt::failed(reason));
         }
-        if processors.engine.image().nodes.feature_level() >= RELEASE_4_LEVEL {
+        if processors.engine.image().nodes.has(Feature::LargeGroups) {
             state.operator.allow_entries();
         }
         let has_backlog = state.operator.has_backlog();

@@ -21,9 +21,8 @@ use std::time::Duration;
 use levada_access::QuotaExceeded;
 use levada_engine::{Committed, ExpectedCommit, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
-use levada_model::{Backoff, Offset, TopicId, limits};
+use levada_model::{Backoff, Feature, Offset, TopicId, limits};
 use levada_partition::Isolation;
-use levada_replication::RELEASE_3_LEVEL;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -376,7 +375,7 @@ impl Task {
         let mut has_any = false;
         for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
             // Reports and change logs go to other nodes.
-            match engine.image().nodes.feature_level() >= RELEASE_3_LEVEL {
+            match engine.image().nodes.has(Feature::Findings) {
                 true => findings.stamp(self.plan.definition.image.version, engine.now()),
                 false => *findings = Findings::default(),
             }

@@ -15,9 +15,10 @@ use levada_harness::processors::parsed;
 use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{Cluster, create, eventually, offsets, p, pass, produce, record, request, simulate};
 use levada_model::limits::{MODULE_RULES_BYTES_MAX, MODULE_RULES_READ_BYTES_MAX};
-use levada_model::{NodeId, Offset, Operation, Principal, ResourceKind, TransactionalId};
+use levada_model::{
+    FEATURE_LEVEL, Feature, NodeId, Offset, OlderNode, Operation, Principal, ResourceKind, TransactionalId,
+};
 use levada_processors::{CompareWith, ProcessorDryRun, ProcessorReset, RecordSteps};
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 use serde_json::json;
 
 use super::*;
@@ -354,13 +355,16 @@ fn a_record_sees_the_rules_that_other_nodes_have_acknowledged_also_after_a_failo
 fn a_document_with_rules_waits_for_an_older_node() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { Feature::Rules.level() - 1 } else { FEATURE_LEVEL };
             options.modules = Some(Arc::new(HostHandle::default()));
         });
         let cluster = cluster.await;
         for spec in [document(), with_step()] {
             let refused = cluster.node(2).processors.put_processor(&me(), &called(P), spec).await;
-            assert!(matches!(refused, Err(ProcessorError::OlderNode(NodeId(1)))), "{refused:?}");
+            assert!(
+                matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. }))),
+                "{refused:?}"
+            );
         }
     });
 }

@@ -4,9 +4,8 @@
 use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
-use levada_model::{Operation, Resource, TopicName};
+use levada_model::{Feature, Operation, Resource, TopicName};
 use levada_processors::{ProcessorError, StatementChange};
-use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
@@ -37,12 +36,12 @@ impl Attempt<'_> {
             self.check_hidden_topics(&name, &topic, span)?;
         }
         // An older node would give the columns in another order than the others.
-        if self.image.nodes.first_below(RELEASE_5_LEVEL).is_some() {
+        if !self.image.nodes.has(Feature::SelectedColumnOrder) {
             declaration.selected = None;
         }
         let stored = Some(self.to_stored_source(serde_json::to_string(&declaration), old.is_some(), span)?);
-        if let Some(node) = self.image.nodes.first_below(RELEASE_4_LEVEL).filter(|_| declaration.schemas.is_some()) {
-            return Err(ProcessorError::OlderNode(node).into());
+        if declaration.schemas.is_some() {
+            self.image.nodes.require(Feature::Schemas).map_err(ProcessorError::from)?;
         }
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
         let mut change = match query {

@@ -4,9 +4,8 @@
 //! each reader needs its own permissions for the sources.
 
 use levada_metadata::{Command, QuerySpec};
-use levada_model::{Operation, Resource, TopicName};
+use levada_model::{Feature, Operation, Resource, TopicName};
 use levada_processors::{ProcessorError, StatementChange};
-use levada_replication::RELEASE_5_LEVEL;
 use levada_sql::plan::{IfExists, ObjectKind, Plan, ViewPlan};
 use levada_sql::{Span, SqlError};
 
@@ -38,9 +37,7 @@ impl Attempt<'_> {
         reads.dedup();
         let view = View { reads, statement: self.text.to_owned() };
         let declaration = Some(self.to_stored_source(Ok(view.to_json()), replaces, span)?);
-        if let Some(node) = self.image.nodes.first_below(RELEASE_5_LEVEL) {
-            return Err(ProcessorError::OlderNode(node).into());
-        }
+        self.image.nodes.require(Feature::Views).map_err(ProcessorError::from)?;
         let declaration = Some(Command::Declare { name, declaration });
         self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
     }

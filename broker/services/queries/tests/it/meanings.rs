@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_harness::{eventually, simulate};
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature};
 use serde_json::{Value, json};
 
 use crate::statements::persistent::wrong_fields;
@@ -273,7 +273,7 @@ fn the_default_encodings_of_debezium_have_their_values() {
 #[test]
 fn a_persistent_query_that_an_older_node_must_run_keeps_the_stored_payload() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::RowOptions.level() - 1));
         let own = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { FEATURE_LEVEL };

@@ -308,7 +308,6 @@ const ORDERS: &[Order] = &[
         parent: &[],
         modules: &[
             "limits",
-            "newer",
             "types",
             "error",
             "value",

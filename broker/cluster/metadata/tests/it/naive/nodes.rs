@@ -112,7 +112,8 @@ impl NaiveNodes {
     }
 
     fn is_too_old(&self, details: &NodeDetails) -> bool {
-        self.member_count() > 0 && self.members().all(|node| node.details.feature_level > details.feature_level)
+        self.member_count() > 0
+            && self.members().all(|node| node.details.feature_level.number() > details.feature_level.number())
     }
 
     fn members(&self) -> impl Iterator<Item = &NaiveNode> {

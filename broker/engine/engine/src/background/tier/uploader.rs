@@ -10,12 +10,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_api::FailedUpload;
 use levada_metadata::{Command, Image, TierEntry};
-use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, limits};
+use levada_model::{Backoff, Feature, LeaderEpoch, NodeId, Offset, PartitionIndex, limits};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use levada_topic_catalog::{Topic, Visits};
 use parking_lot::Mutex;
@@ -166,7 +165,7 @@ impl Uploader {
     /// Whether a node knows the calls about failed uploads and repairs.
     pub(super) fn can_check(&self, node: NodeId) -> bool {
         let image = self.context.metadata.image();
-        image.nodes.members().any(|(id, member)| id == node && member.details.feature_level >= RELEASE_4_LEVEL)
+        image.nodes.members().any(|(id, member)| id == node && member.details.feature_level.has(Feature::StoreHealth))
     }
 
     pub(super) fn context(&self) -> &Context {

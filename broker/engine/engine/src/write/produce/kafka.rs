@@ -12,10 +12,9 @@ use levada_engine_errors::{KafkaProduceError, ProduceError, RecordFault};
 use levada_extension::TopicPartition;
 use levada_log::{BatchBuf, BatchHeader, SequenceCheck};
 use levada_model::{
-    Backoff, Compression, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
+    Backoff, Compression, Feature, Offset, PartitionIndex, Principal, Timestamp, TopicConfig, TopicName, limits,
 };
 use levada_partition::NewAppend;
-use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::{CpuWork, boxed, run_for};
 use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use tokio::time::{Instant, sleep_until};
@@ -124,13 +123,9 @@ impl RecordWriter {
 
     /// Rejects batches that a node of an older version could not unpack.
     pub(super) fn check_windows(&self, batches: &[BatchBuf]) -> Result<(), ProduceError> {
-        match batches.iter().position(BatchBuf::has_large_window) {
-            Some(index) if self.context.metadata.image().nodes.feature_level() < RELEASE_3_LEVEL => {
-                let detail = "a node cannot read its zstd window; upgrade all nodes, or use a level up to 19";
-                Err(ProduceError::Batch { index, detail: detail.to_owned() })
-            }
-            _ => Ok(()),
-        }
+        let Some(index) = batches.iter().position(BatchBuf::has_large_window) else { return Ok(()) };
+        let known = self.context.metadata.image().nodes.require(Feature::LargeZstdWindows);
+        known.map_err(|older| ProduceError::Batch { index, detail: format!("{older}, or use a level up to 19") })
     }
 
     fn check_kafka_producer(

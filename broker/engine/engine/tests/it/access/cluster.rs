@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
 use levada_harness::modules::start_cluster;
 use levada_harness::{Cluster, simulate, ticket_scope};
-use levada_model::NodeId;
-use levada_replication::{FEATURE_LEVEL, RELEASE_3_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode};
 
 use super::processors::{log_lines, write_log_lines};
 use super::quotas::limit_storage;
@@ -52,7 +51,7 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
 #[test]
 fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_3_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::Logins.level() - 1));
         let is_off = Arc::new(AtomicBool::new(true));
         let own_level = level.clone();
         let own_is_off = is_off.clone();
@@ -63,7 +62,10 @@ fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
         });
         let cluster = cluster.await;
         let first = async || cluster.node(2).create_token(&operator(), new_token("a", None)).await.map(drop);
-        assert_eq!(first().await, Err(AccessError::OlderNode(NodeId(1))));
+        assert_eq!(
+            first().await,
+            Err(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::Logins) }))
+        );
 
         // Meanwhile the clients of the open node reach all coordinators, and nothing new is stored.
         create(&cluster.node(2), "t", &[]).await;

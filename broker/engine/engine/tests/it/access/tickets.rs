@@ -2,8 +2,7 @@
 
 use levada_engine::{AccessError, TicketScope};
 use levada_harness::{Cluster, simulate, ticket_scope, to};
-use levada_model::{NodeId, TicketWrite};
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode, TicketWrite};
 
 use super::*;
 
@@ -20,11 +19,14 @@ fn scope_of(subject: &str) -> TicketScope {
 fn a_ticket_with_a_subject_waits_for_the_older_node_and_one_with_only_topics_does_not() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { Feature::PageTickets.level() - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let refused = cluster.node(2).create_ticket(&operator(), scope_of("ana"), 60_000).await;
-        assert_eq!(refused.err(), Some(AccessError::OlderNode(NodeId(1))));
+        assert_eq!(
+            refused.err(),
+            Some(AccessError::OlderNode(OlderNode { node: NodeId(1), feature: Some(Feature::PageTickets) }))
+        );
         cluster.node(2).create_ticket(&operator(), ticket_scope(&["t"]), 60_000).await.expect("a ticket");
     });
 }

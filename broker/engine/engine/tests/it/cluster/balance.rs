@@ -7,8 +7,7 @@ use std::time::Duration;
 use levada_engine::{AdminError, Engine, EngineOptions, RebalanceDescription, RebalanceState, Watermarks};
 use levada_harness::{Cluster, all, create, eventually, me, name, pass, produce, random_seed, request, to};
 use levada_history::Dice;
-use levada_model::NodeId;
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, NodeId};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
@@ -249,18 +248,18 @@ async fn rebalance_under_faults(cluster: &Cluster) {
 #[test]
 fn a_rebalance_waits_for_the_upgrade_of_all_nodes() {
     simulate_seeds(async || {
-        let (cluster, level) = start(2, RELEASE_3_LEVEL - 1, 3).await;
-        level.store(RELEASE_3_LEVEL, Ordering::Relaxed);
+        let (cluster, level) = start(2, Feature::Rebalances.level() - 1, 3).await;
+        level.store(Feature::Rebalances.level(), Ordering::Relaxed);
         upgrade(&cluster, 1).await;
         let refused = cluster.node(1).begin_rebalance(&me(), None).await.expect_err("node 2 is old");
-        assert!(refused.to_string().contains("node 2 has an older version"), "{refused}");
+        assert!(refused.to_string().contains("node 2 runs an older version"), "{refused}");
     });
 }
 
 #[test]
 fn all_groups_of_an_upgraded_cluster_commit_after_two_failures_of_five_voters() {
     simulate_seeds(async || {
-        let (cluster, level) = start(5, RELEASE_3_LEVEL - 1, 5).await;
+        let (cluster, level) = start(5, Feature::Rebalances.level() - 1, 5).await;
         create(&cluster.node(1), "t", 1, &[("replication.factor", json!(5)), ("min.insync.replicas", json!(3))]).await;
         produce(&cluster.node(1), "t", vec![to(0, "x")]).await;
         let groups = Vec::from_iter((0..20).map(|number| format!("g{number}")));
@@ -268,7 +267,7 @@ fn all_groups_of_an_upgraded_cluster_commit_after_two_failures_of_five_voters() 
             set_offset(&cluster.node(1), group, "t", 1).await.expect("it is committed");
         }
         assert_eq!(cluster.replicas(1, OFFSETS, 0).row.replicas.len(), 3, "old nodes would reset the settings");
-        level.store(RELEASE_3_LEVEL, Ordering::Relaxed);
+        level.store(Feature::Rebalances.level(), Ordering::Relaxed);
         for node in 1..=5 {
             upgrade(&cluster, node).await;
         }

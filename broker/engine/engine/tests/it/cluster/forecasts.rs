@@ -6,8 +6,7 @@ use levada_api::ForecastState;
 use levada_engine::{Engine, Forecast};
 use levada_harness::processors::{called, put, spec};
 use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate};
-use levada_model::{GroupName, Rate};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, GroupName, Rate};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -149,7 +148,7 @@ fn compaction_is_no_loss() {
 
 #[test]
 fn a_silent_leader_or_an_older_node_makes_the_forecast_unavailable_and_nothing_runs_unasked() {
-    for level in [RELEASE_3_LEVEL, RELEASE_3_LEVEL - 1] {
+    for level in [Feature::NodeReports.level(), Feature::NodeReports.level() - 1] {
         simulate(1, async {
             let cluster = Cluster::start_with(2, move |_, options| options.cluster.feature_level = level).await;
             create(&cluster.node(1), "in", 1, &[]).await;
@@ -163,7 +162,7 @@ fn a_silent_leader_or_an_older_node_makes_the_forecast_unavailable_and_nothing_r
             assert!(asked.elapsed() < STEP);
             let (_, lag) = engine.group_lags().await.remove(0);
             assert_eq!((lag.total(), lag.forecast), (load.written, Forecast::UNAVAILABLE));
-            assert_eq!(cluster.calls("read-outlooks") > 0, level == RELEASE_3_LEVEL);
+            assert_eq!(cluster.calls("read-outlooks") > 0, level == Feature::NodeReports.level());
         });
     }
 }

@@ -10,8 +10,7 @@ use levada_engine::{
 };
 use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
-use levada_model::{Compatibility, NodeId, SchemaId, SchemaType, Subject};
-use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
+use levada_model::{Compatibility, Feature, NodeId, OlderNode, SchemaId, SchemaType, Subject};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
@@ -142,8 +141,8 @@ fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version
 #[test]
 fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
     simulate(1, async {
-        let (cluster, level) = start(2, RELEASE_5_LEVEL - 1, 3).await;
-        level.store(RELEASE_5_LEVEL, Ordering::Relaxed);
+        let (cluster, level) = start(2, Feature::RevisedSchemas.level() - 1, 3).await;
+        level.store(Feature::RevisedSchemas.level(), Ordering::Relaxed);
         upgrade(&cluster, 1).await;
         let node = cluster.node(1);
         let [early, lenient] = ["message M { map<int32, M> m = 1; message N {} }", "option (team) = 'a';"]
@@ -151,7 +150,7 @@ fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
         let stored = register(&node, "early", early.clone()).await.expect("all nodes compile it");
         assert!(!stored.schema.is_revised);
         let refused = register(&node, "s", lenient.clone()).await;
-        assert!(matches!(refused, Err(RegistryError::NewerFeature { node: NodeId(2), .. })), "{refused:?}");
+        assert!(matches!(refused, Err(RegistryError::OlderNode(OlderNode { node: NodeId(2), .. }))), "{refused:?}");
         let config = SettingsChange::Config(RegistrySettings { normalize: Some(true), ..RegistrySettings::default() });
         assert!(node.change_registry_settings(&me(), None, config).await.is_err());
 
@@ -184,12 +183,12 @@ fn without_a_quorum_known_schemas_work_and_new_ones_fail() {
 #[test]
 fn the_registry_changes_only_after_the_last_node_is_upgraded() {
     simulate(1, async {
-        let (cluster, level) = start(3, RELEASE_4_LEVEL - 1, 3).await;
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        let (cluster, level) = start(3, Feature::Schemas.level() - 1, 3).await;
+        level.store(Feature::Schemas.level(), Ordering::Relaxed);
         upgrade(&cluster, 1).await;
         upgrade(&cluster, 2).await;
         let node = cluster.node(1);
-        let older = Some(RegistryError::OlderNode(NodeId(3)));
+        let older = Some(RegistryError::OlderNode(OlderNode { node: NodeId(3), feature: Some(Feature::Schemas) }));
         assert_eq!(register(&node, "s", documented(1)).await.err(), older);
         let change = SettingsChange::Config(RegistrySettings {
             compatibility: Some(Compatibility::Full),
@@ -228,13 +227,13 @@ fn the_largest_schema_reaches_all_nodes_and_a_deleted_id_stays_unused_after_a_po
 
 #[test]
 fn a_recovery_skips_ids_unless_a_node_was_too_old_to_give_any() {
-    for (level, first_id) in [(RELEASE_4_LEVEL, SCHEMA_IDS_SKIPPED + 1), (RELEASE_4_LEVEL - 1, 1)] {
+    for (level, first_id) in [(Feature::Schemas.level(), SCHEMA_IDS_SKIPPED + 1), (Feature::Schemas.level() - 1, 1)] {
         simulate(1, async move {
             let (cluster, next_level) = start(2, level, 3).await;
             cluster.kill(2);
             cluster.kill(1);
             Engine::recover(&cluster.disk(1), "data".as_ref()).expect("recovered");
-            next_level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+            next_level.store(Feature::Schemas.level(), Ordering::Relaxed);
             cluster.restart(1).await;
             assert_eq!(register(&cluster.node(1), "s", documented(1)).await.expect("it is stored").id.0, first_id);
         });

@@ -7,8 +7,7 @@ use std::time::Duration;
 use levada_engine::{QueueError, TransactionError};
 use levada_harness::queues::{Job, Worker, receiving};
 use levada_harness::{Cluster, create, eventually, me, name, p, pass, simulate};
-use levada_model::{LockId, Offset, QueueEpoch, QueueReceipt};
-use levada_replication::{FEATURE_LEVEL, RELEASE_3_LEVEL, RELEASE_4_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature, LockId, Offset, QueueEpoch, QueueReceipt};
 
 use super::retries::{fail_first_attempt, request, retry};
 use crate::queues::sessions::share_join;
@@ -77,7 +76,7 @@ fn a_node_can_return_to_its_old_version_until_all_nodes_are_upgraded() {
 #[test]
 fn named_listeners_are_published_after_the_last_upgrade_and_follow_each_start_under_faults() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_3_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::NamedListeners.level() - 1));
         let port = Arc::new(AtomicU32::new(1));
         let shared = (level.clone(), port.clone());
         let cluster = Cluster::start_with(3, move |_, options| {
@@ -86,7 +85,7 @@ fn named_listeners_are_published_after_the_last_upgrade_and_follow_each_start_un
             options.cluster.kafka_listeners.extend(port.map(|port| ("inside".to_owned(), format!("a:{port}"))));
         });
         let cluster = cluster.await;
-        level.store(RELEASE_3_LEVEL, Ordering::Relaxed);
+        level.store(Feature::NamedListeners.level(), Ordering::Relaxed);
         upgrade(&cluster, 1).await;
         upgrade(&cluster, 2).await;
         pass(Duration::from_secs(2)).await;
@@ -109,9 +108,9 @@ fn named_listeners_are_published_after_the_last_upgrade_and_follow_each_start_un
 #[test]
 fn queues_store_nothing_before_the_last_upgrade_and_work_at_once_after_it() {
     simulate(1, async {
-        let (cluster, level) = start(3, RELEASE_4_LEVEL - 1, 3).await;
+        let (cluster, level) = start(3, Feature::Queues.level() - 1, 3).await;
         create(&cluster.node(1), "t", 1, &[]).await;
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::Queues.level(), Ordering::Relaxed);
         for node in [1, 2] {
             upgrade(&cluster, node).await;
             cluster.in_sync().await;
@@ -135,7 +134,7 @@ fn queues_store_nothing_before_the_last_upgrade_and_work_at_once_after_it() {
             engine.alter_share_offsets(&me(), queue, Vec::new()).await,
             Err(copied),
         ] {
-            assert!(matches!(refused, Err(QueueError::OlderNode)), "{refused:?}");
+            assert!(matches!(refused, Err(QueueError::OlderNode(_))), "{refused:?}");
         }
         assert_eq!(engine.list_queues(&me(), None, 10).await.expect("a list"), []);
         assert!(engine.describe_topic(&me(), &name("__consumer_offsets")).is_err());

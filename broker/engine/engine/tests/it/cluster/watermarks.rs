@@ -12,9 +12,8 @@ use levada_harness::{
     simulate, to,
 };
 use levada_log::NewBatch;
-use levada_model::{NodeId, Offset, TransactionalId};
+use levada_model::{Feature, NodeId, Offset, TransactionalId};
 use levada_processors::ProcessorSpec;
-use levada_replication::RELEASE_3_LEVEL;
 use serde_json::json;
 
 use super::any_node::{keyed, send, stored};
@@ -153,7 +152,7 @@ fn a_processor_waits_for_the_disk_of_its_sink_and_then_copies_each_record_once()
 fn beside_an_older_node_each_node_knows_only_its_own_disk() {
     simulate(1, async {
         let cluster = Cluster::start_with(2, |node, options| {
-            (options.watermarks, options.cluster.feature_level) = (WATERMARKS, RELEASE_3_LEVEL - 2 + node);
+            (options.watermarks, options.cluster.feature_level) = (WATERMARKS, Feature::NodeReports.level() - 2 + node);
         });
         let cluster = cluster.await;
         create_on(&cluster, &[&[1, 2]], &[]).await;

@@ -17,8 +17,7 @@ use levada_harness::{
     simulate, values,
 };
 use levada_log::Storage;
-use levada_model::{NodeId, Offset, ProducerEpoch, ProducerId, Sequence};
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature, NodeId, Offset, OlderNode, ProducerEpoch, ProducerId, Sequence};
 use serde_json::{Value, json};
 
 use super::assigning::{group, joining};
@@ -67,7 +66,7 @@ fn a_module_works_at_every_node_right_after_its_upload() {
 #[test]
 fn a_stateful_module_is_accepted_only_when_all_nodes_know_its_world() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::StatefulModules.level() - 1));
         let own_level = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
@@ -76,7 +75,7 @@ fn a_stateful_module_is_accepted_only_when_all_nodes_know_its_world() {
         let cluster = cluster.await;
         let both = module(&["transform", "stateful"], json!({}));
         let refused = cluster.node(2).put_module(&me(), &named("m"), both.clone(), false).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode { node: NodeId(1), .. })), "{refused:?}");
+        assert!(matches!(refused, Err(ModuleError::OlderNode(OlderNode { node: NodeId(1), .. }))), "{refused:?}");
         assert_eq!(file_count(&cluster, 2), 0);
         assert_eq!(put(&cluster.node(2), "m", module(&["transform"], json!({}))).await.version, 1);
 

@@ -14,8 +14,7 @@ use levada_harness::{
     Bench, Cluster, START, all, create, eventually, me, name, p, pass, produce, read_from, record, request, set,
     simulate, until, values,
 };
-use levada_model::{Sequence, Timestamp};
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature, Sequence, Timestamp};
 use serde_json::{Value, json};
 
 use crate::retries::batch;
@@ -229,15 +228,15 @@ fn trials_and_time_limits_wait_for_the_upgrade_of_all_nodes() {
             let host = HostHandle::default();
             host.0.joins_jobs.store(true, Ordering::SeqCst);
             options.modules = Some(Arc::new(host));
-            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL - 1 } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { Feature::Trials.level() - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let engine = cluster.node(2);
         upload(&engine, &["transform"], json!({})).await;
         let refused = try_version(&engine, upload(&engine, &["transform"], json!({ "n": 2 })).await).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode { .. })), "{refused:?}");
+        assert!(matches!(refused, Err(ModuleError::OlderNode(_))), "{refused:?}");
         assert_eq!(state(&engine).await, (1, None));
         let refused = engine.limit_module(&me(), &named("m"), Some(300), None).await;
-        assert!(matches!(refused, Err(ModuleError::OlderNode { .. })), "{refused:?}");
+        assert!(matches!(refused, Err(ModuleError::OlderNode(_))), "{refused:?}");
     });
 }

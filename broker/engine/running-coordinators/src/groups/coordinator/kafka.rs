@@ -9,8 +9,7 @@ use levada_coordinator::{
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
 
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::pattern::{PatternError, select_by_pattern};
@@ -180,7 +179,7 @@ impl GroupCoordinator {
     }
 
     fn knows_skip_assignment(&self) -> bool {
-        self.context().metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
+        self.context().metadata.image().nodes.has(Feature::SkippedAssignments)
     }
 
     /// The topics that match and that `who` may read, without the broker's own. Only a node that has allowed everything to the

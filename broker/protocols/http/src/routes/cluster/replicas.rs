@@ -197,7 +197,7 @@ fn nodes(engine: &Engine, cluster: &ClusterDescription) -> Vec<Node> {
             alive: node.is_live,
             draining: node.is_draining,
             voter: node.is_voter,
-            feature_level: Some(node.details.feature_level),
+            feature_level: Some(node.details.feature_level.number()),
             leaders,
             replicas,
             disk: engine.disk_of(node.id).filter(|_| node.is_live).map(disk),

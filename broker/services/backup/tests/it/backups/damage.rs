@@ -4,8 +4,7 @@ use levada_backup::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOpt
 use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
 use levada_fake_host::module;
 use levada_harness::simulate;
-use levada_model::ModuleName;
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, ModuleName};
 
 use super::*;
 
@@ -370,7 +369,8 @@ fn a_repair_does_not_replace_good_objects_of_a_compacted_topic_with_a_damaged_lo
 fn beside_older_nodes_a_node_keeps_its_findings_to_itself_and_repairs_from_its_own_disk() {
     simulate(1, async {
         let site = Site::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 3 { RELEASE_4_LEVEL } else { RELEASE_4_LEVEL - 1 };
+            options.cluster.feature_level =
+                if node == 3 { Feature::StoreHealth.level() } else { Feature::StoreHealth.level() - 1 };
         });
         let site = site.await;
         let node = site.node(3);

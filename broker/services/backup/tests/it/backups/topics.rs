@@ -11,9 +11,8 @@ use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, Tran
 use levada_fake_host::module;
 use levada_harness::processors::{called, spec};
 use levada_harness::simulate;
-use levada_model::{ModuleName, Operation, ResourceKind, Sequence, Timestamp};
+use levada_model::{Feature, ModuleName, Operation, ResourceKind, Sequence, Timestamp};
 use levada_processors::{ProcessorSpec, SourceSpec};
-use levada_replication::RELEASE_4_LEVEL;
 
 use super::*;
 
@@ -533,7 +532,7 @@ fn a_restore_waits_for_the_last_upgrade_and_then_takes_a_backup_from_before_it()
         let site =
             Site::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed)).await;
         back_up_three_objects(&site, "delete").await;
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::TopicRestore.level(), Ordering::Relaxed);
         for node in 1..=3 {
             assert_fails(try_restore(&site.node(1), wanted("t", "new")).await, &format!("node {node} runs a version"));
             site.stop(node).await;

@@ -7,9 +7,8 @@ use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::TransactionOutcome;
 use levada_harness::simulate;
 use levada_model::limits::TABLES_MEMORY_BYTES;
-use levada_model::{Offset, Operation, Principal, ResourceKind, Timestamp};
+use levada_model::{Feature, Offset, Operation, Principal, ResourceKind, Timestamp};
 use levada_object_store::Call;
-use levada_replication::RELEASE_4_LEVEL;
 use levada_tables::CatalogError;
 
 use super::*;
@@ -138,7 +137,7 @@ fn a_table_follows_its_schema_and_partitions_and_begins_again_when_it_is_turned_
 #[test]
 fn new_manifests_and_forms_of_a_schema_wait_until_all_nodes_know_them() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::TableColumnForms.level() - 1));
         let shared = level.clone();
         let site =
             Site::start_with(1, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed));
@@ -154,7 +153,7 @@ fn new_manifests_and_forms_of_a_schema_wait_until_all_nodes_know_them() {
             let mut files = paths(&site, ".avro").into_iter().filter_map(|path| site.bucket.object(&path));
             assert_eq!(files.any(|file| String::from_utf8_lossy(&file).contains("column_sizes")), is_upgraded);
             drop(node);
-            level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+            level.store(Feature::TableColumnForms.level(), Ordering::Relaxed);
             site.kill(1);
             site.restart(1).await;
         }

@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_engine::{CreateTopic, EngineOptions, TopicError};
 use levada_harness::{eventually, pass, simulate};
-use levada_model::Offset;
+use levada_model::{Feature, Offset};
 use levada_object_store::{Call, SimStore};
-use levada_replication::RELEASE_3_LEVEL;
 use serde_json::{Value, json};
 
 use super::{assert_records, create_on, maintain, move_to_store, row, starts, write};
@@ -126,13 +125,14 @@ fn a_controller_without_the_url_does_not_put_the_store_of_a_cluster_into_its_dir
 fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
     set_backup_options(levada_backup::BackupOptions { backup_interval: 5 * SECOND, backup_keep: NEVER });
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_3_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::ObjectStore.level() - 1));
         let shared = level.clone();
         let site = Site::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { shared.load(Ordering::Relaxed) } else { RELEASE_3_LEVEL };
+            options.cluster.feature_level =
+                if node == 1 { shared.load(Ordering::Relaxed) } else { Feature::ObjectStore.level() };
         });
         let site = site.await;
-        let older = "node 1 runs a version without object storage";
+        let older = "node 1 runs an older version, which does not know object storage";
         let node = site.node(2);
         create(&node, "t", 1, &[(TIER, json!("false")), ("local.retention.ms", json!("1000"))]).await;
         create(&node, "u", 1, &[]).await;
@@ -148,7 +148,7 @@ fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
         assert!(error.contains(older), "{error}");
         assert_eq!((site.bucket.paths(), site.calls("upload-to"), node.image().store.is_none()), (vec![], 0, true));
 
-        level.store(RELEASE_3_LEVEL, Ordering::Relaxed);
+        level.store(Feature::ObjectStore.level(), Ordering::Relaxed);
         site.restart(1).await;
         eventually("backups begin", async || node.backup_service.backup_age().is_some()).await;
         create(&node, "v", 1, &[]).await;

@@ -1,25 +1,13 @@
-//! Checks the rows of a document against the cluster: what its nodes know, and the schemas of the sink. Not here: the fields of an
-//! operator (`kinds`), and expressions, which are checked by compiling them.
+//! Checks the row of a document's sink against the registry. Not here: the fields of an operator (`kinds`), and expressions, which
+//! are checked by compiling them.
 
-use levada_api::{ProcessorJoin, ProcessorRow, SinkRow};
+use levada_api::SinkRow;
 use levada_engine::EngineHandle;
 use levada_metadata::ProcessorSpec;
 use levada_model::{Operation, Principal, RecordPart, Resource, SchemaId, Subject};
 
-use super::OLDER_NODE;
-use crate::fields::{WrongFields, check_rules};
-use crate::kinds::join::join_of;
+use crate::fields::WrongFields;
 use crate::parts::from_text;
-
-/// Rejects `decodes_payload`, for a cluster in which a node does not know it.
-pub(super) fn reject_payloads(spec: &ProcessorSpec, wrong: &mut WrongFields) {
-    let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
-    check_rules(&[(row.is_some_and(|row| row.decodes_payload), "/row/decodes_payload", OLDER_NODE)], wrong);
-    if let Some(ProcessorJoin { left, right, .. }) = join_of(spec) {
-        let left = (left.row.decodes_payload, "/join/left/row/decodes_payload", OLDER_NODE);
-        check_rules(&[left, (right.row.decodes_payload, "/join/right/row/decodes_payload", OLDER_NODE)], wrong);
-    }
-}
 
 /// Checks that the sink decodes the schemas of its row. A statement registers those of its query in the same command.
 pub(super) async fn check_sink_schemas(

@@ -8,7 +8,7 @@ use levada_extension::{JsonMap, JsonPointer, JsonPointerError, MappedValue};
 use levada_metadata::{
     FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, StateLayout,
 };
-use levada_model::TopicName;
+use levada_model::{Needs, TopicName};
 use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin};
 
 use super::{Branch, ModuleStep, Pipeline, Stage};
@@ -33,17 +33,12 @@ struct Builder {
 }
 
 impl Pipeline {
-    /// Compiles all parts of a document.
+    /// Compiles all parts of a document, and returns what their SQL needs.
     ///
     /// # Errors
     /// A JSON pointer to the first part that is invalid, and why it is.
-    pub(crate) fn check(document: &ProcessorSpec) -> Result<(), (String, String)> {
-        let steps = document.sources.iter().try_for_each(|source| Self::new(document, &source.topic).map(drop));
-        let all = steps.and_then(|()| match kind_of(document) {
-            Some(kind) => Self::after_operator(document, &kind.compile()?).map(drop),
-            None => Ok(()),
-        });
-        all.map_err(|error| (error.pointer, error.detail))
+    pub(crate) fn check(document: &ProcessorSpec) -> Result<Needs, (String, String)> {
+        Self::compile_all(document).map_err(|error| (error.pointer, error.detail))
     }
 
     /// The steps for the results of a document's operator.
@@ -86,6 +81,28 @@ impl Pipeline {
     pub(crate) fn regrouped(spec: &OperatorSpec, properties: &OperatorProperties) -> Result<Self, InvalidDocument> {
         let stages = vec![Stage::Scan(Scan::of_regrouped(spec, properties)?)];
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
+    }
+
+    fn compile_all(document: &ProcessorSpec) -> Result<Needs, InvalidDocument> {
+        let mut needs = Needs::default();
+        for source in &document.sources {
+            needs.merge(Self::new(document, &source.topic)?.needs());
+        }
+        if let Some(kind) = kind_of(document) {
+            let operator = kind.compile()?;
+            needs.merge(operator.function.needs());
+            needs.merge(Self::after_operator(document, &operator)?.needs());
+        }
+        Ok(needs)
+    }
+
+    fn needs(&self) -> Needs {
+        let of_stages = self.branches.iter().flat_map(|branch| &branch.stages).map(|stage| match stage {
+            Stage::Rows(program) | Stage::Keyed(program, _) => program.needs(),
+            Stage::Call(_, call) => call.needs(),
+            Stage::Scan(_) | Stage::Module(_) | Stage::Changes(_) | Stage::Handover(_) => Needs::default(),
+        });
+        of_stages.collect()
     }
 
     /// For the results of an operator, which have these columns: the steps that follow, and the sink's row.

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use levada_model::{PartitionIndex, Record, Timestamp};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::{Feature, PartitionIndex, Record, Timestamp};
 use levada_streams::{HOLD, HOLD_STEP, HoldStart, Release, Unread};
 use tokio::time::Instant;
 
@@ -23,7 +22,7 @@ const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
 impl RegroupTask {
     /// Begins to hold stream time back, if that is needed and possible.
     pub(super) async fn begin_hold(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
-        if !self.operator_plan.has_stream_time() || processors.engine.image().nodes.feature_level() < RELEASE_3_LEVEL {
+        if !self.operator_plan.has_stream_time() || !processors.engine.image().nodes.has(Feature::HeldStreamTime) {
             return Ok(());
         }
         task.refresh_sources().await?;

@@ -4,9 +4,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use levada_model::Offset;
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, Offset};
 use levada_streams::PendingRows;
 use tokio::time::Instant;
 
@@ -76,7 +75,7 @@ impl RegroupTask {
         self.clock.note_writers_asked(Instant::now());
         if check.lag.is_none() {
             task.refresh_sources().await?;
-            let knows_pending = processors.engine.image().nodes.feature_level() >= RELEASE_4_LEVEL;
+            let knows_pending = processors.engine.image().nodes.has(Feature::PendingRows);
             let pending = if knows_pending { std::mem::take(&mut writers.pending) } else { PendingRows::default() };
             check.writers = None;
             let ends = self.sources(task).iter().map(|source| source.partition.last_stable_offset()).collect();

@@ -1,7 +1,7 @@
 //! When tasks commit, and how many writes a commit needs one after the other. All in simulated time.
 
 use levada_harness::{Cluster, pass, simulate};
-use levada_replication::RELEASE_3_LEVEL;
+use levada_model::Feature;
 use tokio::time::Instant;
 
 use super::cluster::{catch_up, start};
@@ -13,7 +13,8 @@ const ROUND: Duration = Duration::from_millis(20);
 #[test]
 fn a_single_record_passes_a_regrouped_count_in_three_rounds_of_syncs_for_each_task() {
     // Without reservations, a task first adds its partitions, and then its group.
-    for (level, wanted) in [(RELEASE_3_LEVEL, 6), (RELEASE_3_LEVEL - 1, 10)] {
+    for (level, wanted) in [(Feature::ReservedParticipants.level(), 6), (Feature::ReservedParticipants.level() - 1, 10)]
+    {
         simulate(1, async move {
             let cluster = Cluster::start_with(1, move |_, options| {
                 (options.linger, options.cluster.feature_level) = (ROUND, level);

@@ -6,8 +6,8 @@ use levada_extension::{Events, ModuleCallError, Moment, Reaction, Stateful};
 use levada_fake_host::{stateful_counter, stateful_module};
 use levada_harness::processors::parsed;
 use levada_harness::{Cluster, simulate};
+use levada_model::{Feature, OlderNode};
 use levada_processors::Freshness;
-use levada_replication::RELEASE_4_LEVEL;
 
 use super::*;
 
@@ -208,7 +208,7 @@ async fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_it_lacks()
 fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
     simulate(7, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = RELEASE_4_LEVEL - u32::from(node == 1);
+            options.cluster.feature_level = Feature::StatefulModules.level() - u32::from(node == 1);
         });
         let cluster = cluster.await;
         let engine = cluster.node(2);
@@ -220,7 +220,10 @@ fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
         });
         for spec in own.into_iter().chain([plain()]) {
             let refused = refusal(&engine, P, spec).await;
-            assert!(matches!(refused, ProcessorError::OlderNode(node) if node == cluster.id(1)), "{refused}");
+            assert!(
+                matches!(refused, ProcessorError::OlderNode(OlderNode { node, .. }) if node == cluster.id(1)),
+                "{refused}"
+            );
         }
         put(&engine, parsed(&json!({"aggregate": {"count": {}}}))).await;
     });

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use levada_harness::{me, name, simulate};
 use levada_metadata::Command;
-use levada_model::ProcessorName;
+use levada_model::{FEATURE_LEVEL, Feature, ProcessorName};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_queries::QueryCause;
-use levada_replication::{FEATURE_LEVEL, RELEASE_5_LEVEL};
 use serde_json::{Value, json};
 
 use super::check;
@@ -207,7 +206,8 @@ fn create_warns_of_rows_that_never_leave_and_of_records_that_write_many() {
 fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { RELEASE_5_LEVEL - 1 } else { FEATURE_LEVEL };
+            options.cluster.feature_level =
+                if node == 1 { Feature::SqlDialectFunctions.level() - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let node = cluster.node(2);

@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_harness::{eventually, me, produce, simulate};
 use levada_history::Dice;
-use levada_model::Timestamp;
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, Timestamp};
 use serde_json::{Value, json};
 
 use super::{at_rest, crash, current, processor_name, results, run_for, total};
@@ -99,7 +98,7 @@ fn a_sliding_window_beyond_its_accumulator_shows_its_dead_letters_with_a_remedy(
 #[test]
 fn a_full_accumulator_continues_when_the_cluster_has_entries() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::LargeGroups.level() - 1));
         let shared = level.clone();
         let cluster =
             Cluster::start_with(1, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed))
@@ -109,7 +108,7 @@ fn a_full_accumulator_continues_when_the_cluster_has_entries() {
         view(&node, 0..53, 1).await;
         assert_eq!(only_counts(current(&results(&node, "c").await).values()), [counts(52, 52)]);
 
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::LargeGroups.level(), Ordering::Relaxed);
         let node = crash(&cluster).await;
         view(&node, 50..60, 1).await;
         assert_eq!(only_counts(current(&results(&node, "c").await).values()), [counts(62, 60)]);

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use levada_engine::{StartPosition, Watermarks};
 use levada_harness::{eventually, me, name, p, pass, simulate};
-use levada_model::{GroupName, Offset};
+use levada_model::{Feature, GroupName, Offset};
 use levada_processors::ProcessorReset;
-use levada_replication::RELEASE_4_LEVEL;
 
 use super::{at_rest, info, processor_name, results, total};
 use crate::support::{Cluster, Node, on_one_node, sql_request, warnings_of};
@@ -82,7 +81,7 @@ fn every_node_knows_the_omissions_after_failovers_and_after_a_restart_while_paus
 #[test]
 fn a_record_that_was_late_before_an_upgrade_shows_after_it_without_a_new_record() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::CommittedCounts.level() - 1));
         let shared = level.clone();
         let cluster =
             Cluster::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed))
@@ -90,7 +89,7 @@ fn a_record_that_was_late_before_an_upgrade_shows_after_it_without_a_new_record(
         cluster.node(1).sql(&format!("{STREAM}; CREATE TABLE w {WINDOWS}")).await;
         write_bad_records(&cluster.node(1)).await;
         assert_eq!(warnings(&cluster.node(1), "SELECT * FROM w").await, "");
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::CommittedCounts.level(), Ordering::Relaxed);
         for node in 1..=3 {
             cluster.stop(node).await;
             cluster.restart(node).await;

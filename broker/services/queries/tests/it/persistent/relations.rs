@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use levada_engine::StartPosition;
 use levada_harness::{me, simulate};
 use levada_history::Dice;
+use levada_model::Feature;
 use levada_processors::{ProcessorError, ProcessorReset};
 use levada_queries::QueryCause;
-use levada_replication::RELEASE_4_LEVEL;
 use serde_json::{Value, json};
 
 use super::{column, crash, current, processor_name, results, run_for, seeds};
@@ -267,10 +267,11 @@ fn a_new_text_after_a_reset_warns_of_the_rows_that_the_topic_keeps() {
 #[test]
 fn newer_relations_and_functions_are_stored_only_when_all_nodes_know_them() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::Relations.level() - 1));
         let own = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { RELEASE_4_LEVEL };
+            options.cluster.feature_level =
+                if node == 1 { own.load(Ordering::Relaxed) } else { Feature::Relations.level() };
         });
         let cluster = cluster.await;
         let node = cluster.node(2);
@@ -290,7 +291,7 @@ fn newer_relations_and_functions_are_stored_only_when_all_nodes_know_them() {
             node.sql(query).await;
         }
 
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::Relations.level(), Ordering::Relaxed);
         cluster.stop(1).await;
         cluster.restart(1).await;
         for (index, (kind, query)) in queries.iter().enumerate() {

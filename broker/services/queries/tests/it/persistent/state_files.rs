@@ -12,8 +12,7 @@ use levada_engine::{Election, StartPosition};
 use levada_harness::{eventually, fetch, me, name, p, simulate};
 use levada_history::Dice;
 use levada_log::{Pending, SimStorage};
-use levada_model::Offset;
-use levada_replication::RELEASE_4_LEVEL;
+use levada_model::{Feature, Offset};
 
 use super::{at_rest, info, run_for, seeds};
 use crate::support::{Cluster, Node};
@@ -147,12 +146,12 @@ fn after_an_unclean_election_no_standby_and_no_file_brings_lost_commits_back() {
 #[test]
 fn an_upgrade_node_by_node_keeps_the_state_and_writes_entries_only_after_the_last_node() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::LargeGroups.level() - 1));
         let shared = level.clone();
         let cluster =
             Cluster::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed));
         let mut run = Run::start(1, cluster).await;
-        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
+        level.store(Feature::LargeGroups.level(), Ordering::Relaxed);
         for upgraded in 1..=3 {
             run.cluster.stop(upgraded).await;
             run.cluster.restart(upgraded).await;

@@ -1,8 +1,8 @@
 //! The times and the keys of the records that a query writes, and rows before 1970.
 
 use levada_harness::{me, simulate};
+use levada_model::{FEATURE_LEVEL, Feature};
 use levada_processors::{ProcessorError, to_spec};
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 use serde_json::json;
 
 use super::{column, current, processor_name, results, stored, total};
@@ -87,7 +87,7 @@ fn the_timestamp_of_a_result_reaches_its_records_if_the_sink_accepts_it() {
 fn while_a_node_is_older_no_document_has_the_timestamp_of_a_sink() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL - 1 } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { Feature::RowOptions.level() - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let node = cluster.node(2);

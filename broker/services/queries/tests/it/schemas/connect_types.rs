@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_harness::schemas::register;
 use levada_harness::{eventually, simulate};
-use levada_model::SchemaType;
-use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
+use levada_model::{FEATURE_LEVEL, Feature, SchemaType};
 use serde_json::json;
 
 use super::{avro, encode, stored};
@@ -71,7 +70,7 @@ fn a_time_that_loses_digits_gets_a_warning_and_an_exact_copy_gets_none() {
 #[test]
 fn a_query_from_before_the_upgrade_keeps_its_groups_and_a_new_one_reads_the_unit() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL));
+        let level = Arc::new(AtomicU32::new(Feature::ConnectTypes.level() - 1));
         let own = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { FEATURE_LEVEL };

@@ -4,9 +4,8 @@ use std::sync::atomic::AtomicU32;
 
 use levada_engine::ProduceError;
 use levada_harness::{create, me, name, simulate};
-use levada_model::NodeId;
+use levada_model::{FEATURE_LEVEL, Feature, NodeId, OlderNode};
 use levada_processors::ProcessorError;
-use levada_replication::{FEATURE_LEVEL, RELEASE_3_LEVEL};
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 
 use super::*;
@@ -207,7 +206,7 @@ fn of_two_nodes_that_declare_one_name_at_once_one_succeeds() {
 #[test]
 fn nothing_of_sql_is_stored_while_a_node_is_older() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_3_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::Sql.level() - 1));
         let own = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
@@ -219,7 +218,13 @@ fn nothing_of_sql_is_stored_while_a_node_is_older() {
         let before = catalog(&node);
         for sql in [ORDERS, r#"CREATE STREAM s AS SELECT a FROM "in""#] {
             let error = node.error(sql).await;
-            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(NodeId(1)))), "{error:?}");
+            assert!(
+                matches!(
+                    error.cause,
+                    QueryCause::Processor(ProcessorError::OlderNode(OlderNode { node: NodeId(1), .. }))
+                ),
+                "{error:?}"
+            );
         }
         let document =
             json!({"sources": [{"topic": "in"}], "steps": [{"select": {"where": "a"}}], "sink": {"topic": "out"}});

@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicU32;
 
 use levada_harness::{me, simulate};
 use levada_metadata::Command;
+use levada_model::Feature;
 use levada_processors::{ProcessorError, StatementChange};
-use levada_replication::RELEASE_5_LEVEL;
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 use levada_sql::limits::SQL_QUERY_DEPTH_MAX;
 
@@ -153,10 +153,11 @@ fn a_view_shows_its_reader_only_what_the_reader_may_read() {
 #[test]
 fn a_view_is_stored_only_when_all_nodes_know_views() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(RELEASE_5_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(Feature::Views.level() - 1));
         let own = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
-            options.cluster.feature_level = if node == 1 { own.load(Ordering::Relaxed) } else { RELEASE_5_LEVEL };
+            options.cluster.feature_level =
+                if node == 1 { own.load(Ordering::Relaxed) } else { Feature::Views.level() };
         });
         let cluster = cluster.await;
         let node = cluster.node(2);
@@ -165,7 +166,7 @@ fn a_view_is_stored_only_when_all_nodes_know_views() {
         let error = node.error(LARGE).await;
         assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{error:?}");
 
-        level.store(RELEASE_5_LEVEL, Ordering::Relaxed);
+        level.store(Feature::Views.level(), Ordering::Relaxed);
         cluster.stop(1).await;
         cluster.restart(1).await;
         node.sql(LARGE).await;

@@ -2,7 +2,7 @@
 
 use levada_harness::{Cluster, eventually};
 use levada_history::Dice;
-use levada_replication::RELEASE_5_LEVEL;
+use levada_model::{Feature, OlderNode};
 
 use super::super::cluster;
 use super::*;
@@ -292,12 +292,12 @@ fn a_standby_continues_with_a_state_of_a_mib() {
 fn each_option_waits_for_the_upgrade_of_all_nodes() {
     simulate(7, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = RELEASE_5_LEVEL - u32::from(node == 1);
+            options.cluster.feature_level = Feature::StatefulOptions.level() - u32::from(node == 1);
         });
         let cluster = cluster.await;
         for spec in [running(sorted(0, scripted())), running(shared(scripted())), large()] {
             let refused = cluster.node(2).processors.put_processor(&me(), &called(P), spec).await;
-            assert!(matches!(refused, Err(ProcessorError::OlderNode(node)) if node == cluster.id(1)));
+            assert!(matches!(refused, Err(ProcessorError::OlderNode(OlderNode { node, .. })) if node == cluster.id(1)));
         }
     });
 }

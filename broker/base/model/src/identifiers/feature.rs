@@ -1,0 +1,211 @@
+//! The features that a cluster uses only when all its nodes know them. Not here: the levels of a cluster's nodes
+//! (`levada_replication::Nodes`).
+//!
+//! A feature is something that older nodes cannot read, or would compute in another way: a command, a stored field, a peer call or a
+//! form of records. It has the level of the release that added it. The numbers between these levels were never released.
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::NodeId;
+
+/// The level of this version. All features until the next release share it.
+pub const FEATURE_LEVEL: u32 = 16;
+
+macro_rules! features {
+    ($($name:ident = $level:literal, $wording:literal;)*) => {
+        /// Something that nodes below its level do not know.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $(#[doc = concat!("From level ", $level, " on: ", $wording, ".")] $name,)*
+        }
+
+        impl Feature {
+            /// The lowest level that has it.
+            #[must_use]
+            pub const fn level(self) -> u32 {
+                match self {
+                    $(Self::$name => $level,)*
+                }
+            }
+
+            /// The end of the sentence "The node does not know …".
+            const fn wording(self) -> &'static str {
+                match self {
+                    $(Self::$name => $wording,)*
+                }
+            }
+        }
+
+        $(const _: () = assert!(Feature::$name.level() <= FEATURE_LEVEL);)*
+    };
+}
+
+features! {
+    FinalLeaders = 2, "final leaders and the starts of their epochs";
+
+    Logins = 8, "logins, quotas and the keys of nodes";
+    Audit = 8, "audit entries";
+    Sql = 8, "declarations and persistent queries of SQL";
+    KeyAndTimeOptions = 8, "units of time, offsets of windows, and these forms of keys";
+    HeldStreamTime = 8, "held stream time";
+    Findings = 8, "reports of unused records";
+    ReservedParticipants = 8, "reserved participants of transactions";
+    ObjectStore = 8, "object storage";
+    Rebalances = 8, "rebalances of the cluster";
+    NamedListeners = 8, "named Kafka listeners";
+    NodeReports = 8, "reports of disks, rates and readers";
+    GroupPages = 8, "lists of groups in pages";
+    GroupSettings = 8, "settings of groups";
+    SkippedAssignments = 8, "skipped assignments (KIP-814)";
+    LargeZstdWindows = 8, "the windows of zstd levels above 19";
+    FixedProducerEpochs = 8, "producers whose epoch never changes";
+
+    Schemas = 14, "the schema registry, its settings and its formats";
+    Queues = 14, "queues";
+    Webhooks = 14, "webhooks";
+    StatefulModules = 14, "stateful modules";
+    Trials = 14, "trials of modules";
+    SourceOptions = 14, "a source's own name, group and timestamp";
+    RowOptions = 14, "the timestamp of a sink's row, and decoded payloads";
+    Relations = 14, "inner queries, ranks, OVER and joins of windows";
+    SqlSpellings = 14, "the spellings of other SQL dialects";
+    SqlFunctions = 14, "one of these SQL functions, or its arguments";
+    SqlConversions = 14, "one of these conversions between SQL types";
+    SqlIntervals = 14, "intervals and the arithmetic of times";
+    ExactSums = 14, "exact sums";
+    LargeGroups = 14, "the entries of large groups";
+    CommittedCounts = 14, "counts in the positions of processors";
+    PendingRows = 14, "stream time that waits for the pending rows of writers";
+    StoreHealth = 14, "checks and repairs of the object store";
+    StateInBackups = 14, "the state of processors in backups";
+    TopicRestore = 14, "the restore of one topic";
+    TableColumnForms = 14, "these forms of a table's columns";
+
+    Views = 15, "views";
+    SelectedColumnOrder = 15, "key columns in the order of their SELECT";
+    SqlDialectFunctions = 15, "`DATE_FORMAT`, `PROCTIME`, `SPLIT_INDEX` and `TO_CHAR`";
+    SqlDefaultWords = 15, "ALL and RESPECT NULLS in a call";
+    TimesInJsonArrays = 15, "the search for a time in an array of JSON";
+    ConnectTypes = 15, "the logical types of Kafka Connect";
+    WireFormat = 15, "the setting `wire.format`";
+    RevisedSchemas = 15, "Confluent's message indexes, and partly checked JSON Schemas";
+    LooseAvroTypes = 15, "a type that is defined twice, or used before its definition";
+    LooseProtobuf = 15, "an option, an import or a name that only Confluent's rules allow";
+    RegistryConfigs = 15, "the configs `normalize` and `validateNewSchemas`";
+    ModuleTimeLimits = 15, "time limits of modules";
+    NamedModuleReports = 15, "logs and statistics by the name of a module";
+    Rules = 15, "rules from a topic";
+    StatefulOptions = 15, "the options `sorted`, `shared_time` and `state_bytes_max`";
+    WorkOwners = 15, "owners of queues, tables and reads";
+    QueueScopes = 15, "a queue's new records apart from its retries";
+    WebhookHeaders = 15, "a webhook's own Content-Type or User-Agent";
+    WebhookReplies = 15, "replies of webhooks";
+    PageTickets = 15, "tickets with a subject, queries or writes";
+    QueryReports = 15, "reports of running queries";
+    ReusedOffsets = 15, "the epoch from which an unclean election uses offsets again";
+    UnsyncedRolls = 15, "logs that roll without a sync";
+
+    SqlSeries = 16, "`GENERATE_ARRAY`, and a view with `GENERATE_SERIES` or UNNEST in FROM, DISTINCT ON, a computed LIMIT, or EXPLODE over a table";
+    UnevaluatedKeywords = 16, "the check of `unevaluatedProperties` and `unevaluatedItems` in JSON Schemas";
+    PageTimes = 16, "the limit on the event times that pages write";
+    OmittedKeys = 16, "the keys of the records that a result lacks";
+}
+
+/// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FeatureLevel(u32);
+
+/// What a compiled text needs. It keeps only the feature with the highest level, because a node with that one has the others too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Needs(Option<Feature>);
+
+/// A node does not know a feature of the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[error(
+    "node {node} runs an older version, which does not know {}; upgrade all nodes first",
+    .feature.map_or("this feature", Feature::wording)
+)]
+#[serde(transparent)]
+pub struct OlderNode {
+    /// The first such node.
+    pub node: NodeId,
+    /// None in an error from another node. Nodes do not send it, because the receiver may not know it.
+    #[serde(skip)]
+    pub feature: Option<Feature>,
+}
+
+impl FeatureLevel {
+    /// The level with this number.
+    #[must_use]
+    pub const fn new(number: u32) -> Self {
+        Self(number)
+    }
+
+    /// Whether a node of this level knows the feature.
+    #[must_use]
+    pub const fn has(self, feature: Feature) -> bool {
+        self.0 >= feature.level()
+    }
+
+    /// For operators, and to compare two nodes.
+    #[must_use]
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+}
+
+impl Needs {
+    /// Adds one feature.
+    pub fn add(&mut self, feature: Feature) {
+        if self.0.is_none_or(|newest| newest.level() < feature.level()) {
+            self.0 = Some(feature);
+        }
+    }
+
+    /// Adds what a part needs.
+    pub fn merge(&mut self, part: Self) {
+        if let Some(feature) = part.0 {
+            self.add(feature);
+        }
+    }
+
+    /// The first of the features with the highest level.
+    #[must_use]
+    pub fn newest(self) -> Option<Feature> {
+        self.0
+    }
+}
+
+impl FromIterator<Self> for Needs {
+    fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
+        let mut all = Self::default();
+        parts.into_iter().for_each(|part| all.merge(part));
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_names_its_feature_and_is_sent_as_only_its_node() {
+        let error = OlderNode { node: NodeId(2), feature: Some(Feature::Views) };
+        let text = "node 2 runs an older version, which does not know views; upgrade all nodes first";
+        assert_eq!(error.to_string(), text);
+        assert_eq!(serde_json::to_string(&error).expect("JSON"), "2");
+        let received: OlderNode = serde_json::from_str("2").expect("a node");
+        assert_eq!(received.to_string(), text.replace("views", "this feature"));
+    }
+
+    #[test]
+    fn needs_keep_the_highest_level_in_any_order() {
+        let mut needs = Needs::default();
+        for feature in [Feature::Sql, Feature::Views, Feature::Queues] {
+            needs.add(feature);
+        }
+        assert_eq!(Needs::from_iter([needs, Needs::default()]).newest(), Some(Feature::Views));
+    }
+}

@@ -1,0 +1,178 @@
+//! The features that a node must know to read a command or a document. Not here: those within the JSON texts and the SQL of a
+//! document, which the metadata do not parse.
+
+use levada_model::{Feature, ModuleWorld};
+
+use crate::sql::has_schemas;
+use crate::{Command, ModuleUse, OperatorKind, ProcessorSpec, ProcessorStep, RegistryChange, Rollback, StoreChange};
+
+/// A feature that a document needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DocumentFeature {
+    /// What all nodes must know.
+    pub feature: Feature,
+    /// The JSON pointer of the field that is wrong while a node is older. Without one, the client is asked to retry after the upgrade.
+    pub field: Option<String>,
+}
+
+impl DocumentFeature {
+    /// For a feature of one field.
+    pub fn at(feature: Feature, field: impl Into<String>) -> Self {
+        Self { feature, field: Some(field.into()) }
+    }
+}
+
+impl From<Feature> for DocumentFeature {
+    fn from(feature: Feature) -> Self {
+        Self { feature, field: None }
+    }
+}
+
+impl Command {
+    pub(crate) fn features(&self) -> Vec<Feature> {
+        match self {
+            Self::All(commands) => commands.iter().flat_map(Self::features).chain([Feature::Sql]).collect(),
+            Self::Audited { command, .. } => [command.features(), vec![Feature::Audit]].concat(),
+            Self::Spread(command) => [command.features(), vec![Feature::Rebalances]].concat(),
+            Self::ResetPositions { with, .. } => with.as_deref().map(Self::features).unwrap_or_default(),
+            Self::PutProcessor { spec, .. } => spec.features().iter().map(|needed| needed.feature).collect(),
+            Self::ChangeRegistry(change) => change.features(),
+            Self::CreateTopic { follows_confluent, .. } => used(&[(Feature::WireFormat, *follows_confluent)]),
+            Self::RestoreTopic(spec) => {
+                used(&[(Feature::TopicRestore, true), (Feature::WireFormat, spec.follows_confluent)])
+            }
+            Self::AlterIsr(entries) => {
+                used(&[(Feature::FinalLeaders, entries.iter().any(|entry| entry.change.epoch_start.is_some()))])
+            }
+            Self::PutModule { version, .. } => {
+                used(&[(Feature::StatefulModules, version.worlds.contains(&ModuleWorld::Stateful))])
+            }
+            Self::TryModule { .. } => vec![Feature::Trials],
+            Self::RollBackModule { cause, .. } => used(&[
+                (Feature::Trials, true),
+                (Feature::Webhooks, matches!(cause, Rollback::Failure { by: ModuleUse::Webhook(_), .. })),
+            ]),
+            Self::LimitModule { .. } => vec![Feature::ModuleTimeLimits],
+            Self::Declare { declaration, .. } => used(&[
+                (Feature::Sql, true),
+                (Feature::Schemas, declaration.as_ref().is_some_and(|text| has_schemas(text))),
+            ]),
+            Self::DeclareFunction { .. } => vec![Feature::Sql],
+            Self::PutWebhook { webhook, .. } => {
+                used(&[(Feature::Webhooks, true), (Feature::WebhookReplies, webhook.replies.is_some())])
+            }
+            Self::DeleteWebhook { .. } => vec![Feature::Webhooks],
+            Self::ChangeStore(change) => used(&[
+                (Feature::ObjectStore, true),
+                (Feature::StoreHealth, matches!(change, StoreChange::ChangeHealth { .. })),
+                (Feature::TopicRestore, matches!(change, StoreChange::ReserveTopic { .. })),
+            ]),
+            Self::ChangeTiers(_) | Self::CommitTable { .. } => vec![Feature::ObjectStore],
+            Self::OwnTable { .. } => vec![Feature::WorkOwners],
+            Self::Rebalance(_) => vec![Feature::Rebalances],
+            Self::SetListeners { .. } => vec![Feature::NamedListeners],
+            Self::ChangeAccess(_) | Self::ChangeTrust(_) | Self::SetProcessorOwner { .. } => vec![Feature::Logins],
+            Self::ForgetAudit { .. } => vec![Feature::Audit],
+            Self::AlterTopic { .. }
+            | Self::DropPartitions { .. }
+            | Self::DeleteTopic { .. }
+            | Self::ForgetDeletion { .. }
+            | Self::TakeProducerIds { .. }
+            | Self::ActivateModule { .. }
+            | Self::DeleteModule { .. }
+            | Self::SweepModules
+            | Self::ResetProcessor { .. }
+            | Self::BeginRegroup { .. }
+            | Self::RegroupProcessor { .. }
+            | Self::PauseProcessor { .. }
+            | Self::DeleteProcessor { .. }
+            | Self::AddNode { .. }
+            | Self::RegisterNode(_)
+            | Self::EndNode { .. }
+            | Self::DrainNode { .. }
+            | Self::RemoveNode { .. }
+            | Self::ChangeReplicas(_)
+            | Self::Resign(_) => Vec::new(),
+        }
+    }
+}
+
+impl RegistryChange {
+    /// The features that a node needs to read it.
+    #[must_use]
+    pub fn features(&self) -> Vec<Feature> {
+        let of_fields = match self {
+            Self::Register { schema, .. } | Self::Import { schema, .. } => {
+                used(&[(Feature::RevisedSchemas, schema.is_revised)])
+            }
+            Self::Configure { normalize, validates, .. } => {
+                used(&[(Feature::RegistryConfigs, normalize.is_some() || validates.is_some())])
+            }
+            Self::Delete { .. } | Self::SetMode { .. } => Vec::new(),
+        };
+        [vec![Feature::Schemas], of_fields].concat()
+    }
+}
+
+impl ProcessorSpec {
+    /// The features that a node needs to read it.
+    #[must_use]
+    pub fn features(&self) -> Vec<DocumentFeature> {
+        let kind = self.operator.as_ref().map(|operator| &operator.kind);
+        let stateful = self.stateful();
+        let of_document = used(&[
+            (Feature::StatefulModules, stateful.is_some()),
+            (
+                Feature::StatefulOptions,
+                stateful.is_some_and(|it| it.sorted || it.shared_time || it.state_bytes_max.is_some()),
+            ),
+            (
+                Feature::SourceOptions,
+                self.sources.iter().any(|it| it.name.is_some() || it.group_by.is_some() || it.timestamp.is_some()),
+            ),
+            (Feature::Schemas, self.sql.schema_field.is_some()),
+            (Feature::Rules, !self.rules_topics().is_empty()),
+            (Feature::Relations, matches!(kind, Some(OperatorKind::Rank(_) | OperatorKind::Over(_)))),
+            (Feature::Relations, self.sql.after.is_some() || !self.sql.inputs.is_empty()),
+        ]);
+        let mut features: Vec<_> = of_document.into_iter().map(DocumentFeature::from).collect();
+        if self.has_sql() {
+            features.push(DocumentFeature::at(Feature::Sql, pointer_to_sql(self)));
+        }
+        features.extend(key_and_time_options(self).map(|field| DocumentFeature::at(Feature::KeyAndTimeOptions, field)));
+        features
+    }
+}
+
+/// The features whose condition is true.
+fn used(features: &[(Feature, bool)]) -> Vec<Feature> {
+    features.iter().filter(|(_, is_used)| *is_used).map(|(feature, _)| *feature).collect()
+}
+
+/// The first field with SQL, or else the whole document.
+fn pointer_to_sql(spec: &ProcessorSpec) -> String {
+    let row = spec.sql.row.is_some().then(|| "/row".to_owned());
+    let step = spec.steps.iter().enumerate().find_map(|(index, step)| match step {
+        ProcessorStep::Select(_) => Some(format!("/steps/{index}/select")),
+        ProcessorStep::Call { .. } => Some(format!("/steps/{index}/call")),
+        _ => None,
+    });
+    let operator = spec.operator.as_ref().and_then(|operator| operator.kind.sql_field()).map(str::to_owned);
+    let sink = spec.sql.sink_row.is_some().then(|| "/sink/row".to_owned());
+    row.or(step).or(operator).or(sink).unwrap_or_default()
+}
+
+/// The pointers to the fields with [`Feature::KeyAndTimeOptions`].
+fn key_and_time_options(spec: &ProcessorSpec) -> impl Iterator<Item = String> {
+    let unit = spec.time_unit.map(|_| "/timestamp/unit".to_owned());
+    let rekeys = spec.steps.iter().enumerate().filter_map(|(index, step)| match step {
+        ProcessorStep::Rekey(key) => Some((format!("/steps/{index}/rekey"), key)),
+        _ => None,
+    });
+    let operator = spec.operator.as_ref();
+    let group_by = operator.and_then(|it| Some(("/group_by".to_owned(), it.group_by.as_ref()?)));
+    let keys = rekeys.chain(group_by).filter(|(_, key)| key.is_of_key() || key.as_slice().is_empty());
+    let window = operator.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
+    let offset = window.map(|window| format!("/window/{}/offset_ms", window.shape.name()));
+    unit.into_iter().chain(keys.map(|(pointer, _)| pointer)).chain(offset)
+}
