@@ -13,6 +13,7 @@ mod expectations;
 mod explain;
 mod grouping;
 mod joins;
+mod lineage;
 mod meanings;
 mod names;
 mod notes;
@@ -42,6 +43,7 @@ pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, Selected, TopicFacts,
 };
 pub use expectations::FieldPath;
+pub use lineage::term_at_source;
 pub use meanings::ColumnMeanings;
 pub use review::{Review, review};
 pub use sample::Sample;

@@ -620,6 +620,10 @@ pub const TICKET_TOPICS_MAX: usize = 20;
 pub const TICKET_QUERIES_MAX: usize = 20;
 /// Most topics that one ticket writes.
 pub const TICKET_WRITES_MAX: usize = 20;
+/// The keys of omitted records that a persistent query remembers for one partition. With more, all holders of tickets get its warning.
+pub const OMITTED_KEYS_BYTES_MAX: usize = 4 << 10;
+/// The source partitions of a persistent aggregate that remembers the keys of omitted records.
+pub const OMITTED_KEYS_PARTITIONS_MAX: usize = 64;
 /// Longest name of a query in a ticket.
 pub const TICKET_QUERY_NAME_BYTES_MAX: usize = 64;
 /// Longest subject of a ticket.

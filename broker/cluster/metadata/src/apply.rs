@@ -31,8 +31,14 @@ impl Image {
         match command {
             Command::Spread(command) => self.apply_with(command, true),
             &Command::CreateTopic { ref name, id, partitions, ref config, follows_confluent, ref assignments } => {
-                let topic =
-                    TopicImage { id, version: 1, config: config.clone(), follows_confluent, partitions: Vec::new() };
+                let topic = TopicImage {
+                    id,
+                    version: 1,
+                    config: config.clone(),
+                    follows_confluent,
+                    has_page_writes: false,
+                    partitions: Vec::new(),
+                };
                 self.create(name, topic, partitions, NewReplicas { assignments, is_spread })
             }
             Command::AlterTopic { name, if_version, partitions, config, assignments } => {
@@ -139,6 +145,10 @@ impl Image {
                 Ok(Applied::Done)
             }
             Command::ChangeTiers(entries) => Ok(self.change_tiers(entries)),
+            Command::NotePageWrites { topic } => {
+                self.note_page_writes(*topic);
+                Ok(Applied::Done)
+            }
             Command::OwnTable { name, owner } => {
                 self.own_table(name, owner);
                 Ok(Applied::Done)
@@ -270,6 +280,13 @@ impl Image {
         topic.version += 1;
         self.put_topic(name, topic);
         Ok(Applied::Done)
+    }
+
+    fn note_page_writes(&mut self, id: TopicId) {
+        let Some((name, topic)) = self.topics.by_id(id) else { return };
+        let name = name.clone();
+        let topic = TopicImage { has_page_writes: true, ..TopicImage::clone(topic) };
+        self.topics.insert(name, Arc::new(topic));
     }
 
     fn put_topic(&mut self, name: &TopicName, topic: TopicImage) {

@@ -146,6 +146,7 @@ impl Draw<'_> {
             4 => RestoreTopic(Box::new(self.restored_topic())),
             10 => ChangeTiers(self.list(1..3, Self::tier_entry)),
             3 => CommitTable { topic: topic.id, version: self.near(table_version), commit: self.table_commit() },
+            1 => NotePageWrites { topic: topic.id },
             1 => OwnTable { name: topic.name, owner: self.owner() },
             20 => ChangeRegistry(self.registry_change()),
             2 => PutWebhook { queue: self.queue(), webhook: self.webhook() },

@@ -69,6 +69,11 @@ pub enum Command {
         /// The topic.
         name: TopicName,
     },
+    /// Notes that a topic [has records of pages](crate::TopicImage::has_page_writes), if it exists. Its version stays.
+    NotePageWrites {
+        /// The topic.
+        topic: TopicId,
+    },
     /// Reports that the directories of a deleted topic are deleted.
     ForgetDeletion {
         /// The topic.

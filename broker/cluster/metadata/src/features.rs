@@ -68,6 +68,7 @@ impl Command {
                 (Feature::TopicRestore, matches!(change, StoreChange::ReserveTopic { .. })),
             ]),
             Self::ChangeTiers(_) | Self::CommitTable { .. } => vec![Feature::ObjectStore],
+            Self::NotePageWrites { .. } => vec![Feature::PageTimes],
             Self::OwnTable { .. } => vec![Feature::WorkOwners],
             Self::Rebalance(_) => vec![Feature::Rebalances],
             Self::SetListeners { .. } => vec![Feature::NamedListeners],

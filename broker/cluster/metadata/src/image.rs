@@ -93,6 +93,9 @@ pub struct TopicImage {
     /// Whether the default of `wire.format` is `confluent`. It never changes, so a tool that resets all settings keeps the bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_confluent: bool,
+    /// Whether the holder of a ticket has written to it. The times in its values may then come from any clock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_page_writes: bool,
     /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images until
     /// it changes.
     pub partitions: Vec<Arc<PartitionImage>>,

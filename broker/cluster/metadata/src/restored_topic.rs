@@ -63,6 +63,7 @@ impl Image {
             version: 1,
             config: spec.config.clone(),
             follows_confluent: spec.follows_confluent,
+            has_page_writes: false,
             partitions: Vec::new(),
         };
         let count = u32::try_from(spec.partitions.len()).unwrap_or(u32::MAX);

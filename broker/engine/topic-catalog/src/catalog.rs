@@ -384,6 +384,7 @@ impl TopicState {
             version: 0,
             config: BTreeMap::new(),
             follows_confluent: cluster.new_topics_follow_confluent(),
+            has_page_writes: false,
             partitions: Vec::new(),
         };
         let config = image.settings().expect("the defaults are settings that may be");

@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use crate::error::ProcessorError;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
+use crate::page_times::PageTimes;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::pipeline::Pipeline;
 use crate::steps::slices::{SliceSize, Slices};
@@ -173,6 +174,21 @@ impl MemoryRun {
     pub fn give_history(&mut self) {
         if let Some(operator) = &self.operator {
             operator.state.lock().clock.end_history();
+        }
+    }
+
+    /// Limits the times of pages, if there may be any. Call it before each round, after the round's inputs are added.
+    pub fn limit_page_times(&self, page_times: &PageTimes) {
+        let Some(operator) = &self.operator else { return };
+        if !page_times.are_possible() {
+            return;
+        }
+        let mut state = operator.state.lock();
+        state.page_times_max = Some(self.engine.now());
+        for (index, input) in self.inputs.iter().enumerate() {
+            if !self.steps[input.steps].0.is_internal() {
+                state.queues.set_ahead_ms(index, 0);
+            }
         }
     }
 

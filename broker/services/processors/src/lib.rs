@@ -13,6 +13,7 @@ mod document;
 mod error;
 mod fields;
 mod kinds;
+mod page_times;
 mod parts;
 mod rules_config;
 mod stats;
@@ -61,6 +62,7 @@ pub use levada_metadata::{
     WindowSpec,
 };
 pub use levada_streams::{PendingRows, StateEntry, StateQuery};
+pub use page_times::PageTimes;
 pub use record_steps::{RecordSteps, StepsFailure};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;

@@ -98,9 +98,9 @@ impl OperatorPlan {
         self.properties.stream_time == StreamTime::Shared
     }
 
-    /// With the wall clock, lets no record advance stream time beyond the present.
-    pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp) {
-        if self.has_wall_clock() {
+    /// With the wall clock, or with [times of pages](crate::PageTimes), lets no record advance stream time beyond the present.
+    pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp, has_page_times: bool) {
+        if has_page_times || self.has_wall_clock() {
             records.iter_mut().for_each(|record| record.advances_to = record.advances_to.min(now));
         }
     }
@@ -185,11 +185,13 @@ impl OperatorPlan {
             counts.findings.count(cause, rule, 1, || {
                 (locate(output), format!("its time is {} before the stream time", span_text(behind_ms.unsigned_abs())))
             });
+            counts.findings.note_key(cause, output.record.key.as_deref());
         }
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
         for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
             let Some((cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
             counts.findings.count(cause, WarningRule::Recent, 1, || (locate(output), detail.to_owned()));
+            counts.findings.note_key(cause, output.record.key.as_deref());
         }
         self.count_not_numbers(outputs, locate, &mut counts);
         counts

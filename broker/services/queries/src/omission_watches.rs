@@ -23,7 +23,7 @@ pub(crate) struct OmissionWatches(Arc<Mutex<HashMap<Topics, watch::Sender<()>>>>
 type Topics = Arc<[TopicName]>;
 
 impl OmissionWatches {
-    /// The result changes whenever these topics have other causes than before.
+    /// The result changes whenever these topics have other causes than before, or lack the records of further keys.
     pub(crate) fn watch(&self, processors: &Arc<ProcessorService>, topics: &Topics) -> watch::Receiver<()> {
         let mut watches = self.0.lock();
         if let Some(sender) = watches.get(topics) {
@@ -44,7 +44,7 @@ impl OmissionWatches {
             let mut causes = BTreeSet::new();
             for topic in topics.iter() {
                 let omissions = processors.topic_omissions(&Principal::broker(), topic, Freshness::Recent).await;
-                causes.extend(omissions.into_iter().map(|omission| omission.key));
+                causes.extend(omissions.into_iter().map(|omission| (omission.key, omission.record_keys)));
             }
             // A node that does not answer is a cause too. So the queries also ask when it answers again.
             if causes != known {

@@ -59,16 +59,19 @@ fn equalities(step: &SelectStep) -> Vec<Expr> {
 
 /// Gives the column of a term the name that it has before a step. None unless the step passes that column unchanged.
 fn rename_to_input(term: &mut Expr, step: &SelectStep) -> Option<()> {
-    if step.columns.is_none() {
-        return Some(());
-    }
-    let items = items_of(step)?;
     let name = column_mut(term)?;
-    if let Some(value) = named_item(&items, name) {
-        *name = value.as_column()?.clone();
-        return Some(());
+    *name = input_column(name, step.columns.as_deref())?;
+    Some(())
+}
+
+/// The column of the input that a select list passes unchanged, with this name. Without a list, all columns pass.
+pub(super) fn input_column(name: &Name, list: Option<&str>) -> Option<Name> {
+    let Some(list) = list else { return Some(name.clone()) };
+    let items = parse_select_list(list).ok()?;
+    match named_item(&items, name) {
+        Some(value) => value.as_column().cloned(),
+        None => matches!(items[..], [SelectItem::All { .. }]).then(|| name.clone()),
     }
-    matches!(items[..], [SelectItem::All { .. }]).then_some(())
 }
 
 fn items_of(step: &SelectStep) -> Option<Vec<SelectItem>> {

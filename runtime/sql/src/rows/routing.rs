@@ -3,13 +3,14 @@
 //!
 //! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep};
-use levada_extension::{CallBatch, CallSection};
-use levada_model::{Offset, Timestamp};
+use levada_extension::{CallBatch, CallSection, Moment, SectionWriter};
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use super::chain::RowChain;
 use super::program::{GroupEnd, KeyEnd, Operation, Place, RowProgram, ValueEnd};
@@ -18,7 +19,7 @@ use crate::binder::bind;
 use crate::conversion::Conversion;
 use crate::expression::{Arguments, Bound, Node};
 use crate::faults::Faults;
-use crate::syntax::{Expr, ExprKind, Operator, parse_expression};
+use crate::syntax::{Expr, ExprKind, Name, Operator, parse_expression};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -75,6 +76,37 @@ impl RoutingTerm {
     pub fn of(document: &ProcessorDocument, topic: &str) -> Option<Self> {
         let [(row, [ProcessorStep::Select(step), ..])] = source_rows(document, topic)[..] else { return None };
         Self::in_condition(&parse_expression(step.condition.as_deref()?).ok()?, row)
+    }
+
+    /// Whether these keys alone show that no record with one of them meets the term.
+    #[must_use]
+    pub fn excludes_keys(&self, topic: &TopicName, keys: &BTreeSet<String>) -> bool {
+        if self.column.reads_value() || self.column.row().format.key.schema_type().is_some() {
+            return false;
+        }
+        let mut writer = SectionWriter::default();
+        for (offset, key) in (0..).zip(keys) {
+            writer.push(Offset(offset), Timestamp(0), Some(key.as_bytes()), Some(&[]), &[]);
+        }
+        let sections = vec![writer.finish(topic.clone(), PartitionIndex(0))];
+        let routes = self.column.routes(&CallBatch { moment: Moment { time: Timestamp(0), seed: 0 }, sections });
+        let excluded = routes.iter().flatten().filter(|record| match record.route {
+            Route::Value(value) => self.values.binary_search(&value).is_err(),
+            Route::Nobody | Route::All => false,
+        });
+        excluded.count() == keys.len()
+    }
+
+    /// The same condition on a column of another source. None if that column has another type.
+    pub(crate) fn moved_to(&self, row: &ProcessorRow, name: Name) -> Option<Self> {
+        let own = &self.column.0;
+        let column = Expr { span: name.span, kind: ExprKind::Column { source: None, name } };
+        let old = bind(&parse_expression(&own.text).ok()?, &mut RowChain::of_source(&own.row).ok()?).ok()?;
+        let new = bind(&column, &mut RowChain::of_source(row).ok()?).ok()?;
+        if old.ty() != new.ty() {
+            return None;
+        }
+        Some(Self { column: RoutingColumn::new(row, &column, own.conversion.clone())?, values: self.values.clone() })
     }
 
     fn in_condition(condition: &Expr, row: &ProcessorRow) -> Option<Self> {

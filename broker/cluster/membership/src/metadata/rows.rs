@@ -21,6 +21,8 @@ const FORMAT: u32 = 1;
 const TOPIC_FORMAT: u32 = 2;
 /// The format of topics that follow Confluent. The others keep format 2.
 const CONFLUENT_TOPIC_FORMAT: u32 = 3;
+/// The format of topics that pages have written.
+const PAGES_TOPIC_FORMAT: u32 = 4;
 /// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the log.
 const CLUSTER_FORMAT: u32 = 2;
 /// The format of that row in a file with principals. Earlier versions reject it, so they never serve the data without a login.
@@ -84,6 +86,8 @@ struct TopicRow {
     config: std::collections::BTreeMap<String, Value>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     follows_confluent: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_page_writes: bool,
     /// In format 1 alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     partitions: Vec<PartitionImage>,
@@ -154,17 +158,31 @@ pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> 
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
 pub(crate) fn encode_topic(name: &TopicName, topic: &TopicImage) -> (Vec<u8>, Vec<u8>) {
-    let &TopicImage { id, version, follows_confluent, .. } = topic;
-    let row = TopicRow { id, version, config: topic.config.clone(), follows_confluent, partitions: Vec::new() };
-    let format = if follows_confluent { CONFLUENT_TOPIC_FORMAT } else { TOPIC_FORMAT };
+    let &TopicImage { id, version, follows_confluent, has_page_writes, .. } = topic;
+    let row = TopicRow {
+        id,
+        version,
+        config: topic.config.clone(),
+        follows_confluent,
+        has_page_writes,
+        partitions: Vec::new(),
+    };
+    let format = if has_page_writes {
+        PAGES_TOPIC_FORMAT
+    } else if follows_confluent {
+        CONFLUENT_TOPIC_FORMAT
+    } else {
+        TOPIC_FORMAT
+    };
     (name.as_str().as_bytes().to_vec(), encode(format, row))
 }
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let TopicRow { id, version, config, follows_confluent, partitions } = decode(CONFLUENT_TOPIC_FORMAT, value)?;
+    let TopicRow { id, version, config, follows_confluent, has_page_writes, partitions } =
+        decode(PAGES_TOPIC_FORMAT, value)?;
     let partitions = partitions.into_iter().map(Arc::new).collect();
-    Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, partitions }))
+    Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, has_page_writes, partitions }))
 }
 
 /// The key of a partition: its topic's id and its number (32 bits, big-endian), so that the partitions of a topic are next to

@@ -186,7 +186,9 @@ fn persist_topics(write: &WriteTransaction, old: &Image, new: &Image) -> Result<
     for (name, was, topic) in new.topics.changes(&old.topics) {
         let Some(topic) = topic else { continue };
         let was = was.filter(|was| was.id == topic.id);
-        if was.is_none_or(|was| (was.version, &was.config) != (topic.version, &topic.config)) {
+        if was.is_none_or(|was| {
+            (was.version, &was.config, was.has_page_writes) != (topic.version, &topic.config, topic.has_page_writes)
+        }) {
             let (key, value) = rows::encode_topic(name, topic);
             topics.insert(&*key, &*value)?;
         }

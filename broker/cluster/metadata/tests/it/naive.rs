@@ -174,6 +174,10 @@ impl Naive {
                 assert_eq!(applied, Some(Applied::Rows { changed: self.store.change_tiers(entries, before) }));
                 true
             }
+            Command::NotePageWrites { topic } => {
+                assert!(after.topics.by_id(*topic).is_none_or(|(_, topic)| topic.has_page_writes));
+                true
+            }
             Command::OwnTable { name, owner } => {
                 let with_table = after.topics.get(name).filter(|topic| after.table(topic.id).is_some());
                 assert!(with_table.is_none_or(|topic| after.table_owner(topic.id) == Some(owner)));

@@ -318,6 +318,12 @@ fn the_bytes_of_results_stay_as_they_are() {
 }
 
 #[test]
+fn the_bytes_of_the_note_of_page_writes_stay_as_they_are() {
+    let bytes = br#"{"format":17,"command":{"note_page_writes":{"topic":"00000000-0000-0000-0000-000000000007"}}}"#;
+    assert_eq!(Command::from_bytes(bytes).expect("a command").to_bytes(), bytes);
+}
+
+#[test]
 fn an_unknown_form_is_an_error() {
     let newer = Command::from_bytes(br#"{"format":18,"anything":[]}"#);
     assert_eq!(newer, Err(SerializedError::NewerFormat { format: 18 }));

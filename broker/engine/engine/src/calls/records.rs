@@ -34,6 +34,9 @@ impl Engine {
     ) -> Result<Produced, ProduceError> {
         let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
+        if who.acts_for_ticket() {
+            self.note_page_writes(topic).await;
+        }
         Ok(self.parts.writer.begin(who, topic, request).await?.produced().await)
     }
 
@@ -51,6 +54,9 @@ impl Engine {
     ) -> Result<Accepted, ProduceError> {
         let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
+        if who.acts_for_ticket() {
+            self.note_page_writes(topic).await;
+        }
         self.parts.writer.begin(who, topic, request).await
     }
 

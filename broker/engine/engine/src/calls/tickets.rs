@@ -7,6 +7,7 @@ use levada_access::{AccessChange, Ticket, TicketKey};
 use levada_access_control::random;
 use levada_api::echo;
 use levada_engine_errors::AccessError;
+use levada_metadata::Command;
 use levada_model::limits::{
     TICKET_BYTES_MAX, TICKET_LIFETIME_MS_MAX, TICKET_QUERIES_MAX, TICKET_QUERY_NAME_BYTES_MAX,
     TICKET_SUBJECT_BYTES_MAX, TICKET_TOPICS_MAX, TICKET_WRITES_MAX,
@@ -15,8 +16,10 @@ use levada_model::{
     DenialCause, Denied, Feature, Header, Login, Operation, Principal, Record, Resource, TicketRights, TicketSubject,
     TopicName,
 };
+use levada_node_context::CatchUp;
 use levada_threads::boxed;
 
+use super::access::SPREAD_WAIT_MAX;
 use super::credentials::Issued;
 use crate::engine::Engine;
 use crate::write::produce::{Idempotence, ProduceRecord, ProduceRequest};
@@ -108,6 +111,22 @@ impl Engine {
             record.headers.clone_from(&headers);
         }
         Ok(maker)
+    }
+
+    /// Before the first record of a holder, lets all nodes know that they must not trust the event times of this topic. After a failure,
+    /// the next write tries again.
+    #[boxed]
+    pub(super) async fn note_page_writes(&self, name: &TopicName) {
+        let context = &self.parts.context;
+        let image = context.metadata.image();
+        let Some(topic) = image.topics.get(name) else { return };
+        if topic.has_page_writes || !image.nodes.has(Feature::PageTimes) {
+            return;
+        }
+        match context.metadata.propose(Command::NotePageWrites { topic: topic.id }).await {
+            Ok(_) => drop(context.ask_others(&CatchUp, SPREAD_WAIT_MAX).await),
+            Err(error) => tracing::debug!(topic = %name, %error, "the writes of pages were not noted"),
+        }
     }
 
     /// An older node would ignore the subject, the queries and the writes.

@@ -10,6 +10,7 @@ use levada_engine::{Forecast, Lag};
 use levada_extension::LogPage;
 use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
 use levada_model::{Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName};
+use levada_sql::RoutingTerm;
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
@@ -85,8 +86,20 @@ impl ProcessorService {
     /// checked that `who` may see the topic. The details of a cause need the permission to read the sources of its processor.
     #[boxed]
     pub async fn topic_omissions(&self, who: &Principal, topic: &TopicName, freshness: Freshness) -> Vec<Omission> {
+        self.selected_omissions(who, topic, None, freshness).await
+    }
+
+    /// The same for the rows that a term selects: without the records whose keys show that they belong to other rows.
+    #[boxed]
+    pub async fn selected_omissions(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        term: Option<&RoutingTerm>,
+        freshness: Freshness,
+    ) -> Vec<Omission> {
         let image = self.engine.image();
-        self.processors.omissions(who, &image, Some(topic), image.writers_of(topic).collect(), freshness).await
+        self.processors.omissions(who, &image, Some(topic), term, image.writers_of(topic).collect(), freshness).await
     }
 
     /// The same for the result of one processor. The caller has checked that `who` may see the processor.
@@ -97,7 +110,7 @@ impl ProcessorService {
         name: &ProcessorName,
         freshness: Freshness,
     ) -> Vec<Omission> {
-        self.processors.omissions(who, &self.engine.image(), None, vec![name], freshness).await
+        self.processors.omissions(who, &self.engine.image(), None, None, vec![name], freshness).await
     }
 
     /// The warning for a document that takes each update of an earlier aggregate for a new record.

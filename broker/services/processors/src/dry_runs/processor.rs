@@ -19,6 +19,7 @@ use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
 use crate::kinds::properties::OperatorInput;
 use crate::kinds::properties_of;
+use crate::page_times::PageTimes;
 use crate::steps::findings::join_warnings;
 use crate::steps::slices::Slices;
 
@@ -151,6 +152,9 @@ async fn run_document(
             }
         }
     }
+    let mut page_times = PageTimes::default();
+    page_times.follow(&engine.image(), spec.sources.iter().map(|source| &source.topic));
+    run.limit_page_times(&page_times);
     run.begin_round(&|_| true);
     let mut report = Report::new(spec, run.has_stream_time());
     let has_events = properties_of(spec).is_some_and(|properties| properties.input == OperatorInput::Event);

@@ -41,6 +41,10 @@ impl GroupQueues {
         self.taken.push(0);
     }
 
+    pub(super) fn set_ahead_ms(&mut self, input: usize, ahead_ms: i64) {
+        self.queues[input].ahead_ms = ahead_ms;
+    }
+
     /// Whether all rows of an input are merged.
     pub(super) fn is_empty(&self, input: usize) -> bool {
         self.queues[input].next == self.queues[input].outputs.len()

@@ -53,6 +53,13 @@ impl InputQueues {
         self.queued_bytes.shrink_to_fit();
     }
 
+    pub(super) fn set_ahead_ms(&mut self, input: usize, ahead_ms: i64) {
+        if let Some(for_groups) = &mut self.for_groups {
+            for_groups.set_ahead_ms(input, ahead_ms);
+        }
+        self.queues[input].ahead_ms = ahead_ms;
+    }
+
     pub(super) fn ahead_ms(&self, input: usize) -> i64 {
         self.queues[input].ahead_ms
     }

@@ -7,7 +7,7 @@ mod rounds;
 use std::collections::BTreeMap;
 
 use levada_extension::CallBatch;
-use levada_model::PartitionIndex;
+use levada_model::{PartitionIndex, Timestamp};
 use levada_sql::AggregatePlan;
 use levada_streams::{Operator, OperatorOptions, StageClock, Windows};
 use tokio::time::Instant;
@@ -38,6 +38,8 @@ pub(super) struct State {
     pub(super) clock: StageClock<Instant>,
     /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no result.
     pub(super) held_bytes_max: usize,
+    /// The present at the start of the round, if event times may be [those of pages](crate::PageTimes).
+    pub(super) page_times_max: Option<Timestamp>,
     /// The random seed of the last event of a stateful module.
     seed: u64,
 }
@@ -61,6 +63,7 @@ impl State {
             size: SliceSize::FIRST,
             clock: StageClock::new(Instant::now()),
             held_bytes_max: usize::MAX,
+            page_times_max: None,
             seed: 1,
         }
     }

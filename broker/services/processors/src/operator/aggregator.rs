@@ -251,6 +251,11 @@ impl LoadedAggregator {
             fault.offsets.retain(|offset| used.last().is_some_and(|last| *offset <= last.offset));
             fault.offsets.sort_unstable();
             fault.offsets.dedup();
+            for offset in &fault.offsets {
+                if let Ok(index) = used.binary_search_by_key(offset, |output| output.offset) {
+                    counts.findings.note_key(&fault.cause, used[index].record.key.as_deref());
+                }
+            }
             let first = fault.offsets.first().and_then(|first| used.iter().find(|output| output.offset == *first));
             count_fault(fault, first.map_or_else(|| last.clone(), locate), counts);
         }

@@ -5,17 +5,20 @@
 //! node, whether the tasks run or not. Not here: how they are stored (`positions`), and their causes (`findings`).
 
 mod join_rules;
+mod selection;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_metadata::{Image, ProcessorSpec};
 use levada_model::{GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
+use levada_sql::RoutingTerm;
 use tokio::time::{Instant, timeout};
 
 use self::join_rules::join_doubt;
+use self::selection::drop_unselected;
 use super::writers::with_earlier;
 use crate::definition::Definition;
 use crate::document::permissions::{check_sources, describe_read_topics};
@@ -56,6 +59,7 @@ impl Processors {
         who: &Principal,
         image: &Image,
         topic: Option<&TopicName>,
+        term: Option<&RoutingTerm>,
         writers: Vec<&ProcessorName>,
         freshness: Freshness,
     ) -> Vec<Omission> {
@@ -66,7 +70,10 @@ impl Processors {
         else {
             return Vec::new();
         };
-        let answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
+        let mut answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
+        if let Some(selected) = topic.zip(term) {
+            drop_unselected(image, selected, &all, &mut answers);
+        }
         let mut omissions = Vec::new();
         let mut hidden = BTreeMap::<Fate, u64>::new();
         let mut needs_rules = false;
@@ -83,9 +90,13 @@ impl Processors {
                 let doubt = if may_read { fault.as_str() } else { no_details.as_str() };
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
+            let record_keys = findings.as_ref().and_then(|findings| findings.omitted_keys()).map_or(0, BTreeSet::len);
             for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
                 if may_read {
-                    omissions.push(self.describe_omitted(who, result, written, definition, &omitted));
+                    omissions.push(Omission {
+                        record_keys,
+                        ..self.describe_omitted(who, result, written, definition, &omitted)
+                    });
                 } else {
                     *hidden.entry(omitted.fate).or_default() += omitted.count;
                     needs_rules |= !definition.image.spec.rules_topics().is_empty();
@@ -123,6 +134,7 @@ impl Processors {
             text: format!("{}: {}", self.describe_effect(who, result, written, fate.effect()), in_words_of(spec, text)),
             key: format!("{} {} {cause}", result.name, definition.name),
             is_known: true,
+            record_keys: 0,
             own_cause: (written.topic == result.topic).then(|| in_words_of(spec, cause)),
         }
     }
@@ -137,7 +149,13 @@ impl Processors {
         doubt: &str,
     ) -> Omission {
         let text = format!("{}: {doubt}", self.describe_effect(who, result, written, "may be wrong"));
-        Omission { text, key: format!("{} {} {doubt}", result.name, definition.name), is_known: true, own_cause: None }
+        Omission {
+            text,
+            key: format!("{} {} {doubt}", result.name, definition.name),
+            is_known: true,
+            record_keys: 0,
+            own_cause: None,
+        }
     }
 
     fn describe_effect(
@@ -210,7 +228,7 @@ impl<'a> WrittenResult<'a> {
         let effect = fate.effect();
         let fate = fate.word();
         let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read {needed}");
-        Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
+        Omission { text, key: format!("{name} {fate}"), is_known: true, record_keys: 0, own_cause: None }
     }
 
     fn after_restore(self, is_own: bool) -> Omission {
@@ -219,11 +237,17 @@ impl<'a> WrittenResult<'a> {
             "{} may lack rows or have them twice since a restore: see the warning of the processor or query {writer}",
             self.name
         );
-        Omission { key: text.clone(), text, is_known: true, own_cause: is_own.then(|| "a restore has".to_owned()) }
+        Omission {
+            key: text.clone(),
+            text,
+            is_known: true,
+            record_keys: 0,
+            own_cause: is_own.then(|| "a restore has".to_owned()),
+        }
     }
 
     fn unknown(self) -> Omission {
         let text = format!("{} may lack records: the node that has its counts does not answer; try again", self.name);
-        Omission { key: text.clone(), text, is_known: false, own_cause: None }
+        Omission { key: text.clone(), text, is_known: false, record_keys: 0, own_cause: None }
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use levada_engine::RecordLocation;
+use levada_extension::CallBatch;
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +44,7 @@ impl Counts {
         self.unsorted += new.unsorted;
         self.add_steps(new.steps_out.iter().copied());
         self.findings.add(&new.findings);
+        self.findings.limit_keys();
     }
 
     /// Counts the records of a partition's batch that are in a range.
@@ -70,6 +72,19 @@ impl Counts {
             let count = count_within(offsets, done);
             self.findings.count(cause, *rule, count, || (locate(offsets[0]), detail.clone()));
         }
+    }
+
+    /// Notes the keys of the records that [`add_batch`](Self::add_batch) has counted with a flaw. `batch` has them as they are stored.
+    pub(crate) fn note_keys(&mut self, judged: &BatchOutcome, batch: &CallBatch, done: &Range<Offset>) {
+        for Flaw { cause, offsets, .. } in judged.flaws.values().chain(&judged.faults) {
+            let mut records = batch.records().flatten().peekable();
+            for offset in within(offsets, done, |offset| *offset) {
+                while records.next_if(|record| record.offset < *offset).is_some() {}
+                let record = records.peek().filter(|record| record.offset == *offset);
+                self.findings.note_key(cause, record.and_then(|record| record.key));
+            }
+        }
+        self.findings.limit_keys();
     }
 
     /// A finding for the dead letters that have none, because an earlier release has counted them. `errors` cannot tell: it also

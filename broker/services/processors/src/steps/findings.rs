@@ -1,11 +1,11 @@
 //! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here: which
 //! causes there are (`scan/flaws`, `operator`), and how the readers of its result learn of them (`omissions`).
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::RecordLocation;
-use levada_model::Timestamp;
+use levada_model::{Timestamp, limits};
 use serde::{Deserialize, Serialize};
 
 /// One of this many records is a large share.
@@ -31,6 +31,16 @@ pub(crate) struct Findings {
     /// The records that the result lacks from earlier versions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     earlier: BTreeMap<Fate, u64>,
+    #[serde(default, skip_serializing_if = "OmittedKeys::is_empty")]
+    omitted_keys: OmittedKeys,
+}
+
+/// The keys that omitted records have in their source.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct OmittedKeys {
+    keys: BTreeSet<String>,
+    /// The number of these records. If the findings have more, a key is unknown. So a cause that notes no keys warns all readers.
+    count: u64,
 }
 
 /// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is shown wherever
@@ -137,6 +147,40 @@ impl Findings {
         }
     }
 
+    /// Notes the key of one record that is counted with this cause. Only keys of text are kept.
+    pub(crate) fn note_key(&mut self, cause: &str, key: Option<&[u8]>) {
+        if Fate::of(cause).is_some()
+            && let Some(Ok(key)) = key.map(str::from_utf8)
+            && !key.contains(char::is_control)
+        {
+            self.omitted_keys.keys.insert(key.to_owned());
+            self.omitted_keys.count += 1;
+        }
+    }
+
+    /// The keys of the records that the result lacks. None if it lacks no record, or if a key is unknown.
+    pub(crate) fn omitted_keys(&self) -> Option<&BTreeSet<String>> {
+        if self.omitted_keys.is_empty() {
+            return None;
+        }
+        let present = self.causes.iter().filter(|(cause, _)| Fate::of(cause).is_some());
+        let count: u64 = present.map(|(_, finding)| &finding.count).chain(self.earlier.values()).sum();
+        (count == self.omitted_keys.count).then_some(&self.omitted_keys.keys)
+    }
+
+    /// Forgets the keys if they are incomplete, or too large for each commit to have them.
+    pub(crate) fn limit_keys(&mut self) {
+        // As JSON, each also has two quotes and a comma.
+        let bytes = self.omitted_keys().map(|keys| keys.iter().map(|key| key.len() + 3).sum::<usize>());
+        if bytes.is_none_or(|bytes| bytes > limits::OMITTED_KEYS_BYTES_MAX) {
+            self.forget_keys();
+        }
+    }
+
+    pub(crate) fn forget_keys(&mut self) {
+        self.omitted_keys = OmittedKeys::default();
+    }
+
     /// Notes for new findings the version of their document, and the time.
     pub(crate) fn stamp(&mut self, version: u64, now: Timestamp) {
         self.version = version;
@@ -161,6 +205,8 @@ impl Findings {
             return;
         }
         self.move_to(new.version);
+        self.omitted_keys.keys.extend(new.omitted_keys.keys.iter().cloned());
+        self.omitted_keys.count += new.omitted_keys.count;
         for (fate, count) in &new.earlier {
             *self.earlier.entry(*fate).or_default() += count;
         }
@@ -191,6 +237,12 @@ impl Findings {
             Omitted { fate, count, text: count_records(count, &cause), cause }
         });
         present.chain(earlier)
+    }
+}
+
+impl OmittedKeys {
+    fn is_empty(&self) -> bool {
+        self.count == 0
     }
 }
 

@@ -319,8 +319,12 @@ impl OperatorTask {
             Break(turn) => return Ok(turn),
         };
         let (released, next_release) = batch.releases_around(task.sources[0].position.next);
-        if let Some(released) = released {
-            self.follow_release(released, processors.engine.now()).await;
+        if let Some(mut released) = released {
+            let now = processors.engine.now();
+            if task.sources[0].page_times.are_possible() {
+                released.shared = released.shared.map(|shared| shared.min(now));
+            }
+            self.follow_release(released, now).await;
         }
         let end = next_release.unwrap_or(batch.input.next);
         let first = batch.index_of(task.sources[0].position.next);
@@ -391,6 +395,7 @@ impl OperatorTask {
         let operator_plan = self.operator_plan.clone();
         let plan = task.plan.clone();
         let ahead_ms = task.sources[0].ahead_ms();
+        let has_page_times = task.sources[0].page_times.are_possible();
         let aggregator = self.load(processors).await?;
         let inputs = outputs.clone();
         let first_input = range.start;
@@ -405,7 +410,7 @@ impl OperatorTask {
             let began = work_clock();
             state.operator.set_plan_rows_max(rows_max);
             let mut records = operator_plan.keyed(outputs, ahead_ms);
-            operator_plan.limit_to_present(&mut records, calls.moment.time);
+            operator_plan.limit_to_present(&mut records, calls.moment.time, has_page_times);
             let outcome = state.operator.process(calls, &records)?;
             let results = operator_plan.has_result_steps().then(|| operator_plan.results(&outcome, calls));
             let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);

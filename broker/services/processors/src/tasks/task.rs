@@ -372,12 +372,17 @@ impl Task {
     /// Completes the new findings for a commit. Returns whether there are any.
     pub(super) fn prepare_findings(&mut self, processors: &Processors) -> bool {
         let engine = &processors.engine;
+        let keeps_keys =
+            self.plan.spec.sql.query.is_some() && self.sources.len() <= limits::OMITTED_KEYS_PARTITIONS_MAX;
         let mut has_any = false;
         for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
             // Reports and change logs go to other nodes.
             match engine.image().nodes.has(Feature::Findings) {
                 true => findings.stamp(self.plan.definition.image.version, engine.now()),
                 false => *findings = Findings::default(),
+            }
+            if !keeps_keys || !engine.image().nodes.has(Feature::OmittedKeys) {
+                findings.forget_keys();
             }
             has_any = true;
         }

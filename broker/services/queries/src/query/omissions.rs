@@ -4,16 +4,22 @@
 use std::future::pending;
 use std::sync::Arc;
 
+use levada_metadata::ProcessorSpec;
 use levada_processors::{Freshness, Omission, ProcessorService};
+use levada_sql::RoutingTerm;
 use tokio::sync::watch;
 
 use crate::lines::Permissions;
 use crate::service::QueryService;
 
+/// For each of a query's topics, the term that selects the rows of a ticket's holder.
+type Selectors = Box<[Option<RoutingTerm>]>;
+
 /// What a query has learned so far.
 pub(super) struct Omissions {
     processors: Arc<ProcessorService>,
     permissions: Arc<Permissions>,
+    selectors: Selectors,
     /// The first sentence about each cause.
     pub(super) found: Vec<Omission>,
     /// Changes when there may be a new cause. None for a bounded query.
@@ -24,10 +30,15 @@ pub(super) struct Omissions {
 }
 
 impl Omissions {
-    pub(super) fn new(service: &QueryService, permissions: Arc<Permissions>, is_push: bool) -> Self {
+    pub(super) fn new(
+        service: &QueryService,
+        permissions: Arc<Permissions>,
+        is_push: bool,
+        selectors: Selectors,
+    ) -> Self {
         let processors = service.processors.clone();
         let causes = is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
-        Self { processors, permissions, found: Vec::new(), causes, has_checked: false, is_outdated: true }
+        Self { processors, permissions, selectors, found: Vec::new(), causes, has_checked: false, is_outdated: true }
     }
 
     /// Asks for the omissions, unless no cause is new. The future may be dropped.
@@ -41,8 +52,9 @@ impl Omissions {
         let freshness = if self.has_checked { Freshness::Recent } else { Freshness::Latest };
         // A check that is dropped must add nothing, or the next wait would not take its causes for new ones.
         let mut omissions = Vec::new();
-        for topic in self.permissions.topics.iter() {
-            omissions.extend(self.processors.topic_omissions(&self.permissions.who, topic, freshness).await);
+        for (topic, selector) in self.permissions.topics.iter().zip(&self.selectors) {
+            let who = &self.permissions.who;
+            omissions.extend(self.processors.selected_omissions(who, topic, selector.as_ref(), freshness).await);
         }
         for omission in omissions {
             // A later check is repeated soon, so a failover needs no warning.
@@ -68,4 +80,20 @@ impl Omissions {
             Box::pin(self.check()).await;
         }
     }
+}
+
+/// `terms` has the routing term for each source of each stage. A topic has a selector only if all its reads have the same term.
+/// A query with a token has none, because its user wants to know of each omitted record.
+pub(super) fn selectors(
+    permissions: &Permissions,
+    specs: &[ProcessorSpec],
+    terms: &[Vec<Option<RoutingTerm>>],
+) -> Selectors {
+    let of_topics = permissions.topics.iter().map(|topic| {
+        let reads = specs.iter().zip(terms).flat_map(|(spec, terms)| spec.sources.iter().zip(terms));
+        let mut terms = reads.filter(|(source, _)| source.topic == *topic).map(|(_, term)| term);
+        let first = terms.next()?;
+        if permissions.who.acts_for_ticket() && terms.all(|term| term == first) { first.clone() } else { None }
+    });
+    of_topics.collect()
 }

@@ -9,14 +9,14 @@ use levada_engine::{ColdReadError, FetchError, Topic};
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{Backoff, PartitionIndex, Timestamp, TopicName, limits};
 use levada_processors::{
-    InputRole, MemoryRun, ProcessorError, ReadSize, RunMode, RunStep, SinkRecord, SourceSpec, reads_stored,
+    InputRole, MemoryRun, PageTimes, ProcessorError, ReadSize, RunMode, RunStep, SinkRecord, SourceSpec, reads_stored,
 };
 use levada_sql::RoutingTerm;
 use levada_sql::plan::{self, QueryPlan};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::omissions::Omissions;
+use super::omissions::{Omissions, selectors};
 use super::once::OnceStage;
 use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceOptions, Sources, can_route};
 use super::table_scan::RowSelection;
@@ -41,6 +41,9 @@ pub(super) struct Stages {
     stages: Vec<Stage>,
     pub(super) sources: Sources,
     omissions: Omissions,
+    /// All that the query reads.
+    topics: Arc<[TopicName]>,
+    page_times: PageTimes,
     /// For an aggregate over the updates of another one.
     updates_warning: Option<String>,
     /// The number of parts that are inputs of their stages.
@@ -189,7 +192,9 @@ impl Stages {
             service: service.clone(),
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
-            omissions: Omissions::new(service, permissions.clone(), plan.is_push),
+            omissions: Omissions::new(service, permissions.clone(), plan.is_push, selectors(permissions, specs, terms)),
+            topics: permissions.topics.clone(),
+            page_times: PageTimes::default(),
             updates_warning,
             connected: 0,
             is_push: plan.is_push,
@@ -218,8 +223,10 @@ impl Stages {
             self.stages[*stage].origins.push(Origin::Part(part));
         }
         self.connected = self.sources.parts.len();
+        self.page_times.follow(&self.service.engine.image(), self.topics.iter());
         for Stage { run, origins, .. } in &mut self.stages {
             let Run::Document(run) = run else { continue };
+            run.limit_page_times(&self.page_times);
             run.note_writers(self.sources.clock.waited(), self.held_bytes);
             run.begin_round(&|input| match origins[input] {
                 Origin::Stage(_) | Origin::CopiesOfStage(_) | Origin::Copies => true,

@@ -138,6 +138,7 @@ const ORDERS: &[Order] = &[
             "task_error",
             "definition",
             "stored_queries",
+            "page_times",
             "steps",
             "operator",
             "state",

@@ -121,7 +121,10 @@ impl State {
             record.offset = if input == OperatorInput::Row { record.offset } else { place.offset };
         }
         if let RunMode::DryRun { present, .. } = self.mode {
-            self.operator_plan.limit_to_present(&mut records, present);
+            self.operator_plan.limit_to_present(&mut records, present, false);
+        }
+        if let Some(now) = self.page_times_max {
+            self.operator_plan.limit_to_present(&mut records, now, true);
         }
         let task = with_backlog.unwrap_or_else(|| self.task_of(&outputs[0]));
         let operator = self.operators.entry(task).or_insert_with(|| match is_bounded {

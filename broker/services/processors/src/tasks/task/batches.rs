@@ -25,7 +25,7 @@ use super::{Plan, Task, Turn};
 use crate::document::permissions::{present_owner, source_topics};
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
-use crate::steps::findings::{SKIPPED_BY_RULE, WarningRule, short_reason};
+use crate::steps::findings::{Fate, SKIPPED_BY_RULE, WarningRule, short_reason};
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use crate::steps::pipeline::SteppedInput;
@@ -71,6 +71,10 @@ impl Task {
         let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
             return Ok(Break(Turn::Done));
         };
+        if self.plan.spec.operator.is_some() {
+            let topics = self.plan.spec.sources.iter().map(|source| &source.topic);
+            self.sources[source].page_times.follow(&processors.engine.image(), topics);
+        }
         let mut batch = Batch { source, input, judged: BatchOutcome::default(), outputs: Arc::default(), versions };
         match judged {
             Ok(mut judged) => {
@@ -139,8 +143,14 @@ impl Task {
             if self.plan.spec.on_error.then == Then::Pause {
                 self.sources[batch.source].pass(batch, offset);
             }
-            let applied = self.apply_rule(processors, batch.source, &failed, &rejection).await;
-            applied.map_err(|halt| halt.with_record(failed))?;
+            if let Err(halt) = self.apply_rule(processors, batch.source, &failed, &rejection).await {
+                return Err(halt.with_record(failed));
+            }
+            if let Some((_, record)) = &failed.record
+                && !failed.topic.is_internal()
+            {
+                self.sources[batch.source].counts.findings.note_key(Fate::Failed.word(), record.key.as_deref());
+            }
         }
         self.sources[batch.source].pass(batch, next);
         Ok(())

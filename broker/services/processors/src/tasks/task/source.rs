@@ -10,6 +10,7 @@ use levada_streams::ReleasedTime;
 
 use super::bisection::Bisection;
 use super::read_ahead::ReadAhead;
+use crate::page_times::PageTimes;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, commits_counts};
 use crate::state::progress::{Progress, Report};
@@ -35,6 +36,8 @@ pub(crate) struct Source {
     pub(crate) owes_findings: bool,
     /// Whether it may be committed: no record after the position has had an effect.
     pub(crate) is_whole: bool,
+    /// For all sources of the document, as of the last batch.
+    pub(crate) page_times: PageTimes,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,
 }
@@ -71,6 +74,7 @@ impl Source {
             counts,
             owes_findings: false,
             is_whole: true,
+            page_times: PageTimes::default(),
             bisection,
             ahead: None,
         }
@@ -91,6 +95,9 @@ impl Source {
 
     /// How far an event time may be ahead of the stored timestamp, and still advance stream time.
     pub(crate) fn ahead_ms(&self) -> i64 {
+        if self.page_times.are_possible() && !self.topic.name().is_internal() {
+            return 0;
+        }
         self.topic.state().config.timestamp_after_max_ms
     }
 
@@ -164,6 +171,10 @@ impl Source {
         let done = self.position.next..next;
         let inputs = within(&judged.inputs, &done, |input| input.offset);
         self.counts.add_batch(judged, (self.topic.name(), self.partition.index()), &done);
+        // A regrouped record has its group as its key.
+        if !self.topic.name().is_internal() {
+            self.counts.note_keys(judged, &input.batch, &done);
+        }
         for gap in &input.gaps {
             self.count_lost(gap.start.max(done.start)..gap.end.min(done.end), "it is damaged");
         }
