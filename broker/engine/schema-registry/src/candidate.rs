@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_converter::{InvalidSchema, Numbering, Reference, Schema, Strictness, guid};
 use levada_metadata::{RegistryImage, SchemaImage};
 use levada_model::limits::{REFERENCE_NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
-use levada_model::{ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now, Feature};
+use levada_model::{Feature, ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now};
 
 use crate::schemas::Schemas;
 

@@ -19,7 +19,9 @@ pub fn term_at_source(term: &RoutingTerm, stage: &ProcessorDocument) -> Option<R
         name = before_steps(name, &after.steps)?;
     }
     match &stage.aggregate {
-        Some(ProcessorAggregate { sql: Some(aggregate), .. }) if !aggregate.subtract => name = group_column(&name, aggregate)?,
+        Some(ProcessorAggregate { sql: Some(aggregate), .. }) if !aggregate.subtract => {
+            name = group_column(&name, aggregate)?
+        }
         Some(_) => return None,
         None => (),
     }
