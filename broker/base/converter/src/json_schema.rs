@@ -5,6 +5,9 @@
 mod assertions;
 mod cells;
 mod compatibility;
+mod config;
+mod draft;
+mod formats;
 mod graph;
 mod overlaps;
 mod parser;
@@ -19,7 +22,9 @@ mod value;
 use levada_model::limits::DECODED_BYTES_MAX;
 use levada_model::{CompatibilityPolicy, json};
 
+pub use self::config::ConfigSchema;
 use self::graph::Graph;
+use self::parser::Purpose;
 use self::pattern::{Pattern, Uncheckable};
 use self::rules::Rules;
 pub(crate) use self::shapes::text_for;
@@ -27,6 +32,10 @@ use self::validation::Surplus;
 use crate::error::{InvalidSchema, Mismatch};
 use crate::shape::Shape;
 use crate::types::{Input, Reference, Strictness};
+
+/// The steps that the check of each value may use, and those for each of its bytes.
+const STEPS_PER_VALUE: usize = 10_000_000;
+const STEPS_PER_BYTE: usize = 16;
 
 pub(crate) struct JsonSchema {
     pub(crate) normal_form: Vec<u8>,
@@ -38,7 +47,7 @@ pub(crate) struct JsonSchema {
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness) -> Result<Self, InvalidSchema> {
-        let graph = parser::parse(text, references, strictness)?;
+        let graph = parser::parse(text, references, Purpose::Record(strictness))?;
         let mut normal_form = Vec::new();
         value::write_normal_form(text.trim(), false, &mut normal_form);
         let rules = Rules::compile(&graph, Pattern::compile);
@@ -54,7 +63,14 @@ impl JsonSchema {
         &self.rules.gaps
     }
 
+    pub(crate) fn ignore_unevaluated(&mut self) {
+        if self.graph.ignore_unevaluated() {
+            self.rules = Rules::compile(&self.graph, Pattern::compile);
+        }
+    }
+
     pub(crate) fn keep_released_rules(&mut self) {
+        self.graph.ignore_unevaluated();
         if let Err(cause) = released::check(&self.graph) {
             self.applies_rules = false;
             self.rules.gaps = vec![format!(
@@ -100,7 +116,8 @@ impl JsonSchema {
             return Ok(());
         }
         let surplus = if input == Input::WithSurplus { Surplus::Ignored } else { Surplus::Checked };
-        validation::apply(&self.graph, &self.rules, json, surplus)
+        let steps_max = STEPS_PER_VALUE + STEPS_PER_BYTE * json.len();
+        validation::apply(&self.graph, &self.rules, &value::read(json), surplus, steps_max)
     }
 }
 

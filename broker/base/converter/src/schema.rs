@@ -146,6 +146,15 @@ impl Schema {
         all.take(WARNINGS_MAX).map(printable).collect()
     }
 
+    /// The schema as nodes of feature level 15 apply it: they do not check `unevaluatedProperties` and `unevaluatedItems`.
+    #[must_use]
+    pub fn without_unevaluated(mut self) -> Self {
+        if let Compiled::Json(json) = &mut self.compiled {
+            json.ignore_unevaluated();
+        }
+        self
+    }
+
     /// The schema as nodes below feature level 15 apply it: a JSON Schema with one rule that they cannot check has no rules.
     #[must_use]
     pub fn with_released_rules(mut self) -> Self {

@@ -103,9 +103,10 @@ impl RegistryChange {
     #[must_use]
     pub fn features(&self) -> Vec<Feature> {
         let of_fields = match self {
-            Self::Register { schema, .. } | Self::Import { schema, .. } => {
-                used(&[(Feature::RevisedSchemas, schema.is_revised)])
-            }
+            Self::Register { schema, .. } | Self::Import { schema, .. } => used(&[
+                (Feature::RevisedSchemas, schema.is_revised),
+                (Feature::UnevaluatedKeywords, schema.checks_unevaluated),
+            ]),
             Self::Configure { normalize, validates, .. } => {
                 used(&[(Feature::RegistryConfigs, normalize.is_some() || validates.is_some())])
             }

@@ -43,6 +43,10 @@ pub struct SchemaImage {
     /// if one cannot be checked, and do message indexes count no type that the text hides.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revised: bool,
+    /// Whether it is a JSON Schema that was stored from feature level 16 on. Only then are `unevaluatedProperties` and
+    /// `unevaluatedItems` rules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checks_unevaluated: bool,
 }
 
 /// A subject.

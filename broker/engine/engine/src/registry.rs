@@ -97,7 +97,7 @@ pub(crate) async fn plan_import(
     let is_revised = is_revised(image, new.kind);
     let (schema, newer_syntax) = compile(who, move || new.import(&registry, is_revised)).await?;
     require_all(image, newer_syntax)?;
-    Ok(Arc::new(SchemaImage { guid: guid.unwrap_or(schema.guid), is_revised, ..schema }))
+    Ok(with_todays_rules(image, SchemaImage { guid: guid.unwrap_or(schema.guid), ..schema }))
 }
 
 /// The size of a text does not say how long the work takes, because of its references.
@@ -120,6 +120,12 @@ pub(crate) fn with_numbers(registry: &RegistryImage, mut new: NewSchema) -> Resu
 
 fn require_all(image: &Image, features: impl IntoIterator<Item = Feature>) -> Result<(), OlderNode> {
     features.into_iter().try_for_each(|feature| image.nodes.require(feature))
+}
+
+/// A new schema gets the rules that all nodes apply, and keeps them after an upgrade.
+fn with_todays_rules(image: &Image, schema: SchemaImage) -> Arc<SchemaImage> {
+    let checks_unevaluated = schema.kind == SchemaType::Json && image.nodes.has(Feature::UnevaluatedKeywords);
+    Arc::new(SchemaImage { is_revised: is_revised(image, schema.kind), checks_unevaluated, ..schema })
 }
 
 fn is_revised(image: &Image, kind: SchemaType) -> bool {
@@ -349,8 +355,8 @@ impl<'a> Subjects<'a> {
         image.nodes.require(Feature::Schemas)?;
         let (candidate, conflicts) = self.compare(who, registry, subject, request, None).await?;
         require_all(image, candidate.schema.newer_syntax())?;
-        let schema = SchemaImage { is_revised: is_revised(image, candidate.image.kind), ..candidate.image };
-        let change = RegistryChange::Register { subject: subject.clone(), schema: Arc::new(schema) };
+        let schema = with_todays_rules(image, candidate.image);
+        let change = RegistryChange::Register { subject: subject.clone(), schema };
         registry.check_mode(&change)?;
         if conflicts.is_empty() {
             return Ok(Registration::New(change));
@@ -455,6 +461,7 @@ mod tests {
                     digest: ModuleDigest::of(&[number]),
                     guid: levada_converter::guid("", &[]),
                     is_revised: false,
+                    checks_unevaluated: false,
                 });
                 let subject = Subject::new(&format!("{name}{number}")).expect("a subject");
                 registry = registry.with_change(&RegistryChange::Register { subject, schema }).expect("it fits").0;

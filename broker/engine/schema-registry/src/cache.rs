@@ -69,7 +69,15 @@ mod tests {
         let schema = Arc::new(Schema::parse(kind, text.clone(), &[], Strictness::New).expect("valid"));
         let digest = ModuleDigest::of(b"");
         let guid = guid(&text, &[]);
-        let source = Arc::new(SchemaImage { kind, text, references: Vec::new(), digest, guid, is_revised: false });
+        let source = Arc::new(SchemaImage {
+            kind,
+            text,
+            references: Vec::new(),
+            digest,
+            guid,
+            is_revised: false,
+            checks_unevaluated: false,
+        });
         let mut cache = Cache::new(2 * schema.size_bytes());
         for id in [1, 2] {
             cache.insert(SchemaId(id), source.clone(), schema.clone());

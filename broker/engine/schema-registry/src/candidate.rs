@@ -140,6 +140,7 @@ impl NewSchema {
             text,
             references: self.references.clone(),
             is_revised: false,
+            checks_unevaluated: false,
         }
     }
 }

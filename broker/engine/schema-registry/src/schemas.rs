@@ -71,7 +71,13 @@ impl Schemas {
             &Vec::from_iter(references),
             Strictness::Stored,
         )?;
-        let schema = Arc::new(if source.is_revised { schema } else { schema.with_released_rules() });
+        let schema = Arc::new(if source.checks_unevaluated {
+            schema
+        } else if source.is_revised {
+            schema.without_unevaluated()
+        } else {
+            schema.with_released_rules()
+        });
         self.cache.lock().insert(id, source.clone(), schema.clone());
         Ok(schema)
     }

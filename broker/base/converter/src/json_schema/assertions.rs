@@ -1,44 +1,18 @@
 //! The keywords that restrict one value and need nothing else: limits, constants and formats. Also the words for a value that breaks one.
 
 use std::cmp::Ordering;
-use std::collections::{HashMap, HashSet};
-use std::sync::LazyLock;
+use std::collections::HashSet;
 
-use jsonschema::Validator;
-use serde_json::{Number, Value, json};
+use serde_json::{Number, Value};
 
+use super::formats::has_format;
 use super::graph::{Types, type_names};
-use super::pattern::library;
 use super::steps::{Exhausted, Steps};
 use super::value::{order, weight_of};
 use crate::error::{Mismatch, shorten};
 
-/// Other formats only describe a value.
-const FORMATS: [&str; 17] = [
-    "date",
-    "date-time",
-    "email",
-    "hostname",
-    "idn-email",
-    "idn-hostname",
-    "ipv4",
-    "ipv6",
-    "iri",
-    "iri-reference",
-    "json-pointer",
-    "regex",
-    "relative-json-pointer",
-    "time",
-    "uri",
-    "uri-reference",
-    "uri-template",
-];
-
 /// Whether the value follows a rule. A keyword for another type holds, and so does one that is not here.
 pub(super) fn holds(keyword: &str, rule: &Value, value: &Value, steps: &mut Steps) -> Result<bool, Exhausted> {
-    static VALIDATORS: LazyLock<HashMap<&str, Validator>> = LazyLock::new(|| {
-        FORMATS.into_iter().filter_map(|name| Some((name, library(&json!({"format": name}), 0)?))).collect()
-    });
     let count = usize::try_from(rule.as_u64().unwrap_or_default()).unwrap_or(usize::MAX);
     Ok(match (keyword, value) {
         ("const", _) => {
@@ -60,7 +34,7 @@ pub(super) fn holds(keyword: &str, rule: &Value, value: &Value, steps: &mut Step
         }
         ("format", Value::String(text)) => {
             steps.spend(text.len())?;
-            VALIDATORS.get(rule.as_str().unwrap_or_default()).is_none_or(|validator| validator.is_valid(value))
+            has_format(text, rule.as_str().unwrap_or_default())
         }
         ("minItems", Value::Array(items)) => items.len() >= count,
         ("maxItems", Value::Array(items)) => items.len() <= count,

@@ -50,7 +50,9 @@ pub(super) struct Node {
     /// Sorted by keyword, and then by name.
     pub(super) children: Vec<Child>,
     /// What it uses that is not checked.
-    pub(super) unbounded: Option<&'static str>,
+    pub(super) unchecked: Option<&'static str>,
+    /// The first of `unevaluatedProperties` and `unevaluatedItems` that it has, if these keywords are checked.
+    pub(super) unevaluated: Option<&'static str>,
 }
 
 #[derive(PartialEq)]
@@ -105,6 +107,16 @@ impl Node {
 }
 
 impl Graph {
+    /// Makes `unevaluatedProperties` and `unevaluatedItems` rules that are not checked. Returns whether a node has changed.
+    pub(super) fn ignore_unevaluated(&mut self) -> bool {
+        let mut has_changed = false;
+        for node in self.nodes.iter_mut().filter(|node| node.unevaluated.is_some()) {
+            node.unchecked = node.unevaluated.take();
+            has_changed = true;
+        }
+        has_changed
+    }
+
     /// These nodes and all their parts, sorted. Each visit adds to `steps`.
     pub(super) fn with_parts(&self, mut pending: Vec<NodeId>, steps: &mut usize) -> Vec<NodeId> {
         let mut found = BTreeSet::new();

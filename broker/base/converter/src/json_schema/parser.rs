@@ -6,13 +6,14 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
-use jsonschema::{Draft, uri};
+use fluent_uri::{Uri, UriRef};
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, SCHEMA_DEPTH_MAX};
 use levada_model::{cancellation_point, cancellation_point_now, json};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::graph::{ANY, Child, Graph, Node, NodeId, TYPE_NAMES, type_of};
+use super::draft::Draft;
+use super::graph::{ANY, Child, Graph, Node, NodeId, ROOT, TYPE_NAMES, type_of};
 use super::{pattern, value};
 use crate::error::{InvalidSchema, Mismatch, schema_too_deep, shorten};
 use crate::types::{Reference, Strictness};
@@ -21,6 +22,17 @@ use crate::types::{Reference, Strictness};
 const ID_BYTES_MAX: usize = 2048;
 /// Longest note whose value is kept. Of a default, only its presence counts.
 const NOTE_BYTES_MAX: usize = 1024;
+/// The URI of a schema without an `$id`.
+const ROOT_URI: &str = "json-schema:///";
+
+/// What a schema describes.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Record(Strictness),
+    /// A node parses the schema of each stored module again, so all that a release has accepted stays valid: any depth that JSON may
+    /// have, and a wrong `$ref` or pattern in a definition without a use.
+    Config,
+}
 
 /// What the value of a keyword is.
 #[derive(Clone, Copy, PartialEq)]
@@ -41,31 +53,23 @@ enum Form {
 
 /// The keywords that need no code of their own, with the first draft that has them. Unknown keywords have no effect.
 const KEYWORDS: &[(Draft, Form, &[&str])] = &[
-    (
-        Draft::Draft4,
-        Form::Schema,
-        &["additionalProperties", "items", "not", "unevaluatedItems", "unevaluatedProperties"],
-    ),
-    (Draft::Draft6, Form::Schema, &["contains", "propertyNames"]),
-    (Draft::Draft7, Form::Schema, &["if", "then", "else"]),
-    (Draft::Draft4, Form::Schemas, &["allOf", "anyOf", "oneOf"]),
-    (Draft::Draft202012, Form::Schemas, &["prefixItems"]),
-    (Draft::Draft4, Form::NamedSchemas, &["properties", "patternProperties", "dependencies", "definitions", "$defs"]),
-    (Draft::Draft201909, Form::NamedSchemas, &["dependentSchemas", "dependentRequired"]),
-    (Draft::Draft4, Form::Count, &["minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"]),
-    (Draft::Draft201909, Form::Count, &["minContains", "maxContains"]),
-    (Draft::Draft4, Form::Number, &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"]),
-    (Draft::Draft4, Form::Factor, &["multipleOf"]),
-    (Draft::Draft4, Form::Boolean, &["uniqueItems"]),
-    (Draft::Draft4, Form::Text, &["pattern"]),
-    (Draft::Draft4, Form::Names, &["required"]),
-    (Draft::Draft4, Form::Values, &["enum"]),
-    (Draft::Draft6, Form::Any, &["const"]),
-    (
-        Draft::Draft4,
-        Form::Note,
-        &["default", "title", "format", "contentEncoding", "connect.type", "connect.parameters"],
-    ),
+    (Draft::V4, Form::Schema, &["additionalProperties", "items", "not", "unevaluatedItems", "unevaluatedProperties"]),
+    (Draft::V6, Form::Schema, &["contains", "propertyNames"]),
+    (Draft::V7, Form::Schema, &["if", "then", "else"]),
+    (Draft::V4, Form::Schemas, &["allOf", "anyOf", "oneOf"]),
+    (Draft::V2020, Form::Schemas, &["prefixItems"]),
+    (Draft::V4, Form::NamedSchemas, &["properties", "patternProperties", "dependencies", "definitions", "$defs"]),
+    (Draft::V2019, Form::NamedSchemas, &["dependentSchemas", "dependentRequired"]),
+    (Draft::V4, Form::Count, &["minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"]),
+    (Draft::V2019, Form::Count, &["minContains", "maxContains"]),
+    (Draft::V4, Form::Number, &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"]),
+    (Draft::V4, Form::Factor, &["multipleOf"]),
+    (Draft::V4, Form::Boolean, &["uniqueItems"]),
+    (Draft::V4, Form::Text, &["pattern"]),
+    (Draft::V4, Form::Names, &["required"]),
+    (Draft::V4, Form::Values, &["enum"]),
+    (Draft::V6, Form::Any, &["const"]),
+    (Draft::V4, Form::Note, &["default", "title", "format", "contentEncoding", "connect.type", "connect.parameters"]),
 ];
 
 type Members<'a> = BTreeMap<Cow<'a, str>, &'a str>;
@@ -79,7 +83,7 @@ struct Resource<'a> {
 
 struct Parser<'a> {
     graph: Graph,
-    strictness: Strictness,
+    purpose: Purpose,
     ids: HashMap<*const u8, NodeId>,
     /// By URI, and by the name of a reference.
     resources: HashMap<String, Rc<Resource<'a>>>,
@@ -91,19 +95,21 @@ struct Parser<'a> {
     pending: Vec<(NodeId, Cow<'a, str>, Rc<Resource<'a>>)>,
 }
 
-pub(super) fn parse(text: &str, references: &[Reference], strictness: Strictness) -> Result<Graph, InvalidSchema> {
+pub(super) fn parse(text: &str, references: &[Reference], purpose: Purpose) -> Result<Graph, InvalidSchema> {
     let mut parser = Parser {
         graph: Graph::default(),
-        strictness,
+        purpose,
         ids: HashMap::new(),
         resources: HashMap::new(),
         anchors: HashMap::new(),
         members: HashMap::new(),
         pending: Vec::new(),
     };
-    let root = parser.document(text, "json-schema:///".to_owned(), Draft::Draft7);
+    let root = parser.document(text, ROOT_URI.to_owned(), Draft::V7);
     let root = root.map_err(|error| InvalidSchema(error.to_string()))?;
-    parser.strictness = Strictness::Stored;
+    if let Purpose::Record(strictness) = &mut parser.purpose {
+        *strictness = Strictness::Stored;
+    }
     for Reference { name, text } in references {
         let path = name.split_once('#').map_or(name.as_str(), |(path, _)| path);
         let resource = parser.document(text, join(&root.uri, path), root.draft);
@@ -111,10 +117,7 @@ pub(super) fn parse(text: &str, references: &[Reference], strictness: Strictness
             resource.map_err(|error| InvalidSchema(format!("in the reference {:?}: {error}", shorten(name))))?;
         parser.resources.insert(path.to_owned(), resource);
     }
-    while let Some((id, target, resource)) = parser.pending.pop() {
-        let linked = parser.link(id, &target, resource);
-        linked.map_err(|error| InvalidSchema(format!("in the $ref {:?}: {error}", shorten(&target))))?;
-    }
+    parser.link_all()?;
     Ok(parser.graph)
 }
 
@@ -123,7 +126,8 @@ impl<'a> Parser<'a> {
         let text =
             json::check(text.as_bytes()).map_err(|error| Mismatch::new(format!("the schema is not JSON: {error}")))?;
         let members = json::members(text).collect();
-        let outer = Rc::new(Resource { text, uri, draft: draft_of(&members, draft) });
+        let draft = if self.purpose == Purpose::Config { Draft::V2020 } else { draft_of(&members, draft) };
+        let outer = Rc::new(Resource { text, uri, draft });
         let resource = self.enter(text, &members, &outer)?;
         self.resources.entry(outer.uri.clone()).or_insert_with(|| resource.clone());
         self.node(text, &outer, 1)?;
@@ -137,12 +141,13 @@ impl<'a> Parser<'a> {
         members: &Members<'a>,
         outer: &Rc<Resource<'a>>,
     ) -> Result<Rc<Resource<'a>>, Mismatch> {
-        let draft = draft_of(members, outer.draft);
+        let is_inner = text.len() < outer.text.len();
+        let draft = if is_inner { draft_of(members, outer.draft) } else { outer.draft };
         let id = text_of(members, draft.id_keyword()).or_else(|| text_of(members, "$id")).unwrap_or_default();
         let (path, fragment) = id.split_once('#').unwrap_or((&id, ""));
         let mut resource = outer.clone();
         // Up to draft 7, a `$ref` hides the keywords beside it.
-        let is_hidden = draft <= Draft::Draft7 && members.contains_key("$ref") && text.len() < outer.text.len();
+        let is_hidden = draft <= Draft::V7 && members.contains_key("$ref") && is_inner;
         if !path.is_empty() && !is_hidden {
             resource = Rc::new(Resource { text, uri: join(&outer.uri, path), draft });
             self.resources.entry(resource.uri.clone()).or_insert_with(|| resource.clone());
@@ -164,7 +169,7 @@ impl<'a> Parser<'a> {
         if !text.starts_with(['{', 't', 'f']) {
             return Err(Mismatch::expected("a schema, which is an object, true or false", text));
         }
-        if depth > SCHEMA_DEPTH_MAX {
+        if depth > SCHEMA_DEPTH_MAX && self.purpose != Purpose::Config {
             return Err(Mismatch::new(schema_too_deep()));
         }
         let id = self.add(Node::default())?;
@@ -172,13 +177,24 @@ impl<'a> Parser<'a> {
         let mut members: Members<'a> = json::members(text).collect();
         let resource = self.enter(text, &members, outer)?;
         let mut node = Node { types: if text == "false" { 0 } else { ANY }, ..Node::default() };
-        let has_only_ref = resource.draft <= Draft::Draft7 && members.contains_key("$ref");
+        let has_only_ref = resource.draft <= Draft::V7 && members.contains_key("$ref");
         if let Some(target) = members.get("$ref") {
             let target = json::string(target).ok_or_else(|| Mismatch::expected("a string", target).within("$ref"))?;
             self.pending.push((id, target, resource.clone()));
         }
-        let unbounded = ["unevaluatedProperties", "unevaluatedItems", "$dynamicRef", "$recursiveRef"];
-        node.unbounded = unbounded.into_iter().find(|keyword| members.contains_key(*keyword));
+        // A check begins in the root, so no other resource can replace an anchor of the root.
+        if self.purpose == Purpose::Config
+            && self.ids.get(&resource.text.as_ptr()) == Some(&ROOT)
+            && let Some(target) = text_of(&members, "$dynamicRef").filter(|target| target.starts_with('#'))
+        {
+            members.remove("$dynamicRef");
+            self.pending.push((id, target, resource.clone()));
+        }
+        node.unchecked = first_of(&members, ["$dynamicRef", "$recursiveRef"]);
+        node.unevaluated = first_of(&members, ["unevaluatedProperties", "unevaluatedItems"]);
+        if resource.draft < Draft::V2019 {
+            node.unchecked = node.unevaluated.take().or(node.unchecked);
+        }
         if !has_only_ref {
             read_type(&mut node, &members).map_err(|error| error.within("type"))?;
         }
@@ -230,7 +246,7 @@ impl<'a> Parser<'a> {
             Form::Note => {
                 let note = self.value(form, if text.len() > NOTE_BYTES_MAX { "null" } else { text })?;
                 // Later drafts do not check formats, and these formats are theirs.
-                let is_checked = resource.draft <= Draft::Draft7 && note != "uuid" && note != "duration";
+                let is_checked = resource.draft <= Draft::V7 && note != "uuid" && note != "duration";
                 if keyword == "format" && note.is_string() && is_checked {
                     node.rules.push((keyword, note.clone()));
                 }
@@ -304,7 +320,7 @@ impl<'a> Parser<'a> {
     /// Other registries also hold patterns in the dialect of Java.
     fn check_pattern(&self, pattern: &str) -> Result<(), Mismatch> {
         cancellation_point_now();
-        if self.strictness == Strictness::Stored || pattern::is_valid(pattern) {
+        if self.purpose != Purpose::Record(Strictness::New) || pattern::is_valid(pattern) {
             return Ok(());
         }
         Err(Mismatch::expected("a regular expression as in JavaScript", &format!("{:?}", shorten(pattern))))
@@ -325,15 +341,31 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    fn link_all(&mut self) -> Result<(), InvalidSchema> {
+        let mut errors = HashMap::new();
+        while let Some((id, target, resource)) = self.pending.pop() {
+            let Err(error) = self.link(id, &target, resource) else { continue };
+            let error = InvalidSchema(format!("in the $ref {:?}: {error}", shorten(&target)));
+            if self.purpose != Purpose::Config {
+                return Err(error);
+            }
+            errors.insert(id, error);
+        }
+        self.graph.used().iter().find_map(|id| errors.remove(id)).map_or(Ok(()), Err)
+    }
+
     /// Finds the target of a node's `$ref`.
     fn link(&mut self, id: NodeId, target: &str, mut resource: Rc<Resource<'a>>) -> Result<(), Mismatch> {
         let (path, fragment) = target.split_once('#').unwrap_or((target, ""));
         if !path.is_empty() {
             match self.resources.get(&join(&resource.uri, path)).or_else(|| self.resources.get(path)) {
                 Some(other) => resource = other.clone(),
-                None if Draft::from_schema_uri(path) != Draft::Unknown => {
-                    self.graph.nodes[id].unbounded = Some("a $ref to the schema of a draft");
+                None if self.is_of_a_draft(path) => {
+                    self.graph.nodes[id].unchecked = Some("a $ref to the schema of a draft");
                     return Ok(());
+                }
+                None if self.purpose == Purpose::Config => {
+                    return Err(Mismatch::new("the broker fetches no other document: copy that schema into $defs"));
                 }
                 None => {
                     return Err(Mismatch::new(
@@ -354,6 +386,14 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    /// Whether a URI names the schema of a draft. The schema of a config may also name a part of it, such as `meta/core`.
+    fn is_of_a_draft(&self, uri: &str) -> bool {
+        match uri.split_once("/meta/") {
+            Some((draft, _)) if self.purpose == Purpose::Config => Draft::named(&format!("{draft}/schema")).is_some(),
+            _ => Draft::named(uri).is_some(),
+        }
+    }
+
     fn member(&mut self, text: &'a str, escaped_name: &str) -> Option<&'a str> {
         let members = self.members.entry(text.as_ptr()).or_insert_with(|| {
             let elements = json::elements(text).enumerate().map(|(index, element)| (index.to_string().into(), element));
@@ -366,7 +406,7 @@ impl<'a> Parser<'a> {
 /// The keyword of draft 2020-12 for a member of a schema, and its form.
 fn find_keyword(name: &str, value: &str, draft: Draft) -> Option<(&'static str, Form)> {
     match name {
-        "items" if draft < Draft::Draft202012 && value.starts_with('[') => Some(("prefixItems", Form::Schemas)),
+        "items" if draft < Draft::V2020 && value.starts_with('[') => Some(("prefixItems", Form::Schemas)),
         "additionalItems" => Some(("items", Form::Schema)),
         _ => KEYWORDS.iter().filter(|(first, ..)| *first <= draft).find_map(|(_, form, keywords)| {
             keywords.iter().find(|keyword| **keyword == name).map(|keyword| (*keyword, *form))
@@ -380,7 +420,7 @@ fn modernize(members: &mut Members<'_>, draft: Draft) {
         members.remove("additionalItems");
     }
     for (flag, limit) in [("exclusiveMinimum", "minimum"), ("exclusiveMaximum", "maximum")] {
-        if draft == Draft::Draft4
+        if draft == Draft::V4
             && matches!(members.get(flag), Some(&("true" | "false")))
             && members.remove(flag) == Some("true")
             && let Some(limit) = members.remove(limit)
@@ -407,8 +447,11 @@ fn read_type(node: &mut Node, members: &Members<'_>) -> Result<(), Mismatch> {
 }
 
 fn draft_of(members: &Members<'_>, default: Draft) -> Draft {
-    let named = text_of(members, "$schema").map(|uri| Draft::from_schema_uri(&uri));
-    named.filter(|draft| *draft != Draft::Unknown).unwrap_or(default)
+    text_of(members, "$schema").and_then(|uri| Draft::named(&uri)).unwrap_or(default)
+}
+
+fn first_of(members: &Members<'_>, keywords: [&'static str; 2]) -> Option<&'static str> {
+    keywords.into_iter().find(|keyword| members.contains_key(*keyword))
 }
 
 fn text_of<'a>(members: &Members<'a>, keyword: &str) -> Option<Cow<'a, str>> {
@@ -423,7 +466,10 @@ fn in_text_order(members: Members<'_>) -> Vec<(Cow<'_, str>, &str)> {
 
 /// The URI that a relative one names. A name that is no URI stays as it is.
 fn join(base: &str, relative: &str) -> String {
-    let joined = uri::from_str(base).and_then(|base| uri::resolve_against(&base.borrow(), relative));
+    let root = Uri::parse(ROOT_URI).expect("it is valid").to_owned();
+    let joined = [base, relative].into_iter().try_fold(root, |outer, inner| {
+        Some(UriRef::parse(inner).ok()?.resolve_against(&outer.strip_fragment()).ok()?.normalize())
+    });
     joined.as_ref().map_or(relative, |uri| uri.as_str()).trim_end_matches('#').to_owned()
 }
 

@@ -1,16 +1,14 @@
 //! The patterns of JSON Schema: regular expressions of JavaScript, which match code points.
 //!
-//! The library runs those that need no backtracking, in linear time. Our own `program` runs the others, and counts its steps.
+//! A library runs those that need no backtracking (`linear`). Our own `program` runs the others, and counts its steps.
 
+mod linear;
 mod program;
 mod syntax;
 
-use std::sync::LazyLock;
-
-use jsonschema::{PatternOptions, Validator};
 use levada_model::{before_long_step, cancellation_point, cancellation_point_now};
-use serde_json::{Value, json};
 
+use self::linear::Linear;
 use self::program::Program;
 use super::steps::{Exhausted, Steps};
 
@@ -22,6 +20,8 @@ pub(super) const ALL_LINEAR_BYTES_MAX: usize = 32 << 10;
 pub(super) const PROGRAMS_BYTES_MAX: usize = 16 << 20;
 /// The memory that most compiled patterns need, and the most that one may have.
 const PROGRAM_BYTES: [usize; 2] = [32 << 10, 1 << 20];
+/// Most memory for one pattern in the schema of a config.
+const CONFIG_PROGRAM_BYTES_MAX: usize = 10 << 20;
 /// The library reads so many bytes in the time of one step.
 const LINEAR_BYTES_PER_STEP: usize = 16;
 /// The bytes of a string times those of a program, from which a match may take about one millisecond, and about ten.
@@ -29,7 +29,7 @@ const SHORT_MATCH_COST: usize = 4 << 20;
 const LONG_MATCH_COST: usize = 32 << 20;
 
 pub(super) enum Pattern {
-    Linear { validator: Box<Validator>, size_bytes: usize },
+    Linear { matcher: Linear, size_bytes: usize },
     Backtracking(Program),
 }
 
@@ -55,14 +55,22 @@ impl Pattern {
         Self::backtracking(text, bytes_max).or_else(|cause| Self::linear(text, bytes_max).ok_or(cause))
     }
 
+    /// Stored configs were checked with the library's meaning of a pattern, so the library always comes first.
+    pub(super) fn for_config(text: &str) -> Result<Self, Uncheckable> {
+        let size_bytes = CONFIG_PROGRAM_BYTES_MAX;
+        match Linear::compile(text, size_bytes) {
+            Some(matcher) => Ok(Self::Linear { matcher, size_bytes }),
+            None => Self::backtracking(text, size_bytes),
+        }
+    }
+
     pub(super) fn linear(text: &str, bytes_max: usize) -> Option<Self> {
         if text.len() > LINEAR_BYTES_MAX {
             return None;
         }
         PROGRAM_BYTES.into_iter().find_map(|bytes| {
             let size_bytes = bytes.min(bytes_max);
-            let validator = library(&json!({"pattern": text}), size_bytes)?.into();
-            Some(Self::Linear { validator, size_bytes })
+            Some(Self::Linear { matcher: Linear::compile(text, size_bytes)?, size_bytes })
         })
     }
 
@@ -78,11 +86,10 @@ impl Pattern {
         }
     }
 
-    /// Whether it matches a part of `string`, which is a string.
-    pub(super) fn is_match(&self, string: &Value, steps: &mut Steps) -> Result<bool, Exhausted> {
-        let text = string.as_str().unwrap_or_default();
+    /// Whether it matches a part of the text.
+    pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Result<bool, Exhausted> {
         match self {
-            Self::Linear { validator, size_bytes } => {
+            Self::Linear { matcher, size_bytes } => {
                 steps.spend(1 + text.len() / LINEAR_BYTES_PER_STEP)?;
                 // At worst, the library runs its whole program for each byte, and it cannot pause.
                 match text.len().saturating_mul(*size_bytes) {
@@ -90,7 +97,7 @@ impl Pattern {
                     SHORT_MATCH_COST..LONG_MATCH_COST => cancellation_point_now(),
                     LONG_MATCH_COST.. => before_long_step(),
                 }
-                Ok(validator.is_valid(string))
+                Ok(matcher.is_match(text))
             }
             Self::Backtracking(program) => program.is_match(text, steps),
         }
@@ -102,21 +109,12 @@ pub(super) fn is_valid(text: &str) -> bool {
     is_strict(text) || !matches!(syntax::parse(text, PROGRAM_BYTES[1]), Err(Uncheckable::Invalid))
 }
 
-/// The library's validator for a schema of our own with one keyword. None if its pattern needs backtracking, or more memory.
-pub(super) fn library(schema: &Value, program_bytes: usize) -> Option<Validator> {
-    let patterns = PatternOptions::regex().size_limit(program_bytes).dfa_size_limit(program_bytes);
-    let options = jsonschema::draft202012::options().offline().should_validate_formats(true);
-    options.with_pattern_options(patterns).build(schema).ok()
-}
-
 /// Whether the library takes it for JavaScript, which is about the syntax of the flag `u`. Flags at its start, such as `(?i)`,
 /// are common in other languages.
 fn is_strict(text: &str) -> bool {
-    static FORMAT: LazyLock<Validator> =
-        LazyLock::new(|| library(&json!({"format": "regex"}), 0).expect("it is valid"));
     let without_flags = text
         .trim_start_matches('^')
         .strip_prefix("(?")
         .and_then(|rest| rest.trim_start_matches(|flag: char| flag.is_ascii_alphabetic()).strip_prefix(')'));
-    text.len() <= LINEAR_BYTES_MAX && FORMAT.is_valid(&without_flags.unwrap_or(text).into())
+    text.len() <= LINEAR_BYTES_MAX && jsonschema_regex::is_valid_ecma_regex(without_flags.unwrap_or(text))
 }

@@ -1,5 +1,8 @@
 //! The schemas whose rules nodes below feature level 15 do not apply at all. A version that was registered with such nodes keeps that
 //! behaviour, because its producers may rely on it. So the result must never change.
+//!
+//! One part of the result is whether the automaton of a pattern fits a size, which only its libraries can say. So `Cargo.toml` names
+//! their exact versions, and a test in `tests/it/patterns.rs` has the largest patterns that the releases accept.
 
 use std::collections::HashMap;
 
@@ -45,7 +48,7 @@ fn expand(
         return expansion.ok_or_else(|| "its references have a cycle".to_owned());
     }
     let node = &graph.nodes[id];
-    if let Some(keyword) = node.unbounded {
+    if let Some(keyword) = node.unchecked {
         return Err(format!("it uses {keyword}"));
     }
     known.insert(id, None);

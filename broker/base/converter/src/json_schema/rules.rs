@@ -16,6 +16,8 @@ use crate::error::shorten;
 pub(super) const PATH_NODES_MAX: usize = 4 * SCHEMA_DEPTH_MAX;
 /// A list of more values than this gets an index.
 const SEARCHED_MAX: usize = 8;
+const UNEVALUATED_REMEDY: &str = "; to turn this rule on, register a changed version with the $schema of draft 2019-09 or \
+                                  2020-12, when the cluster has feature level 16";
 
 /// Compiles a pattern within so many bytes of memory.
 type Compiler = fn(&str, usize) -> Result<Pattern, Uncheckable>;
@@ -49,11 +51,32 @@ pub(super) struct Branches {
 }
 
 impl Rules {
+    /// The patterns share a limit of memory. Each one that cannot be checked is a gap.
     pub(super) fn compile(graph: &Graph, compiler: Compiler) -> Self {
+        let texts = graph.patterns(&graph.used());
+        let bytes_max = PROGRAMS_BYTES_MAX / texts.len().max(1);
+        let is_short = texts.iter().map(|text| text.len()).sum::<usize>() <= ALL_LINEAR_BYTES_MAX;
+        let mut patterns = HashMap::new();
+        let mut gaps = Vec::new();
+        for text in texts {
+            cancellation_point_now();
+            match if is_short { compiler(text, bytes_max) } else { Pattern::backtracking(text, bytes_max) } {
+                Ok(pattern) => _ = patterns.insert(text, Arc::new(pattern)),
+                Err(cause) => gaps.push(format!(
+                    "the pattern {:?} {cause}, so the broker does not check it, but it checks all other rules",
+                    shorten(text)
+                )),
+            }
+        }
+        let rules = Self::new(graph, &patterns);
+        Self { gaps: [gaps, rules.gaps].concat(), ..rules }
+    }
+
+    pub(super) fn new(graph: &Graph, patterns: &HashMap<&str, Arc<Pattern>>) -> Self {
         let nodes = graph.nodes.iter().map(|_| Prepared::default()).collect();
         let mut rules = Self { nodes, gaps: Vec::new(), size_bytes: graph.nodes.len() * size_of::<Prepared>() };
+        rules.size_bytes += patterns.values().map(|pattern| pattern.size_bytes()).sum::<usize>();
         let used = graph.used();
-        let patterns = rules.compile_patterns(graph.patterns(&used), compiler);
         for &id in &used {
             let node = &graph.nodes[id];
             rules.nodes[id].pattern = node.rule("pattern").and_then(|text| patterns.get(text.as_str()?).cloned());
@@ -70,30 +93,11 @@ impl Rules {
                 rules.nodes[id].branches = Some(rules.index_branches(graph, node).into());
             }
         }
-        for keyword in used.iter().filter_map(|id| graph.nodes[*id].unbounded).collect::<BTreeSet<_>>() {
-            rules.gaps.push(format!("the broker does not check {keyword}, but it checks all other rules"));
+        for keyword in used.iter().filter_map(|id| graph.nodes[*id].unchecked).collect::<BTreeSet<_>>() {
+            let remedy = if keyword.starts_with("unevaluated") { UNEVALUATED_REMEDY } else { "" };
+            rules.gaps.push(format!("the broker does not check {keyword}, but it checks all other rules{remedy}"));
         }
         rules
-    }
-
-    fn compile_patterns<'a>(&mut self, texts: BTreeSet<&'a str>, compiler: Compiler) -> HashMap<&'a str, Arc<Pattern>> {
-        let bytes_max = PROGRAMS_BYTES_MAX / texts.len().max(1);
-        let is_short = texts.iter().map(|text| text.len()).sum::<usize>() <= ALL_LINEAR_BYTES_MAX;
-        let mut patterns = HashMap::new();
-        for text in texts {
-            cancellation_point_now();
-            match if is_short { compiler(text, bytes_max) } else { Pattern::backtracking(text, bytes_max) } {
-                Ok(pattern) => {
-                    self.size_bytes += pattern.size_bytes();
-                    patterns.insert(text, Arc::new(pattern));
-                }
-                Err(cause) => self.gaps.push(format!(
-                    "the pattern {:?} {cause}, so the broker does not check it, but it checks all other rules",
-                    shorten(text)
-                )),
-            }
-        }
-        patterns
     }
 
     fn index_branches(&mut self, graph: &Graph, node: &Node) -> Branches {

@@ -3,6 +3,8 @@
 //! A rule that cannot be checked has the verdict `Unknown`. To take it as true would not be enough: below `not`, `if` or `oneOf`, that
 //! would reject valid values. Only `Breaks` rejects a value, so all other rules still hold.
 
+mod unevaluated;
+
 use levada_model::limits::JSON_DEPTH_MAX;
 use serde_json::{Map, Value};
 
@@ -11,16 +13,13 @@ use super::graph::{Child, Graph, INTEGER, NULL, Node, NodeId, ROOT, type_of};
 use super::pattern::Pattern;
 use super::rules::Rules;
 use super::steps::{Exhausted, Steps};
-use super::value::{self, names_in, weight_of};
+use super::value::{names_in, weight_of};
 use crate::error::Mismatch;
 
-/// The steps that each value may use, and those for each of its bytes.
-const STEPS_PER_VALUE: usize = 10_000_000;
-const STEPS_PER_BYTE: usize = 16;
 /// Most nodes on the way to a part of a value. A level that may be null takes four.
 const DEPTH_MAX: usize = 5 * JSON_DEPTH_MAX;
 
-/// Whether `additionalProperties: false` counts.
+/// Whether `false` counts in `additionalProperties` and `unevaluatedProperties`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Surplus {
     Checked,
@@ -33,6 +32,8 @@ pub(super) struct Validation<'a> {
     steps: &'a mut Steps,
     /// The nodes that are being checked, each with the address of its value.
     path: Vec<(NodeId, *const Value)>,
+    /// For each member or item of the value whose mode marks: whether a keyword has applied a schema to it.
+    evaluated: Vec<bool>,
 }
 
 /// Why a check ends early.
@@ -56,6 +57,8 @@ struct Mode {
     surplus: Surplus,
     /// False while the check only asks whether a value fits.
     explains: bool,
+    /// Whether a schema of this value needs to know which parts are evaluated.
+    marks: bool,
 }
 
 /// How many of several checks have each verdict.
@@ -65,40 +68,54 @@ struct Tally {
     unknown: usize,
 }
 
-/// Checks valid JSON.
-pub(super) fn apply(graph: &Graph, rules: &Rules, json: &str, surplus: Surplus) -> Result<(), Mismatch> {
-    let mut steps = Steps::new(STEPS_PER_VALUE + STEPS_PER_BYTE * json.len());
-    match Validation::new(graph, rules, &mut steps).check(ROOT, &value::read(json), Mode { surplus, explains: true }) {
+pub(super) fn apply(
+    graph: &Graph,
+    rules: &Rules,
+    value: &Value,
+    surplus: Surplus,
+    steps_max: usize,
+) -> Result<(), Mismatch> {
+    let mode = Mode { surplus, explains: true, marks: false };
+    match Validation::new(graph, rules, &mut Steps::new(steps_max)).check(ROOT, value, mode) {
         Ok(_) => Ok(()),
         Err(Stop::Breaks(mismatch)) => Err(mismatch.expect("the mode asks for it")),
         Err(Stop::Exhausted) => Err(Mismatch::new(format!(
-            "the check of this value needs more than {} steps, or too much memory: write a smaller value, or simplify the \
-             patterns, choices and references of the schema",
-            steps.max
+            "the check of this value needs more than {steps_max} steps, or too much memory: write a smaller value, or \
+             simplify the patterns, choices and references of the schema"
         ))),
     }
 }
 
 impl<'a> Validation<'a> {
     pub(super) fn new(graph: &'a Graph, rules: &'a Rules, steps: &'a mut Steps) -> Self {
-        Self { graph, rules, steps, path: Vec::new() }
+        Self { graph, rules, steps, path: Vec::new(), evaluated: Vec::new() }
     }
 
     /// Whether the value surely fits the node.
     pub(super) fn fits(&mut self, id: NodeId, value: &Value) -> Result<bool, Exhausted> {
-        Ok(self.ask(id, value, Surplus::Checked)? == Some(Verdict::Fits))
+        Ok(self.ask(id, value, Mode::QUESTION)? == Some(Verdict::Fits))
     }
 
     /// Whether the value surely fits two branches of this choice.
     pub(super) fn fits_twice(&mut self, id: NodeId, value: &Value) -> Result<bool, Exhausted> {
-        Ok(self.count_branches(id, value, Surplus::Checked, 2)?.fitting == 2)
+        Ok(self.count_branches(id, value, Mode::QUESTION, 2)?.fitting == 2)
     }
 
-    /// None if the value breaks a rule.
-    fn ask(&mut self, id: NodeId, value: &Value, surplus: Surplus) -> Result<Option<Verdict>, Exhausted> {
-        match self.check(id, value, Mode { surplus, explains: false }) {
+    /// None if the value breaks a rule. Such a check leaves no marks.
+    fn ask(&mut self, id: NodeId, value: &Value, mode: Mode) -> Result<Option<Verdict>, Exhausted> {
+        let mut before = None;
+        if mode.marks {
+            self.steps.spend(self.evaluated.len())?;
+            before = Some(self.evaluated.clone());
+        }
+        match self.check(id, value, Mode { explains: false, ..mode }) {
             Ok(verdict) => Ok(Some(verdict)),
-            Err(Stop::Breaks(_)) => Ok(None),
+            Err(Stop::Breaks(_)) => {
+                if let Some(before) = before {
+                    self.evaluated = before;
+                }
+                Ok(None)
+            }
             Err(Stop::Exhausted) => Err(Exhausted),
         }
     }
@@ -119,7 +136,10 @@ impl<'a> Validation<'a> {
             return Err(Stop::Exhausted);
         }
         self.path.push((id, value));
-        let checked = self.check_children(id, value, mode);
+        let checked = match node.unevaluated {
+            Some(_) => self.check_with_unevaluated(id, value, mode),
+            None => self.check_children(id, value, mode),
+        };
         self.path.pop();
         Ok(checked?.max(verdict))
     }
@@ -134,14 +154,18 @@ impl<'a> Validation<'a> {
         if own_type & !node.types != 0 {
             return mode.breaks(|| assertions::wrong_type(node.types, value));
         }
-        let mut verdict = if node.unbounded.is_some() { Verdict::Unknown } else { Verdict::Fits };
+        let mut verdict = Verdict::Fits;
+        if node.unchecked.is_some() {
+            self.mark_all(mode)?;
+            verdict = Verdict::Unknown;
+        }
         for (keyword, rule) in &node.rules {
             let holds = match (*keyword, value, &prepared.values) {
                 ("enum", _, Some(values)) => {
                     self.steps.spend(weight_of(value))?;
                     Some(values.contains(value))
                 }
-                ("pattern", Value::String(_), _) => self.is_match(prepared.pattern.as_deref(), value)?,
+                ("pattern", Value::String(text), _) => self.is_match(prepared.pattern.as_deref(), text)?,
                 ("required", Value::Object(members), _) => Some(self.require(rule, members, mode).map(|_| true)?),
                 ("dependentRequired", Value::Object(members), _) => {
                     for (name, needed) in rule.as_object().into_iter().flatten() {
@@ -199,7 +223,7 @@ impl<'a> Validation<'a> {
     fn check_conditions(&mut self, node: &Node, value: &Value, mode: Mode) -> Checked {
         let mut verdict = Verdict::Fits;
         if let Some(forbidden) = node.child("not", "") {
-            match self.ask(forbidden, value, Surplus::Checked)? {
+            match self.ask(forbidden, value, Mode::QUESTION)? {
                 Some(Verdict::Fits) => {
                     return mode.breaks(|| Mismatch::new("the value fits the schema of not, which forbids it"));
                 }
@@ -208,12 +232,13 @@ impl<'a> Validation<'a> {
             }
         }
         let Some(condition) = node.child("if", "") else { return Ok(verdict) };
-        let keyword = match self.ask(condition, value, Surplus::Checked)? {
+        let keyword = match self.ask(condition, value, Mode { surplus: Surplus::Checked, ..mode })? {
             Some(Verdict::Fits) => "then",
             None => "else",
             Some(Verdict::Unknown) => {
+                self.mark_all(mode)?;
                 let Some(then) = node.child("then", "") else { return Ok(Verdict::Unknown) };
-                if self.ask(then, value, mode.surplus)?.is_some() {
+                if self.ask(then, value, mode)?.is_some() {
                     return Ok(Verdict::Unknown);
                 }
                 verdict = Verdict::Unknown;
@@ -235,24 +260,20 @@ impl<'a> Validation<'a> {
         // If surplus properties are ignored, they cannot tell the branches apart.
         let keyword = branches[0].keyword;
         let is_exclusive = keyword == "oneOf" && mode.surplus == Surplus::Checked;
-        let Tally { fitting, unknown } = self.count_branches(id, value, mode.surplus, 1 + usize::from(is_exclusive))?;
-        if fitting + unknown == 0 || fitting > 1 {
+        // Each branch that fits adds its marks.
+        let enough = if mode.marks && !is_exclusive { usize::MAX } else { 1 + usize::from(is_exclusive) };
+        let Tally { fitting, unknown } = self.count_branches(id, value, mode, enough)?;
+        if fitting + unknown == 0 || is_exclusive && fitting > 1 {
             let count = if is_exclusive { "exactly" } else { "at least" };
             return mode.breaks(|| {
                 Mismatch::new(format!("the value must fit {count} one of the {} schemas of {keyword}", branches.len()))
             });
         }
-        Ok(if fitting == 1 && (unknown == 0 || !is_exclusive) { Verdict::Fits } else { Verdict::Unknown })
+        Ok(if unknown == 0 || fitting == enough { Verdict::Fits } else { Verdict::Unknown })
     }
 
     /// Ends when `enough` branches fit.
-    fn count_branches(
-        &mut self,
-        id: NodeId,
-        value: &Value,
-        surplus: Surplus,
-        enough: usize,
-    ) -> Result<Tally, Exhausted> {
+    fn count_branches(&mut self, id: NodeId, value: &Value, mode: Mode, enough: usize) -> Result<Tally, Exhausted> {
         let (all, listing, others) = match &self.rules.nodes[id].branches {
             Some(index) => {
                 self.steps.spend(weight_of(value))?;
@@ -262,7 +283,7 @@ impl<'a> Validation<'a> {
         };
         let mut tally = Tally::default();
         for branch in all.iter().map(|child| &child.id).chain(listing).chain(others) {
-            tally.add(self.ask(*branch, value, surplus)?);
+            tally.add(self.ask(*branch, value, mode)?);
             if tally.fitting == enough {
                 break;
             }
@@ -279,48 +300,56 @@ impl<'a> Validation<'a> {
         if declared.is_empty() && patterns.is_empty() && others.or(names).is_none() {
             return Ok(verdict);
         }
-        for (name, value) in members {
+        for (position, (name, value)) in members.iter().enumerate() {
             self.steps.spend(1 + name.len() / 64)?;
-            let mut checked = Ok(Verdict::Fits);
             if let Some(names) = names {
-                checked = self.check(names, &name.as_str().into(), mode);
+                let checked = self.check(names, &name.as_str().into(), mode.inner());
+                verdict = verdict.max(checked.map_err(|stop| stop.within(name))?);
             }
             let own = declared.binary_search_by(|child| child.name.cmp(name)).ok().map(|index| declared[index].id);
-            let checked =
-                checked.and_then(|first| Ok(self.check_member(own, patterns, others, (name, value), mode)?.max(first)));
-            verdict = verdict.max(checked.map_err(|stop| stop.within(name))?);
+            let checked = self.check_member(own, patterns, others, (name, value), mode.inner());
+            if let Some(of_member) = checked.map_err(|stop| stop.within(name))? {
+                self.mark(position, mode);
+                verdict = verdict.max(of_member);
+            }
         }
         Ok(verdict)
     }
 
-    /// `others` is the schema of a member that has no `own` one, and whose name matches no pattern.
+    /// `others` is the schema of a member that has no `own` one, and whose name matches no pattern. None if no schema applies.
     fn check_member(
         &mut self,
         own: Option<NodeId>,
         patterns: &[Child],
-        mut others: Option<NodeId>,
+        others: Option<NodeId>,
         (name, value): (&str, &Value),
         mode: Mode,
-    ) -> Checked {
-        let mut verdict = Verdict::Fits;
+    ) -> Result<Option<Verdict>, Stop> {
+        let mut verdict = None;
         if let Some(own) = own {
-            verdict = self.check(own, value, mode)?;
-            others = None;
+            verdict = Some(self.check(own, value, mode)?);
         }
         for child in patterns {
-            match self.is_match(self.rules.nodes[child.id].names.as_deref(), &name.into())? {
-                Some(false) => continue,
-                Some(true) => verdict = verdict.max(self.check(child.id, value, mode)?),
-                None => verdict = Verdict::Unknown,
+            match self.is_match(self.rules.nodes[child.id].names.as_deref(), name)? {
+                Some(false) => {}
+                Some(true) => verdict = verdict.max(Some(self.check(child.id, value, mode)?)),
+                None => verdict = Some(Verdict::Unknown),
             }
-            others = None;
         }
         match others {
-            Some(id) if self.graph.nodes[id].types != 0 => self.check(id, value, mode),
-            Some(_) if mode.surplus == Surplus::Checked => {
-                mode.breaks(|| Mismatch::new("the schema has no such property: remove it, or add it to the schema"))
-            }
+            Some(id) if verdict.is_none() => self.check_surplus(id, value, mode).map(Some),
             _ => Ok(verdict),
+        }
+    }
+
+    /// Checks the value of a property that the schema does not name.
+    fn check_surplus(&mut self, id: NodeId, value: &Value, mode: Mode) -> Checked {
+        if self.graph.nodes[id].types != 0 {
+            self.check(id, value, mode)
+        } else if mode.surplus == Surplus::Checked {
+            mode.breaks(|| Mismatch::new("the schema has no such property: remove it, or add it to the schema"))
+        } else {
+            Ok(Verdict::Fits)
         }
     }
 
@@ -329,7 +358,8 @@ impl<'a> Validation<'a> {
         let schemas = first.chain(node.child("items", "").into_iter().cycle());
         let mut verdict = Verdict::Fits;
         for (index, (item, id)) in items.iter().zip(schemas).enumerate() {
-            verdict = verdict.max(self.check(id, item, mode).map_err(|stop| stop.within(index))?);
+            verdict = verdict.max(self.check(id, item, mode.inner()).map_err(|stop| stop.within(index))?);
+            self.mark(index, mode);
         }
         Ok(verdict.max(self.check_contains(node, items, mode)?))
     }
@@ -337,8 +367,12 @@ impl<'a> Validation<'a> {
     fn check_contains(&mut self, node: &Node, items: &[Value], mode: Mode) -> Checked {
         let Some(wanted) = node.child("contains", "") else { return Ok(Verdict::Fits) };
         let mut tally = Tally::default();
-        for item in items {
-            tally.add(self.ask(wanted, item, mode.surplus)?);
+        for (index, item) in items.iter().enumerate() {
+            let verdict = self.ask(wanted, item, mode.inner())?;
+            if verdict.is_some() {
+                self.mark(index, mode);
+            }
+            tally.add(verdict);
         }
         let min = node.rule("minContains").and_then(Value::as_u64).unwrap_or(1);
         let max = node.rule("maxContains").and_then(Value::as_u64).unwrap_or(u64::MAX);
@@ -349,17 +383,26 @@ impl<'a> Validation<'a> {
                 Mismatch::new(format!("{rule} of the items must fit the schema of contains, and {surely} do"))
             });
         }
-        Ok(if surely >= min && perhaps <= max { Verdict::Fits } else { Verdict::Unknown })
+        let has_sure_marks = !mode.marks || surely == perhaps;
+        Ok(if surely >= min && perhaps <= max && has_sure_marks { Verdict::Fits } else { Verdict::Unknown })
     }
 
     /// None for a pattern that cannot be checked.
-    fn is_match(&mut self, pattern: Option<&Pattern>, string: &Value) -> Result<Option<bool>, Exhausted> {
-        self.steps.spend(weight_of(string))?;
-        pattern.map(|pattern| pattern.is_match(string, self.steps)).transpose()
+    fn is_match(&mut self, pattern: Option<&Pattern>, text: &str) -> Result<Option<bool>, Exhausted> {
+        self.steps.spend(1 + text.len() / 64)?;
+        pattern.map(|pattern| pattern.is_match(text, self.steps)).transpose()
     }
 }
 
 impl Mode {
+    /// Only asks whether a value fits.
+    const QUESTION: Self = Self { surplus: Surplus::Checked, explains: false, marks: false };
+
+    /// The mode for a member or an item of the value.
+    fn inner(self) -> Self {
+        Self { marks: false, ..self }
+    }
+
     fn breaks(self, mismatch: impl FnOnce() -> Mismatch) -> Checked {
         Err(Stop::Breaks(self.explains.then(mismatch)))
     }

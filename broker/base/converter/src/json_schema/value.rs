@@ -11,6 +11,16 @@ pub(super) fn read(json: &str) -> Value {
     Cursor::new(json.as_bytes()).and_then(|mut cursor| take(&mut cursor)).expect("the text was checked")
 }
 
+/// Gives a tree of `serde_json` the numbers that [`read`] gives.
+pub(super) fn unify_numbers(value: &mut Value) {
+    match value {
+        Value::Number(own) if own.is_f64() => *value = number(&own.to_string()),
+        Value::Array(items) => items.iter_mut().for_each(unify_numbers),
+        Value::Object(members) => members.values_mut().for_each(unify_numbers),
+        _ => {}
+    }
+}
+
 /// Appends valid JSON with one spelling of each string and number, and with sorted members. Only `properties` keep their order.
 pub(super) fn write_normal_form(json: &str, is_properties: bool, out: &mut Vec<u8>) {
     if json.starts_with('{') {

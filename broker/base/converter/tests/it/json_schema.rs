@@ -5,7 +5,9 @@ use levada_model::limits::{DECODED_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 use levada_model::{CompatibilityPolicy, SchemaId, SchemaType};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use serde_json::{Value, json};
+use serde_json::json;
+
+use crate::random_json::{FORMATS, any_schema, sample_values};
 
 const DRAFT_4: &str = r#""$schema":"http://json-schema.org/draft-04/schema#""#;
 const DRAFT_2019: &str = r#""$schema":"https://json-schema.org/draft/2019-09/schema""#;
@@ -196,13 +198,63 @@ fn a_rule_that_cannot_be_checked_leaves_the_others_on_and_rejects_no_valid_value
             "{'a':1}",
         ),
     ] {
-        let schema = parse(&text);
+        let schema = parse(&text).without_unevaluated();
         assert!(
             matches!(&schema.warnings()[..], [why] if why.contains("all other rules")),
             "{text}: {:?}",
             schema.warnings()
         );
         assert_eq!((fits(&schema, good), fits(&schema, bad)), (true, false), "{text}");
+    }
+}
+
+#[test]
+fn the_unevaluated_parts_are_those_to_which_no_fitting_schema_applies() {
+    let [a, b] = ["a", "b"].map(|name| format!("{{'properties':{{'{name}':{{'const':1}}}}}}"));
+    for (keywords, good, bad, pointer) in [
+        (format!("'allOf':[{a}],'patternProperties':{{'^x':true}}"), "{'a':1,'x1':1}", "{'a':1,'b':1}", "/b"),
+        (format!("'anyOf':[{a},{b}]"), "{'a':1,'b':1}", "{'a':1,'b':2}", "/b"),
+        (format!("'anyOf':[{{'allOf':[{a},{b}]}},true]"), "{'a':1,'b':1}", "{'a':1,'b':2}", "/a"),
+        (format!("'if':{a},'then':{b}"), "{'a':1,'b':1}", "{'a':2}", "/a"),
+        (format!("'not':{{'not':{a}}}"), "{}", "{'a':1}", "/a"),
+        (format!("'properties':{{'b':{a}}}"), "{'b':{'a':1,'c':1}}", "{'a':1,'b':{'a':1}}", "/a"),
+        (format!("'allOf':[{a},{{'unevaluatedProperties':{{'const':2}}}}]"), "{'b':2}", "{'a':1}", "/a"),
+        ("'prefixItems':[true],'contains':{'const':1}".to_owned(), "[0,1,1]", "[0,1,2]", "/2"),
+    ] {
+        let text = format!("{{{DRAFT_2020},{keywords},'unevaluatedProperties':false,'unevaluatedItems':false}}");
+        let schema = parse(&text);
+        assert!(schema.warnings().is_empty() && fits(&schema, good), "{text}");
+        assert_eq!(encode_as(&schema, bad, Input::Plain).expect_err(&text).pointer(), pointer, "{text}");
+        let older = schema.without_unevaluated();
+        assert!(fits(&older, bad) && older.warnings()[0].contains("register a changed version"), "{text}");
+    }
+}
+
+#[test]
+fn unevaluated_properties_may_be_surplus_or_unknown_and_cost_little_in_a_deep_value() {
+    let closed = format!("{DRAFT_2019},'unevaluatedProperties':false");
+    let tree = parse(&format!("{{{closed},'anyOf':[{{'properties':{{'a':{{'$ref':'#'}}}}}}]}}"));
+    let [good, bad] =
+        ["{}", "{'b':1}"].map(|last| "{'a':".repeat(JSON_DEPTH_MAX - 1) + last + &"}".repeat(JSON_DEPTH_MAX - 1));
+    assert!(fits(&tree, &good) && !fits(&tree, &bad));
+    assert!(encode_as(&tree, &bad, Input::WithSurplus).is_ok());
+    assert!(!fits(
+        &parse(&format!("{{{closed},{}", &chain(1000, "{'unevaluatedProperties':true,'anyOf':[NEXT]}", "true")[1..])),
+        "{}"
+    ));
+    for unknown in ["'$recursiveRef':'#'", "'allOf':[{'$recursiveRef':'#'}]", r"'patternProperties':{'a\\Z':true}"] {
+        assert!(fits(&parse(&format!("{{{closed},{unknown}}}")), "{'a':1}"), "{unknown}");
+    }
+    assert!(fits(&parse("{'unevaluatedProperties':false}"), "{'a':1}"), "draft 7 has no such keyword");
+}
+
+#[test]
+fn each_format_accepts_its_examples_and_rejects_their_neighbours() {
+    for (format, good, bad) in FORMATS {
+        let schema = parse(&format!("{{'format':'{format}'}}"));
+        for text in good.iter().chain(bad) {
+            assert_eq!(fits(&schema, &json!(text).to_string()), good.contains(text), "{format}: {text}");
+        }
     }
 }
 
@@ -478,66 +530,19 @@ fn the_text_for_a_shape_has_that_shape_takes_nulls_and_can_grow() {
     assert_eq!(conflicts(&text, &fewer, CompatibilityPolicy::Strict), [""; 0]);
 }
 
-/// Schemas without the changes that Confluent's rules allow although a validator notices them.
-fn any_schema() -> impl Strategy<Value = Value> {
-    let leaves = json!([
-        true, false, {"type": "integer"}, {"type": "number"}, {"type": ["string", "null"]}, {"type": "object"}, {"type": "null"},
-        {"enum": [1, "a"]}, {"const": 1}, {"minimum": 1}, {"exclusiveMinimum": 1}, {"maxLength": 1}, {"required": ["a"]},
-        {"maxItems": 1}, {"multipleOf": 2}
-    ]);
-    prop::sample::select(leaves.as_array().expect("an array").clone()).prop_recursive(3, 8, 2, |inner| {
-        (0..9, inner.clone(), inner).prop_map(|(form, a, b)| match form {
-            0 => json!({"anyOf": [a, b]}),
-            1 => json!({"allOf": [a, b]}),
-            2 => json!({"not": a}),
-            3 => json!({"properties": {"a": a}, "additionalProperties": b}),
-            4 => json!({"properties": {"a": a, "b": b}}),
-            5 => json!({"patternProperties": {"^a": a}, "additionalProperties": b}),
-            6 => json!({"items": [a], "additionalItems": b}),
-            7 => json!({"if": a, "then": b}),
-            _ => json!({"items": a}),
-        })
-    })
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_rules_agree_with_the_library_and_a_compatible_reader_takes_what_the_writer_takes(one in any_schema(), other in any_schema()) {
-        let values = json!([
-            null, true, 0, 1, 2, 1.5, "a", "ab", [], [1], ["a", 1], [[1.5]], {}, {"a": 1}, {"a": "ab", "b": 2}, {"c": null}, {"ab": 0},
-            {"a": {"a": 1.5}}
-        ]);
-        let library = jsonschema::draft7::new(&one).expect("valid");
+    fn a_compatible_reader_takes_what_the_writer_takes(one in any_schema(), other in any_schema()) {
+        let values = sample_values();
         let titled = json!({"title": "x", "allOf": [one]}).to_string();
         prop_assert_eq!(conflicts(&titled, &one.to_string(), CompatibilityPolicy::Strict), [""; 0]);
         let [reader, writer] = [one, other].map(|schema| parse(&schema.to_string()));
         let is_compatible = reader.conflicts(&writer, CompatibilityPolicy::Strict, ["a", "b"]).is_empty();
         for value in values.as_array().expect("an array") {
             let text = value.to_string();
-            prop_assert_eq!(fits(&reader, &text), library.is_valid(value), "{}", text);
             prop_assert!(!is_compatible || !fits(&writer, &text) || fits(&reader, &text), "{}", text);
-        }
-    }
-
-    #[test]
-    fn the_other_keywords_agree_with_the_library(one in any_schema(), other in any_schema()) {
-        let values = json!([
-            null, 0, 1, 2, 1.5, "é", "ab", "2026-01-31", [], [1], [1, 1], ["a", 1, 2], {}, {"a": 1}, {"a": "ab", "b": 2}, {"ab": 0}
-        ]);
-        for mut schema in [
-            json!({"oneOf": [one, other]}),
-            json!({"if": one, "else": other, "format": "date", "exclusiveMaximum": 2}),
-            json!({"contains": one, "uniqueItems": true, "minProperties": 2}),
-            json!({"propertyNames": one, "dependencies": {"a": other, "b": ["c"]}}),
-        ] {
-            schema["minLength"] = 2.into();
-            let library = jsonschema::draft7::new(&schema).expect("valid");
-            let own = parse(&schema.to_string());
-            for value in values.as_array().expect("an array") {
-                prop_assert_eq!(fits(&own, &value.to_string()), library.is_valid(value), "{} {}", schema, value);
-            }
         }
     }
 }

@@ -5,6 +5,8 @@ mod conformance;
 mod connect;
 mod frame;
 mod json_schema;
+mod module_config;
 mod patterns;
 mod protobuf;
+mod random_json;
 mod schema;

@@ -5,6 +5,8 @@ use levada_model::{SchemaId, SchemaType, SplitMix};
 use levada_soak::seeds;
 use serde_json::json;
 
+use crate::random_json::{any_pattern, pick};
+
 fn parse(pattern: &str) -> Result<Schema, InvalidSchema> {
     Schema::parse(SchemaType::Json, json!({"pattern": pattern}).to_string().into(), &[], Strictness::New)
 }
@@ -46,6 +48,22 @@ fn an_older_version_keeps_the_meaning_that_its_release_gave_a_pattern() {
     assert_eq!(check(&parse(r"^\<a\>$").expect("valid").with_released_rules(), "a"), Ok(()));
 }
 
+/// The counts are from the program of release b1eb6096. A version of a library that changes them turns the rules of stored schemas
+/// on or off, so never adjust them.
+#[test]
+fn an_older_version_has_its_rules_up_to_exactly_the_released_size_of_a_pattern() {
+    for (atom, count_max) in [(r"\p{L}", 24), (".", 782), (r"\w", 10_920), ("(ab|c)", 4_227)] {
+        for count in [count_max, count_max + 1] {
+            let schema = parse(&format!(r"\A{atom}{{{count}}}!")).expect("valid").with_released_rules();
+            assert_eq!(check(&schema, "?").is_err(), count == count_max, "{count} times {atom}");
+        }
+    }
+    for pattern in [r"^\p{L}{1,100000}$", r"^a\p{L}{1,100000}"] {
+        let schema = parse(pattern).expect("valid").with_released_rules();
+        assert!(check(&schema, "aé").is_ok() && check(&schema, "?").is_err(), "{pattern} needs no large automaton");
+    }
+}
+
 #[test]
 fn what_javascript_rejects_is_rejected() {
     for pattern in
@@ -84,33 +102,16 @@ fn our_matcher_agrees_with_the_library_on_random_patterns() {
     for seed in seeds(60) {
         let mut random = SplitMix::new(seed);
         let pattern = any_pattern(&mut random, 3);
-        let library = jsonschema::draft7::new(&json!({"pattern": pattern})).expect(&pattern);
+        let library = parse(&pattern).expect(&pattern).with_released_rules();
         // The lookahead changes no result, but only our matcher runs it.
         let own = parse(&format!("(?=.?)(?:{pattern})")).expect(&pattern);
         assert_eq!(own.warnings(), [""; 0], "{pattern}");
         for _ in 0..30 {
             let text: String = (0..random.draw() % 6).map(|_| pick(&mut random, &["a", "b", "1", " ", "é"])).collect();
-            let is_match = library.is_valid(&json!(text));
+            let is_match = check(&library, &text).is_ok();
             assert_eq!(check(&own, &text).is_ok(), is_match, "seed {seed}: {pattern} on {text:?}");
             counts[usize::from(is_match)] += 1;
         }
     }
     assert!(counts.iter().all(|count| *count > 200), "{counts:?}");
-}
-
-fn pick<'a>(random: &mut SplitMix, choices: &[&'a str]) -> &'a str {
-    choices[random.draw() as usize % choices.len()]
-}
-
-fn any_pattern(random: &mut SplitMix, depth: u32) -> String {
-    if depth == 0 {
-        return pick(random, &["a", "b", "é", ".", "[ab]", "[^a]", "[0-b]", r"\d", r"\w", r"\W", r"\s"]).to_owned();
-    }
-    let [one, other] = [(); 2].map(|()| any_pattern(random, depth - 1));
-    match random.draw() % 6 {
-        0 | 1 => one + &other,
-        2 => format!("({one}|{other})"),
-        3 => format!("(?:^{one}|{other}$)"),
-        _ => format!("({one}){}{other}", pick(random, &["*", "+", "?", "*?", "+?", "{2}", "{0,2}", "{2,}?"])),
-    }
 }

@@ -61,6 +61,7 @@ impl Draw<'_> {
             digest,
             guid,
             is_revised: digest.0[0] == b'x',
+            checks_unevaluated: digest.0[0] == b'x',
         })
     }
 }

@@ -20,7 +20,15 @@ fn subject(name: impl ToString) -> Subject {
 fn schema(number: usize, text: &Arc<str>, references: Vec<SchemaReference>) -> Arc<SchemaImage> {
     let digest = ModuleDigest::of(&number.to_be_bytes());
     let guid = SchemaGuid(Uuid::nil());
-    Arc::new(SchemaImage { kind: SchemaType::Avro, text: text.clone(), references, digest, guid, is_revised: false })
+    Arc::new(SchemaImage {
+        kind: SchemaType::Avro,
+        text: text.clone(),
+        references,
+        digest,
+        guid,
+        is_revised: false,
+        checks_unevaluated: false,
+    })
 }
 
 fn change(image: &mut Image, change: RegistryChange) -> Result<Applied, RegistryRefusal> {

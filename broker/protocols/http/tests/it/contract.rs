@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use http::{HeaderMap, Method, StatusCode, header};
+use levada_converter::module_config::ConfigSchema;
 use serde_json::{Value, json};
 
 use crate::harness::{Harness, read_json};
@@ -17,8 +18,9 @@ static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     close_schemas(&mut document);
     document
 });
+static COMPONENTS: LazyLock<String> = LazyLock::new(|| DOCUMENT["components"].to_string());
 /// By the text of their schema. All tests share them, because each takes long to build.
-static VALIDATORS: Mutex<BTreeMap<String, Arc<jsonschema::Validator>>> = Mutex::new(BTreeMap::new());
+static VALIDATORS: Mutex<BTreeMap<String, Arc<ConfigSchema>>> = Mutex::new(BTreeMap::new());
 
 /// The committed document, and the responses that have occurred.
 pub(crate) struct Contract {
@@ -125,14 +127,13 @@ impl Contract {
         let validator = {
             let mut validators = VALIDATORS.lock().expect("no panic");
             let made = validators.entry(schema.to_string()).or_insert_with(|| {
-                let mut whole = schema.clone();
-                whole["components"] = self.document["components"].clone();
-                Arc::new(jsonschema::draft202012::new(&whole).expect("a valid schema"))
+                let whole = format!(r#"{{"allOf":[{schema}],"components":{}}}"#, *COMPONENTS);
+                Arc::new(ConfigSchema::parse(&whole).expect("a valid schema"))
             });
             Arc::clone(made)
         };
-        if let Err(error) = validator.validate(&value) {
-            panic!("at {}: {error}: {}", error.instance_path(), what());
+        if let Err(error) = validator.check(value) {
+            panic!("{error}: {}", what());
         }
     }
 

@@ -242,7 +242,7 @@ impl<'a> Comparison<'a> {
             let matcher = self.matchers.entry(pattern).or_insert_with(|| Pattern::compile(pattern, PROGRAM_BYTES).ok());
             let Some(matcher) = matcher else { continue };
             let mut steps = Steps::new(SCHEMA_STEPS_MAX);
-            let is_match = matcher.is_match(&name.into(), &mut steps).map_err(|_| TooComplex)?;
+            let is_match = matcher.is_match(name, &mut steps).map_err(|_| TooComplex)?;
             self.steps += steps.used;
             if is_match {
                 ids.push(*id);

@@ -139,6 +139,19 @@ fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version
 }
 
 #[test]
+fn a_json_schema_gets_the_unevaluated_rules_only_after_the_last_upgrade() {
+    simulate(1, async {
+        let (cluster, level) = start(2, Feature::UnevaluatedKeywords.level() - 1, 3).await;
+        level.store(Feature::UnevaluatedKeywords.level(), Ordering::Relaxed);
+        for (node, name, text) in [(1, "early", "true"), (2, "late", "false")] {
+            upgrade(&cluster, node).await;
+            let stored = register(&cluster.node(1), name, NewSchema { kind: SchemaType::Json, ..avro(text) }).await;
+            assert_eq!(stored.expect("it is valid").schema.checks_unevaluated, name == "late");
+        }
+    });
+}
+
+#[test]
 fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
     simulate(1, async {
         let (cluster, level) = start(2, Feature::RevisedSchemas.level() - 1, 3).await;

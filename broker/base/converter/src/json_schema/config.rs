@@ -1,0 +1,45 @@
+//! The schema of a module's config. It differs from the schema of a record only where the contract of modules needs that.
+
+use serde_json::Value;
+
+use super::graph::Graph;
+use super::parser::{self, Purpose};
+use super::pattern::Pattern;
+use super::rules::Rules;
+use super::validation::{self, Surplus};
+use super::value;
+use crate::error::{InvalidSchema, Mismatch, shorten};
+
+/// The compiler's process reaches its limit of CPU time first.
+const STEPS_MAX: usize = 1_000_000_000;
+
+/// A compiled JSON Schema of draft 2020-12, whatever its `$schema` says. A check can take minutes.
+pub struct ConfigSchema {
+    graph: Graph,
+    rules: Rules,
+}
+
+impl ConfigSchema {
+    /// Compiles a schema. It fetches no other document.
+    ///
+    /// # Errors
+    /// If the schema is invalid, or has a pattern that cannot be checked.
+    pub fn parse(text: &str) -> Result<Self, InvalidSchema> {
+        let graph = parser::parse(text, &[], Purpose::Config)?;
+        let patterns = graph.patterns(&graph.used()).into_iter().map(|text| match Pattern::for_config(text) {
+            Ok(pattern) => Ok((text, pattern.into())),
+            Err(cause) => Err(InvalidSchema(format!("the pattern {:?} {cause}", shorten(text)))),
+        });
+        let rules = Rules::new(&graph, &patterns.collect::<Result<_, _>>()?);
+        Ok(Self { graph, rules })
+    }
+
+    /// Checks a config.
+    ///
+    /// # Errors
+    /// The first rule that the config breaks.
+    pub fn check(&self, mut config: Value) -> Result<(), Mismatch> {
+        value::unify_numbers(&mut config);
+        validation::apply(&self.graph, &self.rules, &config, Surplus::Checked, STEPS_MAX)
+    }
+}
