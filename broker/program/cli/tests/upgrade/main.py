@@ -17,6 +17,8 @@ from processes import TIMEOUT_S, Sandbox, wait_for
 
 # Each load finishes at least so many orders between two steps.
 STEP_ORDERS = 50
+# From this feature level on, a new JSON Schema has the rule `unevaluatedProperties`.
+UNEVALUATED_LEVEL = 16
 
 
 class Upgrade:
@@ -41,6 +43,8 @@ class Upgrade:
 
         self.restart(first, self.new)
         old_level = self.level_at(first)
+        if old_level == UNEVALUATED_LEVEL - 1:
+            assert not self.checks_unevaluated("early"), "a new node stores no rule that the old nodes lack"
         self.restart(first, self.old)
         self.restart(first, self.new)
         self.restart(second, self.new)
@@ -48,6 +52,9 @@ class Upgrade:
         self.restart(third, self.new)
         new_level = int(re.findall(r"feature level (\d+)", self.sandbox.run(self.new, "--version")[0])[0])
         wait_for(lambda: [self.level_at(node) for node in cluster.nodes], [new_level] * 3)
+        if old_level == UNEVALUATED_LEVEL - 1:
+            assert not self.checks_unevaluated("early"), "a stored schema keeps its verdicts"
+        assert self.checks_unevaluated("late")
         self.start_loads(self.new, [load for load in readers if load not in self.running])
 
         for writer in writers:
@@ -99,6 +106,12 @@ class Upgrade:
             text = self.cluster.run(self.new, "cluster describe", node)
             assert f"feature level {min(levels)}: the upgrade waits for node" in text, text
         return min(levels)
+
+    def checks_unevaluated(self, subject: str) -> bool:
+        """Registers a schema at the first node, unless the subject has it."""
+        schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", "title": subject, "unevaluatedProperties": False}
+        (self.sandbox.folder / "schema.json").write_text(json.dumps(schema))
+        return "does not check" not in self.cluster.run(self.new, f"schema register {subject} schema.json --type JSON --output json")
 
     def assert_is_rejected(self, token: str) -> None:
         try:

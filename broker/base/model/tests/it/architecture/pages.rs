@@ -24,7 +24,7 @@ const GUIDE_WORDS_MAX: usize = 65_000;
 /// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
 /// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an entry.
-const RELEASED_SECTIONS: [&str; 27] = [
+const RELEASED_SECTIONS: [&str; 28] = [
     "a-certificate-ends",
     "a-disk-fills-up",
     "a-disk-is-slow",
@@ -40,6 +40,7 @@ const RELEASED_SECTIONS: [&str; 27] = [
     "a-webhook-fails",
     "a-wrong-clock",
     "an-upgrade-is-not-finished",
+    "connections-run-out",
     "damaged-files",
     "memory-or-files-run-out",
     "no-quorum",

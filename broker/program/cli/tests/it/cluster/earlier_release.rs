@@ -5,6 +5,7 @@
 mod large_groups;
 mod logins_sql_and_store;
 mod schemas_queues_and_state;
+mod views_tickets_and_rules;
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::nodes::Nodes;
 use crate::module_proofs::broker::{Broker, texts};
-use crate::program::http_client;
+use crate::program::{Printed, Server, http_client};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../engine/engine/tests/fixtures");
 
@@ -81,6 +82,21 @@ fn unpack(fixture: &str) -> Nodes {
 
 fn store_flag(nodes: &Nodes) -> String {
     format!("--store-url=file://{}", nodes.path("store").display())
+}
+
+/// Spaces separate the arguments.
+fn command(server: &Server, line: &str) -> Printed {
+    server.levada(&Vec::from_iter(line.split(' ')))
+}
+
+/// Spaces separate the expected rows.
+async fn wait_for_rows(server: &Server, query: &str, expected: &str) {
+    Wait::patient()
+        .until_ok(async || {
+            let rows = server.select(query).join(" ");
+            if rows == expected { Ok(()) } else { Err(format!("{query}: {rows}")) }
+        })
+        .await;
 }
 
 async fn repeat_exchanges(nodes: &Nodes, release: &str) {

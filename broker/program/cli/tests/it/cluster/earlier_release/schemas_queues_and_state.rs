@@ -5,9 +5,9 @@ use levada_access::ScramMechanism;
 use levada_harness::Wait;
 use serde_json::Value;
 
-use super::{repeat_exchanges, store_flag, unpack};
+use super::{command, repeat_exchanges, store_flag, unpack, wait_for_rows};
 use crate::cluster::nodes::Nodes;
-use crate::program::{Printed, Server, levada};
+use crate::program::{Server, levada};
 use crate::queues::Endpoint;
 
 const RELEASE: &str = "358f7954";
@@ -81,11 +81,6 @@ async fn the_backup_restores_with_its_schemas_queues_and_state() {
     continue_the_processors(&server).await;
 }
 
-/// Spaces separate the arguments.
-fn command(server: &Server, line: &str) -> Printed {
-    server.levada(&Vec::from_iter(line.split(' ')))
-}
-
 fn continue_the_schemas(server: &Server) {
     server.pipe(&["produce", "donations"], r#"{"id":3,"amount":7}"#).ok();
     server.pipe(&["produce", "donations"], r#"{"id":4,"amount":"much"}"#).failed(1);
@@ -152,11 +147,6 @@ async fn continue_the_processors(server: &Server) {
         ("id, so_far, earlier FROM running WHERE id > 4 ORDER BY 1", "5,17.00,8.00 6,179.50,10.00"),
         ("n, COUNT(*) FROM visitors GROUP BY n ORDER BY 1", "1,2998 2,3"),
     ] {
-        Wait::patient()
-            .until_ok(async || {
-                let rows = server.select(query).join(" ");
-                if rows == expected { Ok(()) } else { Err(format!("{query}: {rows}")) }
-            })
-            .await;
+        wait_for_rows(server, query, expected).await;
     }
 }
