@@ -13,6 +13,9 @@ use crate::time_units::Doubts;
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 use crate::value::{Failure, Value, parse_number};
 
+/// The remedy where `BYTES` meet another type. A cast would give base64.
+pub(crate) const BYTES_AS_TEXT: &str = "FROM_BYTES(…, 'utf8') for the text of the bytes";
+
 /// A checked expression with its type.
 pub(crate) type Typed = Result<(Type, Node), SqlError>;
 
@@ -41,7 +44,12 @@ impl Operand {
         self.read_literal(to);
         let is_time_literal = *self.ty() == Type::String && to.is_time() && self.bound.constant().is_some();
         if !self.ty().converts_to(to) && !is_time_literal {
-            let remedy = if self.ty().casts_to(to) { format!(": write CAST(… AS {to})") } else { String::new() };
+            let remedy = match (self.ty(), to) {
+                (Type::Bytes, Type::String) => format!(": write {BYTES_AS_TEXT}"),
+                (Type::String, Type::Bytes) => ": write TO_BYTES(…, 'utf8')".to_owned(),
+                (from, _) if from.casts_to(to) => format!(": write CAST(… AS {to})"),
+                _ => String::new(),
+            };
             return Err(self.error(&format!("{to} is expected{remedy}")));
         }
         self.convert_checked(Conversion::Implicit(to.clone()), to)
@@ -134,7 +142,8 @@ impl Operand {
         let Some(ty) = is_time.then_some(Type::Timestamp).or(comparison_type(self.ty(), other.ty())) else {
             let label = self.bound.label();
             let ty = self.ty();
-            return Err(other.error(&format!("{label} is {ty}: to compare them, write CAST for one of them")));
+            let remedy = if [ty, other.ty()].contains(&&Type::Bytes) { BYTES_AS_TEXT } else { "CAST for one of them" };
+            return Err(other.error(&format!("{label} is {ty}: to compare them, write {remedy}")));
         };
         if let Some(conversion) = conversion_for_comparison(operator, other.ty(), &self.bound, &ty) {
             other.convert_checked(conversion, &ty)?;
@@ -187,7 +196,9 @@ pub(crate) fn unify(operands: &mut [Operand]) -> Result<Type, SqlError> {
 
 fn common_type(operands: &[Operand], common: fn(&Type, &Type) -> Option<Type>) -> Result<Type, SqlError> {
     operands.iter().try_fold(Type::Null, |ty, operand| {
-        common(&ty, operand.ty()).ok_or_else(|| operand.error(&format!("the values before it are {ty}: write CAST")))
+        let remedy = if [&ty, operand.ty()].contains(&&Type::Bytes) { BYTES_AS_TEXT } else { "CAST" };
+        common(&ty, operand.ty())
+            .ok_or_else(|| operand.error(&format!("the values before it are {ty}: write {remedy}")))
     })
 }
 

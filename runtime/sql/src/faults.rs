@@ -113,6 +113,12 @@ impl Faults {
         }
     }
 
+    /// Lets the record fail at a limit that has its own words.
+    pub(crate) fn exceed(&mut self, detail: String) -> Failure {
+        self.too_large.get_or_insert(detail);
+        Failure::TooLarge
+    }
+
     /// Why the record must fail, if it has exceeded a limit.
     #[must_use]
     pub fn too_large(&self) -> Option<&str> {

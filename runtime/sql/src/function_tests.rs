@@ -586,6 +586,8 @@ fn the_families_of_ksqldb_handle_their_edges() {
         URL_EXTRACT_HOST('http://[::1]/a:b') =>> "[::1]"
         URL_EXTRACT_PORT('http://u:1@[::1]:81') =>> 81
         ARRAY[URL_EXTRACT_PATH('http://a'), URL_EXTRACT_PATH('mailto:a@b'), URL_EXTRACT_PROTOCOL('/a:b')] =>> ["",null,null]
+        URL_EXTRACT_PARAMETER('/?a%2Bb=1&a+b=c%2B%2B+book', 'a b') =>> "c++ book"
+        ARRAY[URL_EXTRACT_QUERY('/?q=c%2B+d'), URL_EXTRACT_PATH('/a+b'), URL_EXTRACT_FRAGMENT('/#a+b')] =>> ["q=c+ d","/a+b","a+b"]
         URL_EXTRACT_PARAMETER('/?x&a%20b=c%26d=#e', 'a b') =>> "c&d="
         URL_EXTRACT_HOST('no url') =>> null: expected a URL
         URL_DECODE_PARAM(URL_ENCODE_PARAM('é +%')) =>> "é +%"

@@ -112,7 +112,7 @@ const ALTERNATIVES: [(&[&str], &str); 8] = [
     (&["STRPTIME"], "PARSE_TIMESTAMP(text, pattern), with a pattern such as 'yyyy-MM-dd HH:mm'"),
     (&["STRFTIME"], "FORMAT_TIMESTAMP(time, pattern)"),
     (&["PARSE_JSON"], "CAST(text AS MAP<STRING, JSON>), or text->field"),
-    (&["UNNEST"], "EXPLODE(array) in the columns of SELECT"),
+    (&["UNNEST"], "EXPLODE(array) in the columns of SELECT, or CROSS JOIN UNNEST(array)"),
 ];
 /// The functions that every release with SQL has. This list never grows.
 const FIRST_RELEASE: &str = "\

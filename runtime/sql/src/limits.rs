@@ -30,6 +30,10 @@ pub const SQL_DECLARATIONS_MAX: usize = 1_000;
 pub const SQL_DECLARATION_BYTES_MAX: usize = 128 << 10;
 /// Most keys that the condition of a `DELETE` names. A query that names more scans its table.
 pub const SQL_KEYS_MAX: usize = 10_000;
+/// Most different values of an inner query that selects the customers of a ticket.
+pub const SQL_MEMBERSHIP_VALUES_MAX: usize = 1_000;
+/// Most rows of `GENERATE_SERIES` in `FROM`, and most elements of `GENERATE_ARRAY`.
+pub const SQL_SERIES_VALUES_MAX: usize = 100_000;
 /// Most bytes of the values and the records of one `INSERT … VALUES`, together.
 pub const SQL_WRITE_BYTES_MAX: usize = 32 << 20;
 /// Most columns of a declaration or a result.

@@ -14,7 +14,10 @@ mod explain;
 mod grouping;
 mod joins;
 mod lineage;
+mod lateral;
+mod lists;
 mod meanings;
+mod memberships;
 mod names;
 mod notes;
 mod outputs;
@@ -80,7 +83,7 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
     }
     Ok(match &statement.kind {
         StatementKind::Select(query) => {
-            let mut plan = queries::transient(query, catalog, settings)?;
+            let mut plan = memberships::plan(query, catalog, settings)?;
             // The query of a ticket has its terms in order already, and no value of the page may come first.
             if settings.page_params.is_none() {
                 plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));

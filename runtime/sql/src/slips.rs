@@ -4,12 +4,13 @@
 use levada_model::TimeDoubt;
 
 use crate::faults::excerpt;
-use crate::syntax::{Expr, ExprKind, Name, Operator, Statement, StatementKind};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Query, Statement, StatementKind};
 use crate::time_pattern::{PostgresPattern, TimePattern};
 use crate::types::Type;
 
 /// Most slips that are reported for one statement.
 pub(crate) const SLIPS_MAX: usize = 8;
+const NO_COLUMN: &str = "because it is a value and no column: name the column, or choose one with CASE ? WHEN 'a' THEN a WHEN 'b' THEN b END";
 /// The functions whose second argument is a pattern of Java.
 const WITH_TIME_PATTERN: [&str; 11] = [
     "DATETOSTRING",
@@ -32,13 +33,41 @@ impl Statement {
         let slips =
             self.parts().into_iter().filter_map(|part| slip(part).map(|words| format!("{} {words}", excerpt(part))));
         let mut warnings = Vec::new();
-        for warning in slips.take(SLIPS_MAX) {
+        for warning in slips.chain(self.constant_keys()).take(SLIPS_MAX) {
             if !warnings.contains(&warning) {
                 warnings.push(warning);
             }
         }
         warnings.extend(self.slip_in_properties());
         warnings
+    }
+
+    /// A `?` or a text is a value, and never the name of a column. Only to group by a text is a usual way to get one group.
+    fn constant_keys(&self) -> Vec<String> {
+        let mut sorted = Vec::new();
+        let mut grouped = Vec::new();
+        let mut windows = Vec::new();
+        for query in self.query().into_iter().flat_map(Query::all_queries) {
+            sorted.extend(&query.order_by);
+            grouped.extend(query.group_by.values.iter().chain(&query.distinct_on));
+            windows.extend(query.named_windows.iter().map(|(_, window)| window));
+        }
+        for part in self.parts() {
+            match &part.kind {
+                ExprKind::Over(call) => windows.push(&call.window),
+                ExprKind::Call { clauses: Some(clauses), .. } => sorted.extend(&clauses.order_by),
+                _ => (),
+            }
+        }
+        sorted.extend(windows.iter().flat_map(|window| &window.order_by));
+        grouped.extend(windows.iter().flat_map(|window| &window.partition_by));
+        sorted.retain(|item| matches!(item.value.kind, ExprKind::Parameter(_) | ExprKind::String(_)));
+        let mut slips: Vec<_> =
+            sorted.iter().map(|item| format!("ORDER BY {} does not sort, {NO_COLUMN}", excerpt(&item.value))).collect();
+        if grouped.iter().any(|value| matches!(value.kind, ExprKind::Parameter(_))) {
+            slips.push(format!("? does not divide the rows into groups, {NO_COLUMN}"));
+        }
+        slips
     }
 
     pub(crate) fn slip_in_properties(&self) -> Option<String> {

@@ -18,6 +18,7 @@ mod sources;
 mod spellings;
 mod statements;
 mod subqueries;
+mod table_functions;
 mod times;
 mod tree;
 mod windows;

@@ -101,6 +101,11 @@ impl TimePattern {
         self.0.iter().any(|item| matches!(item, Item::Field(letter, _) if !"yuMLdDE".contains(*letter)))
     }
 
+    /// Whether it has an offset, a zone, or the letter `Z` for UTC.
+    pub(crate) fn has_zone(&self) -> bool {
+        self.0.iter().any(|item| matches!(item, Item::Field('V' | 'z' | 'X' | 'x' | 'Z', _) | Item::Literal('Z')))
+    }
+
     /// Whether it has a field of the date.
     pub(crate) fn has_date(&self) -> bool {
         self.0.iter().any(|item| matches!(item, Item::Field(letter, _) if "yuMLdDE".contains(*letter)))

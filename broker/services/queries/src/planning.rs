@@ -9,6 +9,7 @@ use levada_sql::SqlError;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
 use levada_threads::boxed;
+use serde_json::value::RawValue;
 
 use crate::catalog::{self, Catalog, Planned};
 use crate::error::QueryCause;
@@ -29,6 +30,7 @@ struct PlanJob {
     /// The value of the last `SET`.
     set: Option<String>,
     page_params: Option<Vec<usize>>,
+    members: Vec<Box<RawValue>>,
     fields: Vec<(String, Vec<String>)>,
 }
 
@@ -60,14 +62,24 @@ impl QueryService {
             );
             return Err(SqlError::invalid(statement.span, detail).into());
         }
-        let params_bytes: usize = script.request.params.iter().map(|value| value.get().len()).sum();
+        let params_bytes: usize =
+            script.request.params.iter().chain(&script.members).map(|value| value.get().len()).sum();
         let is_short = statement.is_query() && script.text_of(statement).len() + params_bytes <= SHORT_TEXT_BYTES_MAX;
         let engine = self.engine.clone();
         let who = script.who.clone();
         let request = script.request.clone();
         let set = script.start.clone();
         let page_params = script.page_params.clone();
-        let job = PlanJob { engine, who, request, statement: statement.clone(), set, page_params, fields };
+        let job = PlanJob {
+            engine,
+            who,
+            request,
+            statement: statement.clone(),
+            set,
+            page_params,
+            members: script.members.clone(),
+            fields,
+        };
         let slices = self.processors.slices(&script.who);
         if is_short { slices.run_brief(move || job.run()).await } else { slices.run(move || job.run()).await }
     }
@@ -94,10 +106,12 @@ impl QueryService {
 
 impl PlanJob {
     fn run(self) -> Result<(Planned, Vec<String>), QueryCause> {
-        let Self { engine, who, request, statement, set, page_params, fields } = self;
+        let Self { engine, who, request, statement, set, page_params, members, fields } = self;
         let settings = Settings {
             params: &request.params,
             page_params: page_params.as_deref(),
+            lacks_page_values: page_params.is_some() && !who.acts_for_ticket(),
+            members: &members,
             start: request.from.clone(),
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,

@@ -6,6 +6,7 @@
 mod columns;
 mod costs;
 mod cursor;
+mod members;
 mod omissions;
 mod once;
 mod partition_part;

@@ -8,6 +8,7 @@ use levada_processors::{START_RULE, named_start};
 use levada_sql::limits::{SQL_INTERVAL_MS_MAX, SQL_TEXT_BYTES_MAX};
 use levada_sql::syntax::Statement;
 use levada_sql::{Span, SqlError};
+use serde_json::value::RawValue;
 
 use crate::error::QueryCause;
 use crate::statements::Answer;
@@ -24,6 +25,8 @@ pub(crate) struct Script {
     pub(crate) start: Option<String>,
     /// See [`Settings::page_params`](levada_sql::plan::Settings::page_params).
     pub(crate) page_params: Option<Vec<usize>>,
+    /// See [`Settings::members`](levada_sql::plan::Settings::members).
+    pub(crate) members: Vec<Box<RawValue>>,
 }
 
 impl Script {
@@ -35,6 +38,7 @@ impl Script {
             is_partial: false,
             start: None,
             page_params: None,
+            members: Vec::new(),
         }
     }
 

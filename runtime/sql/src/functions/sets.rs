@@ -1,9 +1,15 @@
 //! Functions that treat arrays as sets, and that generate arrays. In a set, NULL is a value like any other.
 
+use std::cmp::Ordering;
+
 use super::arrays::{sorted_indexes, spend_sort};
 use super::{Code, FunctionInfo, check_bytes};
-use crate::call::{Call, Function};
+use crate::arithmetic::{add, multiply};
+use crate::calendar::Interval;
+use crate::call::{Arguments, Call, Function};
 use crate::error::SqlError;
+use crate::intervals::shifted;
+use crate::limits::SQL_SERIES_VALUES_MAX;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -62,6 +68,18 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         arguments: 2..=3,
         code: Code::Scalar(series),
     },
+    FunctionInfo {
+        name: "GENERATE_ARRAY",
+        signatures: &[
+            "GENERATE_ARRAY(first, last [, step]) -> ARRAY<number>",
+            "GENERATE_ARRAY(time, time, interval) -> ARRAY<TIMESTAMP>",
+        ],
+        summary: "The values of `GENERATE_SERIES` in `FROM`. The default step is 1. Empty if the first is beyond the last.",
+        example: "GENERATE_ARRAY(0, 25, 10)",
+        result: "[0,10,20]",
+        arguments: 2..=3,
+        code: Code::Scalar(generate),
+    },
 ];
 
 /// Of the different elements of one or two arrays, it keeps some by whether the first and the second array have them.
@@ -113,4 +131,68 @@ fn series(call: &mut Call<'_>) -> Result<Function, SqlError> {
         check_bytes(usize::try_from(distance / step * 8).unwrap_or(usize::MAX))?;
         Ok(Value::Array((0..=distance / step).map(|index| Value::Int((first + index * step) as i64)).collect()))
     }))
+}
+
+fn generate(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    // As in PostgreSQL, the step may be a text, such as '1 hour'.
+    let written_step = match call.operands.get(2).and_then(|step| step.bound.constant()) {
+        Some(Value::String(text)) if text.trim().parse::<f64>().is_err() => Interval::parse(text).ok(),
+        _ => None,
+    };
+    if written_step.is_some() || call.operands.iter().any(|it| it.ty().is_time() || it.is_interval()) {
+        return generate_times(call, written_step);
+    }
+    for operand in &mut call.operands {
+        operand.read_literal(&Type::BigInt);
+        if !operand.ty().is_number() {
+            operand.expect(&Type::BigInt)?;
+        }
+    }
+    Ok(Function::new(Type::Array(call.unify(0..call.len())?.into()), |args| {
+        let first = args.some(0)?;
+        let step = if args.len() == 3 { args.some(2)? } else { Value::Int(1) };
+        let direction = step.compare(&Value::Int(0));
+        values_until_last(args, direction, &|index| {
+            add(first.borrowed(), multiply(step.borrowed(), Value::Int(index))?)
+        })
+    }))
+}
+
+fn generate_times(call: &mut Call<'_>, written_step: Option<Interval>) -> Result<Function, SqlError> {
+    let [first, last, step] = &mut call.operands[..] else {
+        return Err(call.error(None, "a series of times needs a step: add one, such as INTERVAL '1' MINUTE"));
+    };
+    first.expect_timestamp()?;
+    last.expect_timestamp()?;
+    if written_step.is_none() {
+        step.expect_interval()?;
+    }
+    Ok(Function::new(Type::Array(Type::Timestamp.into()), move |args| {
+        let first = args.some(0)?;
+        let step = written_step.map_or_else(|| args.interval(2), Ok)?;
+        let direction = step.total_ms()?.cmp(&0);
+        values_until_last(args, direction, &|index| shifted(first.borrowed(), step.repeated(index)?))
+    }))
+}
+
+/// The values for 0, 1, 2 and so on, until one is beyond the second argument or the range of its type. None is computed from the one
+/// before it, so a short month or a rounding error does not move the later ones.
+fn values_until_last<'a>(
+    args: &mut Arguments<'a, '_>,
+    direction: Ordering,
+    value_at: &dyn Fn(i64) -> Result<Value<'static>, Failure>,
+) -> Result<Value<'a>, Failure> {
+    let last = args.some(1)?;
+    if direction.is_eq() {
+        return Err(Failure::Invalid("the step is 0"));
+    }
+    let values = (0..).map_while(|index| value_at(index).ok().filter(|value| value.compare(&last) != direction));
+    let values: Vec<_> = values.take(SQL_SERIES_VALUES_MAX + 1).collect();
+    args.spend(values.len())?;
+    if values.len() > SQL_SERIES_VALUES_MAX {
+        let detail =
+            format!("the series has more than {SQL_SERIES_VALUES_MAX} values: use a larger step, or a shorter range");
+        return Err(args.faults().exceed(detail));
+    }
+    Ok(Value::Array(values.into()))
 }

@@ -39,7 +39,15 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         code: Code::Scalar(port),
     },
     url_part!("URL_EXTRACT_PATH", |url| url.path, "The path, which can be empty.", "//example.com/a/b?c" => r#""/a/b""#),
-    url_part!("URL_EXTRACT_QUERY", |url| url.query, "All parameters.", "/?a=1%202&b" => r#""a=1 2&b""#),
+    FunctionInfo {
+        name: "URL_EXTRACT_QUERY",
+        signatures: &["URL_EXTRACT_QUERY(STRING) -> STRING"],
+        summary: "All parameters. Only in this part, `+` is a space.",
+        example: "URL_EXTRACT_QUERY('/?a=1%202&b')",
+        result: r#""a=1 2&b""#,
+        arguments: 1..=1,
+        code: Code::Scalar(query),
+    },
     url_part!("URL_EXTRACT_FRAGMENT", |url| url.fragment, "What follows `#`.", "/a#top" => r#""top""#),
     FunctionInfo {
         name: "URL_EXTRACT_PARAMETER",
@@ -117,6 +125,11 @@ fn port(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }))
 }
 
+fn query(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    call.expect(0, &Type::String)?;
+    Ok(Function::new(Type::String, |args| Ok(Url::parse(&args.text(0)?)?.query.map_or(Value::Null, decoded_form))))
+}
+
 fn parameter(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::String])?;
     Ok(Function::new(Type::String, |args| {
@@ -124,8 +137,8 @@ fn parameter(call: &mut Call<'_>) -> Result<Function, SqlError> {
         let wanted = args.text(1)?;
         let query = Url::parse(&text)?.query.ok_or(Failure::Null)?;
         let mut parameters = query.split('&').map(|parameter| split_off(parameter, '='));
-        let found = parameters.find(|(name, _)| percent_decode_str(name).eq(wanted.bytes()));
-        Ok(found.map_or(Value::Null, |(_, value)| decoded(value.unwrap_or_default())))
+        let found = parameters.find(|(name, _)| percent_decode_str(&name.replace('+', " ")).eq(wanted.bytes()));
+        Ok(found.map_or(Value::Null, |(_, value)| decoded_form(value.unwrap_or_default())))
     }))
 }
 
@@ -140,7 +153,12 @@ fn encode(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn decode(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
-    Ok(Function::new(Type::String, |args| Ok(decoded(&args.text(0)?.replace('+', " ")))))
+    Ok(Function::new(Type::String, |args| Ok(decoded_form(&args.text(0)?))))
+}
+
+/// A form writes a space as `+`.
+fn decoded_form(text: &str) -> Value<'static> {
+    decoded(&text.replace('+', " "))
 }
 
 fn decoded(text: &str) -> Value<'static> {

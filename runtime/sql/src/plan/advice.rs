@@ -76,6 +76,7 @@ fn is_plain_aggregate(query: &Query) -> bool {
         && query.group_by.sets.is_empty()
         && !query.group_by.has_only_all()
         && !query.is_distinct
+        && query.distinct_on.is_empty()
         && query.qualify.is_none()
         && query.sources().all(|source| matches!(source.input, SourceInput::Stored(_)))
 }

@@ -17,7 +17,7 @@ use super::names::Names;
 use super::outputs::Outputs;
 use super::planner::{Mode, Wish};
 use super::relation::{Operation, Relation};
-use super::trees;
+use super::{lateral, trees};
 use crate::error::{Span, SqlError};
 use crate::syntax::{self, Expr, ExprKind, JoinCondition, Name};
 use crate::types::Type;
@@ -28,6 +28,8 @@ pub(super) struct JoinClause {
     pub(super) clause: syntax::Join,
     /// All must be true.
     pub(super) conditions: Vec<Expr>,
+    /// The columns of its source, if that is a function of the earlier ones.
+    elements: Option<Outputs>,
 }
 
 /// What the rest of the `SELECT` needs of its joined rows.
@@ -42,6 +44,8 @@ pub(super) struct Reader {
 impl JoinClause {
     /// `next` is the index of the source that it adds.
     pub(super) fn new(clause: &syntax::Join, next: usize, names: &mut Names<'_>) -> Result<Self, SqlError> {
+        let elements =
+            lateral::function(&clause.source).map(|it| lateral::elements(it, clause, next, names)).transpose()?;
         names.visible = next + 1;
         let conditions = match &clause.condition {
             JoinCondition::On(condition) => names.condition(condition)?,
@@ -56,7 +60,12 @@ impl JoinClause {
                 "ON cannot have a query: move it to WHERE, or into an inner query",
             ));
         }
-        Ok(Self { clause: clause.clone(), conditions })
+        Ok(Self { clause: clause.clone(), conditions, elements })
+    }
+
+    /// All its expressions.
+    pub(super) fn values(&self) -> impl Iterator<Item = &Expr> {
+        self.conditions.iter().chain(self.elements.iter().flat_map(Outputs::values))
     }
 }
 
@@ -89,6 +98,12 @@ pub(super) fn join(
             let wanted = needed(&chain.links[index..], &used);
             rows = rows.select(waiting, columns_from(&wanted, link.earlier(), names)?, names)?;
         }
+        if let Some(elements) = &link.elements {
+            let used = [&used[..], &link.conditions].concat();
+            rows = link.explode(rows, elements, &needed(&chain.links[index + 1..], &used), names)?;
+            waiting = link.conditions.clone();
+            continue;
+        }
         link.warn(names);
         rows = link.relation([rows, side], reader.wish);
         (rows, waiting) = link.finish(rows, &needed(&chain.links[index + 1..], &used), names)?;
@@ -103,7 +118,8 @@ fn take_filter(chain: &mut Chain, place: usize, conditions: &mut Vec<Expr>, name
     let own = SourceSet::only(chain.source_at(place));
     let side = usize::from(place > 0);
     let links = &mut chain.links[place.saturating_sub(1)..];
-    if names.planner.mode != Mode::Bounded || links[0].needs_history(side) {
+    let is_function = side == 1 && links[0].elements.is_some();
+    if names.planner.mode != Mode::Bounded || links[0].needs_history(side) || is_function {
         return Vec::new();
     }
     let mut filter = Vec::new();

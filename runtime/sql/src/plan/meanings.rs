@@ -22,6 +22,7 @@ use crate::functions::listed_name;
 use crate::intervals::{is_comparison, wants_intervals};
 use crate::slips::slip_in_constant;
 use crate::syntax::{Expr, ExprKind, FrameUnit, Name, Operator, SubqueryKind};
+use crate::time_pattern::TimePattern;
 use crate::types::Type;
 
 /// Most subtractions that one [`Meaning::Difference`] remembers.
@@ -171,8 +172,7 @@ impl Walk<'_> {
         match &expr.kind {
             ExprKind::Column { name, .. } if self.is_variable(name) => return None,
             ExprKind::Column { name, .. } => return self.names.meaning_of(name).filter(|it| *it != Meaning::Fraction),
-            // The value of a `?` is shorter than any literal, and always counts as a moment.
-            ExprKind::String(text) if expr.span.end > expr.span.start + 1 && expr.is_local_time() => {
+            ExprKind::String(text) if expr.is_local_time() => {
                 return levada_model::parse_date(text).ok().map(|_| Meaning::LocalTime);
             }
             // Most conditions are of this kind, and need not ask what a stored column means.
@@ -204,7 +204,8 @@ impl Walk<'_> {
             }
             ExprKind::Binary { operator: Operator::Concat, .. } => self.concatenate(expr, meanings),
             ExprKind::Binary { .. } => self.calculate(expr, meanings, wants_interval),
-            ExprKind::Cast { to, .. } => {
+            ExprKind::Cast { value, to } => {
+                self.warn_of_base64(value, to);
                 let is_number = to.contains(|part| part.is_number() || *part == Type::Json);
                 meanings[0].clone().filter(|meaning| is_number || meaning.can_be_local())
             }
@@ -266,7 +267,12 @@ impl Walk<'_> {
             ("PERCENTILE_CONT" | "PERCENTILE_DISC" | "APPROX_PERCENTILE" | "LAG" | "LEAD", 1..) => {
                 operands[0].meaning.clone()
             }
-            ("DATE" | "LAST_DAY", 1) | ("DATE_ADD" | "DATE_SUB", 2) => operands[0].local_time(),
+            ("MAKE_DATE" | "PARSE_DATE", _) => Some(Meaning::LocalTime),
+            ("PARSE_TIMESTAMP", 2) => {
+                let is_literal = text_of(operands[0].expr).is_some();
+                (is_literal && lacks_zone(operands[1].expr)).then_some(Meaning::LocalTime)
+            }
+            ("DATE" | "LAST_DAY", 1) | ("DATE_ADD" | "DATE_SUB", 2) | ("GENERATE_ARRAY", 3) => operands[0].local_time(),
             ("DATE_TRUNC" | "TIME_BUCKET", 2) => operands[1].local_time(),
             ("TIMESTAMPADD" | "TIMESTAMPSUB" | "DATEADD" | "DATESUB", 3) => operands[2].local_time(),
             ("TO_CHAR" | "DATE_FORMAT", 2) if operands[0].is_length() => {
@@ -352,4 +358,9 @@ fn operands(expr: &mut Expr, meanings: Vec<Option<Meaning>>) -> Vec<Operand<'_>>
 
 fn text_of(literal: &Expr) -> Option<&str> {
     if let ExprKind::String(text) = &literal.kind { Some(text) } else { None }
+}
+
+/// Whether it is the pattern of a time without an offset and a zone.
+fn lacks_zone(pattern: &Expr) -> bool {
+    text_of(pattern).and_then(|text| TimePattern::new(text).ok()).is_some_and(|pattern| !pattern.has_zone())
 }

@@ -16,7 +16,7 @@ use super::planner::Planner;
 use super::select::Select;
 use super::trees::{self, rewrite};
 use super::typing::{Module, Place, Typing};
-use super::{clock, ratios};
+use super::{clock, lists, ratios};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
 use crate::functions::{is_aggregate, is_built_in, is_of_first_release, unknown_function};
@@ -190,6 +190,7 @@ impl<'a> Names<'a> {
             );
             return Err(SqlError::too_large(expr.span, detail));
         }
+        lists::write_out(&mut resolved, self)?;
         meanings::settle(&mut resolved, self);
         ratios::widen(&mut resolved, self)?;
         Ok(resolved)
@@ -310,7 +311,8 @@ impl<'a> Names<'a> {
 
     /// Resolves and checks what follows `WHERE` or `ON`, and returns its conjuncts.
     pub(super) fn condition(&mut self, condition: &Expr) -> Result<Vec<Expr>, SqlError> {
-        let condition = self.resolve(condition)?;
+        let mut condition = self.resolve(condition)?;
+        lists::simplify_filter(&mut condition);
         if let Some(call) = self.find_aggregate(&condition) {
             return Err(SqlError::invalid(call.span, "an aggregate cannot filter rows: move the condition to HAVING"));
         }

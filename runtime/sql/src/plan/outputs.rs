@@ -4,6 +4,7 @@ use levada_api::echo;
 
 use super::catalog::Column;
 use super::names::Names;
+use super::trees;
 use super::types::OpenFields;
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_COLUMNS_MAX;
@@ -173,6 +174,11 @@ impl Outputs {
             _ => None,
         });
         self.named.iter().map(|output| &output.value).chain(open).collect()
+    }
+
+    /// Whether it can give several rows for one.
+    pub(super) fn explodes(&self) -> bool {
+        self.values().iter().any(|value| trees::find_call(value, &|name| name.is("EXPLODE")).is_some())
     }
 
     /// Checks the named values, and returns their columns.

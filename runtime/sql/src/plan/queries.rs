@@ -34,6 +34,7 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
         is_push,
         limit,
         allows_cursor,
+        memberships: Vec::new(),
         now: Timestamp(settings.now_ms),
         views,
         warnings,

@@ -10,9 +10,9 @@ use levada_api::{
 use super::catalog::Column;
 use super::names::Names;
 use super::outputs::Outputs;
-use super::planner::Wish;
+use super::planner::{Mode, Wish};
 use super::shape::{Kind, Shape};
-use super::trees::{self, rewrite};
+use super::trees::rewrite;
 use super::types::TopicRead;
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_STAGES_MAX;
@@ -103,6 +103,16 @@ pub(super) struct Join {
 }
 
 impl Relation {
+    /// The source of a `SELECT` without `FROM`.
+    pub(super) fn one_row() -> Self {
+        Self {
+            operation: Operation::OneRow,
+            inputs: Vec::new(),
+            columns: Vec::new(),
+            shape: Shape::of_kind(Kind::Rows),
+        }
+    }
+
     /// All rows of some relations with the same columns.
     pub(super) fn union(inputs: Vec<Self>, kind: Kind) -> Self {
         let columns = inputs[0].columns.clone();
@@ -131,8 +141,7 @@ impl Relation {
         mut outputs: Outputs,
         names: &Names<'_>,
     ) -> Result<Self, SqlError> {
-        let explodes =
-            outputs.values().iter().any(|value| trees::find_call(value, &|name| name.is("EXPLODE")).is_some());
+        let explodes = outputs.explodes();
         let columns = outputs.columns(names)?;
         let mut shape = self.shape.project(&outputs);
         if explodes && shape.is_table() {
@@ -141,6 +150,9 @@ impl Relation {
         let (early, mut late): (Vec<_>, _) =
             conditions.into_iter().partition(|it| names.find_module_call(it).is_none());
         let mut rows = self.filter(early);
+        if explodes && names.planner.mode == Mode::Bounded && rows.shape.is_table() && rows.is_stored() {
+            rows = rows.without_keys(outputs.values_mut().into_iter().chain(&mut late).collect(), names)?;
+        }
         if outputs.values().into_iter().chain(&late).any(|value| names.find_module_call(value).is_some()) {
             let mut values = outputs.values_mut();
             values.extend(&mut late);
@@ -259,12 +271,19 @@ impl Relation {
             && names.eq(self.columns.iter().map(|column| Some(&column.name)))
     }
 
+    /// The current rows of a table as plain rows, with the columns that some values use. A step on a table gives one row for each key.
+    fn without_keys(self, mut values: Vec<&mut Expr>, names: &Names<'_>) -> Result<Self, SqlError> {
+        let carried = carry_columns(&mut values)?;
+        // Only the `ROWVALUE` of a `*` has no type yet.
+        let columns =
+            carried.named.iter().map(|it| Column::new(&it.name, names.type_of(&it.value).unwrap_or(Type::Json)));
+        let rows = Self { columns: columns.collect(), ..self.then(Operation::Project(carried.items()), []) };
+        Ok(Self::union(vec![rows], Kind::Rows))
+    }
+
     /// Replaces each call of a module in the values by a column.
     fn call_modules(self, mut values: Vec<&mut Expr>, names: &Names<'_>) -> Result<Self, SqlError> {
-        let mut carried = Outputs::default();
-        for value in &mut values {
-            rewrite(value, &mut |expr, _| carried.carry_column(expr))?;
-        }
+        let mut carried = carry_columns(&mut values)?;
         // Only the relations around the calls need columns and a shape.
         let mut rows = self.then(Operation::Project(carried.items()), []);
         let mut calls = Vec::new();
@@ -283,6 +302,15 @@ pub(super) fn too_many_stages(span: Span) -> SqlError {
         span,
         format!("the query needs more than {SQL_STAGES_MAX} stages: store a part of it as a stream or table"),
     )
+}
+
+/// The select list of the columns that some values use. The values then name the columns of that list.
+fn carry_columns(values: &mut [&mut Expr]) -> Result<Outputs, SqlError> {
+    let mut carried = Outputs::default();
+    for value in values {
+        rewrite(value, &mut |expr, _| carried.carry_column(expr))?;
+    }
+    Ok(carried)
 }
 
 /// Replaces each call of a module by a column, from the inside, and adds a step for each new one.

@@ -12,8 +12,12 @@ mod subqueries;
 
 use std::sync::Arc;
 
+use levada_model::Timestamp;
+
 pub(super) use self::inner::Heading;
 use self::inner::Inner;
+use super::advice::reads_clock;
+use super::bounds::NoColumns;
 use super::catalog::{Column, column_index};
 use super::joins::JoinClause;
 use super::names::{NamedSource, Names};
@@ -21,16 +25,19 @@ use super::outputs::Outputs;
 use super::planner::{Mode, Planner, Wish};
 use super::types::OpenFields;
 use super::{meanings, ratios, temporal, trees};
+use crate::binder::bind_as;
 use crate::error::SqlError;
+use crate::faults::Faults;
 use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem};
 use crate::types::Type;
+use crate::value::Value;
 
 /// A `SELECT` whose names are resolved. The second pass changes its expressions, so that they always name the columns of the
 /// relation that it has built so far.
 pub(super) struct Select<'a> {
     query: Arc<Query>,
     names: Names<'a>,
-    /// For each source; none for a stored one.
+    /// For each source; none for a stored one, and for a function of earlier ones.
     inner: Vec<Option<Inner<'a>>>,
     joins: Vec<JoinClause>,
     /// Those that no relation applies yet.
@@ -42,6 +49,7 @@ pub(super) struct Select<'a> {
     sets: Vec<Vec<usize>>,
     having: Option<Expr>,
     qualify: Vec<Expr>,
+    distinct_on: Vec<Expr>,
     partition: Vec<Expr>,
     order: Vec<SortItem>,
     limit: Option<u64>,
@@ -72,6 +80,7 @@ impl<'a> Select<'a> {
             sets: Vec::new(),
             having: None,
             qualify: Vec::new(),
+            distinct_on: Vec::new(),
             partition: Vec::new(),
             order: Vec::new(),
             limit: None,
@@ -83,6 +92,10 @@ impl<'a> Select<'a> {
         if query.is_values && planner.mode != Mode::Bounded {
             let detail =
                 "VALUES has no records to follow: INSERT its rows into a table and read that, or run the query once";
+            return Err(SqlError::invalid(query.span, detail));
+        }
+        if query.is_function && planner.mode != Mode::Bounded {
+            let detail = "this function has no records to follow: give it a column of a stream, or run the query once";
             return Err(SqlError::invalid(query.span, detail));
         }
         temporal::reject_first(&query)?;
@@ -201,13 +214,13 @@ impl<'a> Select<'a> {
             let value = self.sort_value(&item.value)?;
             self.order.push(SortItem { value, order: item.order });
         }
-        let mut results =
-            self.outputs.values().into_iter().chain(&self.qualify).chain(self.order.iter().map(|it| &it.value));
-        let has_calls = results.any(|value| self.names.find_aggregate(value).is_some());
+        self.distinct_on = query.distinct_on.iter().map(|value| self.sort_value(value)).collect::<Result<_, _>>()?;
+        let has_calls = self.results().into_iter().any(|value| self.names.find_aggregate(value).is_some());
         if has_calls || is_all || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
             let values =
                 self.outputs.named.iter_mut().map(|it| &mut it.value).chain(&mut self.having).chain(&mut self.qualify);
-            meanings::settle_results(values.chain(self.order.iter_mut().map(|it| &mut it.value)), &groups, &self.names);
+            let values = values.chain(&mut self.distinct_on).chain(self.order.iter_mut().map(|it| &mut it.value));
+            meanings::settle_results(values, &groups, &self.names);
             self.outputs.note_changes();
             self.groups = Some(groups);
         } else {
@@ -281,11 +294,33 @@ impl<'a> Select<'a> {
         }
     }
 
+    /// The value of `LIMIT` or `OFFSET`, such as `20`, `LEAST(?, 100)` or `? * 20`.
     fn row_count(&mut self, clause: &str, count: &Expr) -> Result<u64, SqlError> {
-        match self.names.resolve(count).map(|value| value.kind) {
-            Ok(ExprKind::Number(digits)) if let Ok(count) = digits.parse() => Ok(count),
-            Err(error) if matches!(count.kind, ExprKind::Parameter(_)) => Err(error),
-            _ => Err(SqlError::invalid(count.span, format!("invalid {clause}: expected a whole number from 0"))),
+        let parameter = count.parts().into_iter().find(|part| matches!(part.kind, ExprKind::Parameter(_)));
+        let value = match self.names.resolve(count) {
+            Ok(Expr { kind: ExprKind::Number(digits), .. }) if let Ok(count) = digits.parse() => return Ok(count),
+            Ok(value) => whole_constant(&value),
+            Err(error) if parameter.is_some() => return Err(error),
+            Err(_) => None,
+        };
+        match value {
+            Some(Value::Int(count @ 0..)) => Ok(count.cast_unsigned()),
+            // Each run checks the page's value.
+            Some(Value::Null) if parameter.is_some() && self.names.planner.settings.lacks_page_values => Ok(1),
+            // The holder of a ticket sees only an error at a `?`.
+            _ => Err(SqlError::invalid(
+                parameter.unwrap_or(count).span,
+                format!("invalid {clause}: expected a whole number from 0"),
+            )),
         }
     }
+}
+
+/// The value of a resolved expression, if that is a `BIGINT` which depends on no row and no clock.
+fn whole_constant(expr: &Expr) -> Option<Value<'static>> {
+    if reads_clock(&expr.to_string()) {
+        return None;
+    }
+    let bound = bind_as(expr, &Type::BigInt, &mut NoColumns).ok()?;
+    Some(bound.evaluate(&[], &mut Faults::new(Timestamp(0))).into_owned())
 }

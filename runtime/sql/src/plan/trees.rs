@@ -122,6 +122,13 @@ pub(super) fn parameter(index: usize, params: &[Box<RawValue>], span: Span) -> R
     literal(text, SQL_PARAMETER_DEPTH_MAX, span)
 }
 
+/// The array or the struct in the literal of a `?`. A cast that the user has written has another place than its value.
+pub(super) fn nested_parameter(literal: &Expr) -> Option<&ExprKind> {
+    let ExprKind::Cast { value, to: Type::Json } = &literal.kind else { return None };
+    (matches!(value.kind, ExprKind::Array(_) | ExprKind::Struct(_)) && value.span == literal.span)
+        .then_some(&value.kind)
+}
+
 fn too_deep(span: Span) -> SqlError {
     let detail = format!("the value of this ? is nested too deeply: give at most {SQL_PARAMETER_DEPTH_MAX} levels");
     SqlError::too_large(span, detail)

@@ -19,6 +19,10 @@ pub struct Settings<'a> {
     /// Set for the query of a ticket: the indexes of the `params` that its holder fills. The planner then tests the ticket's own
     /// conditions first, and rejects a query that would reveal something of the rows that they exclude.
     pub page_params: Option<&'a [usize]>,
+    /// Whether the ticket is being made, so that NULL stands for each value of the page.
+    pub lacks_page_values: bool,
+    /// For the first of the plan's [`memberships`](QueryPlan::memberships): the values of each, as a JSON array. The others have none.
+    pub members: &'a [Box<RawValue>],
     /// Where streams begin, as `start` in a document.
     pub start: Option<String>,
     /// As in a document. It applies to windows, to `OVER`, and to joins of two streams.
@@ -258,6 +262,9 @@ pub struct QueryPlan {
     pub limit: Option<u64>,
     /// Whether it is a push query that only filters and projects one stream.
     pub allows_cursor: bool,
+    /// The inner queries that select the customers of a ticket, each with one column. They run first, in this order. After each one,
+    /// the statement needs a new plan, with its values in [`Settings::members`].
+    pub memberships: Vec<QueryPlan>,
     /// The value of `NOW()`, if it is bounded.
     pub now: Timestamp,
     /// As in a [`PersistentQuery`].

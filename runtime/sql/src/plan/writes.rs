@@ -6,6 +6,7 @@ use levada_model::Timestamp;
 use super::bounds::{NoColumns, choices_of, record_keys};
 use super::catalog::{self, Catalog, Column, Declaration, column_index};
 use super::clock;
+use super::lists;
 use super::meanings;
 use super::names::Names;
 use super::planner::{Mode, Planner};
@@ -116,6 +117,7 @@ pub(super) fn delete(
     names.add_stored(name, &Source::stored(name.clone()))?;
     let shape = Shape::of_declaration(&target, name.span)?.resolve(0, &mut names);
     let conditions = names.condition(condition)?;
+    lists::reject_whole_values(&conditions, &names)?;
     let mut choices = Vec::new();
     let mut evaluator = Evaluator::new(&planner);
     for part in &shape.key {
@@ -137,7 +139,7 @@ pub(super) fn delete(
         topic: target.topic,
         records,
         schemas: [key_schema, None].into(),
-        warnings: evaluator.warnings,
+        warnings: [planner.notes.slips.take(), evaluator.warnings].concat(),
     })
 }
 
@@ -283,6 +285,7 @@ impl<'a> Evaluator<'a> {
             };
             Ok(true)
         })?;
+        lists::write_out(&mut expr, &self.names)?;
         meanings::settle(&mut expr, &self.names);
         let value = bind_as(&expr, sql_type, &mut NoColumns)?.evaluate(&[], &mut self.faults).into_owned();
         if let Some(detail) = self.faults.too_large() {

@@ -109,6 +109,19 @@ impl Parser<'_> {
         if self.is_at_quantifier() {
             return self.quantified(vec![*left], operator);
         }
+        let has_list = match operator {
+            Operator::Equal => self.is_at("ANY ( ? )") || self.is_at("SOME ( ? )"),
+            Operator::NotEqual => self.is_at("ALL ( ? )"),
+            _ => false,
+        };
+        if has_list {
+            self.advance();
+            return Ok(ExprKind::In {
+                value: left,
+                list: self.row_values()?,
+                is_negated: operator == Operator::NotEqual,
+            });
+        }
         let right = self.operators(operator.precedence().tighter())?.into();
         Ok(ExprKind::Binary { operator, left, right })
     }

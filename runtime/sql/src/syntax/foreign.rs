@@ -8,7 +8,7 @@ use crate::error::SqlError;
 /// A feature, and what to do instead.
 type Remedy = (&'static str, &'static str);
 
-const EXPLODE: &str = "select EXPLODE(array) in an inner query";
+const EXPLODE: &str = "write CROSS JOIN UNNEST(array), or select EXPLODE(array) in an inner query";
 const NEAREST: &str = "join on <= for the time, and keep the nearest row with QUALIFY ROW_NUMBER() OVER (…) = 1. A stream that joins a \
                        table gets the row of its own time";
 const ONE_PARTNER: &str = "join an inner query with QUALIFY ROW_NUMBER() OVER (PARTITION BY key ORDER BY …) = 1";
@@ -46,13 +46,7 @@ const JOIN_SIDES: [&str; 6] = ["INNER", "LEFT", "RIGHT", "FULL", "OUTER", "CROSS
 const JOIN_WORDS_MAX: usize = 4;
 
 /// What stands in the place of a source.
-const SOURCES: [(&str, Remedy); 5] = [
-    ("UNNEST (", ("UNNEST is", EXPLODE)),
-    ("LATERAL (", LATERAL),
-    ("CUMULATE (", CUMULATE),
-    ("TABLE ( CUMULATE", CUMULATE),
-    ("GENERATE_SERIES (", ("GENERATE_SERIES in FROM is", "write (SELECT EXPLODE(GENERATE_SERIES(1, 10)) AS n)")),
-];
+const SOURCES: [(&str, Remedy); 3] = [("LATERAL (", LATERAL), ("CUMULATE (", CUMULATE), ("TABLE ( CUMULATE", CUMULATE)];
 /// What follows a source.
 const AFTER_SOURCES: [(&str, Remedy); 9] = [
     ("CROSS APPLY", APPLY),
@@ -76,9 +70,12 @@ impl Parser<'_> {
     pub(super) fn reject_foreign_source(&self) -> Result<(), SqlError> {
         self.reject(&SOURCES)?;
         let (feature, remedy) = match () {
+            () if self.is_at_table_function() => {
+                ("a function inside a window function is", "write (SELECT * FROM …) around it")
+            }
             () if self.is_at("LATERAL") && self.is_name_ahead(1) && self.ahead(2).is("(") => LATERAL,
             () if self.is_at_name() && self.ahead(1).is("(") => {
-                ("other table functions than TUMBLE, HOP and SESSION are", EXPLODE)
+                ("other table functions than UNNEST, GENERATE_SERIES, TUMBLE, HOP and SESSION are", EXPLODE)
             }
             () => return Ok(()),
         };

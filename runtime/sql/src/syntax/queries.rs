@@ -24,6 +24,7 @@ const CLAUSES: [&str; 11] =
 pub(crate) struct Query {
     pub(crate) span: Span,
     pub(crate) is_distinct: bool,
+    pub(crate) distinct_on: Vec<Expr>,
     pub(crate) items: Vec<SelectItem>,
     pub(crate) from: Option<Source>,
     pub(crate) joins: Vec<Join>,
@@ -43,6 +44,8 @@ pub(crate) struct Query {
     pub(crate) offset: Option<Expr>,
     /// Whether it is written as `VALUES`.
     pub(crate) is_values: bool,
+    /// Whether it is written as `UNNEST` or `GENERATE_SERIES`.
+    pub(crate) is_function: bool,
     /// In the outermost query: the views that the planner has written out.
     pub(crate) views: Vec<String>,
 }
@@ -93,6 +96,7 @@ impl Query {
             SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
             SelectItem::All { .. } => None,
         });
+        let items = self.distinct_on.iter().chain(items);
         let of_joins = self.join_conditions();
         let rows = items.chain(of_joins).chain(&self.condition).chain(&self.group_by.values).chain(&self.partition_by);
         let of_windows = self.named_windows.iter().flat_map(|(_, window)| window.values());
@@ -134,7 +138,7 @@ impl Query {
 
     fn parts_mut(&mut self) -> (Vec<&mut Source>, Vec<&mut Expr>) {
         let mut sources = Vec::from_iter(&mut self.from);
-        let mut values = Vec::new();
+        let mut values = Vec::from_iter(&mut self.distinct_on);
         for item in &mut self.items {
             if let SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } = item {
                 values.push(value);
@@ -326,7 +330,7 @@ impl Parser<'_> {
         let query = self.inner_query()?;
         // A second ORDER BY or LIMIT applies to the result of the first.
         let span = query.span;
-        Ok(if query.has_ending() {
+        Ok(if query.has_ending() || !query.distinct_on.is_empty() {
             Query { emit: query.emit, ..Query::around(SourceInput::Query(query), span) }
         } else {
             Arc::unwrap_or_clone(query)
@@ -382,12 +386,10 @@ impl Parser<'_> {
     fn select(&mut self) -> Result<Query, SqlError> {
         let start = self.peek().span;
         self.expect("SELECT")?;
-        self.reject(&[(
-            "DISTINCT ON",
-            ("DISTINCT ON is", "write QUALIFY ROW_NUMBER() OVER (PARTITION BY … ORDER BY …) = 1"),
-        )])?;
+        let distinct_on = if self.take("DISTINCT ON") { self.row_values()? } else { Vec::new() };
         let mut query = Query {
-            is_distinct: !self.take_all() && self.take("DISTINCT"),
+            is_distinct: distinct_on.is_empty() && !self.take_all() && self.take("DISTINCT"),
+            distinct_on,
             items: self.short_list(Self::select_item)?,
             ..Query::default()
         };

@@ -136,6 +136,9 @@ impl Parser<'_> {
     }
 
     pub(super) fn source(&mut self) -> Result<Source, SqlError> {
+        if self.is_at_table_function() {
+            return self.table_function();
+        }
         let mut source = if self.is_at_source_window() { self.source_with_window()? } else { self.rows_of_source()? };
         source.as_of = self.system_time()?;
         self.check_alias()?;

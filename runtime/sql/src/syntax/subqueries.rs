@@ -134,7 +134,7 @@ impl Parser<'_> {
         self.node(kind, start)
     }
 
-    fn row_values(&mut self) -> Result<Vec<Expr>, SqlError> {
+    pub(super) fn row_values(&mut self) -> Result<Vec<Expr>, SqlError> {
         self.expect("(")?;
         let values = self.short_list(Self::expression)?;
         self.close(")").and(Ok(values))

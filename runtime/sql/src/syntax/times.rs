@@ -187,6 +187,8 @@ fn is_local(time: &Expr) -> bool {
     match &time.kind {
         ExprKind::String(text) => {
             !text.get("2026-01-31T".len()..).unwrap_or_default().contains(['Z', 'z', '+', '-', 'U'])
+                && !text.contains("GMT")
+                && !text.starts_with("/Date(")
         }
         ExprKind::Cast { value, .. }
         | ExprKind::Binary { operator: Operator::Add | Operator::Subtract, left: value, .. } => is_local(value),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_metadata::Image;
 use levada_model::{Principal, TopicName};
 use levada_processors::ProcessorSpec;
 use levada_sql::limits::{SQL_LISTED_TEXT_CHARS_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
@@ -41,10 +42,29 @@ pub(crate) async fn prepare(
     statement: &Arc<Statement>,
 ) -> Result<PreparedQuery, QueryCause> {
     let (planned, slips) = service.plan_with_own_image(script, statement).await?;
-    let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
+    let Plan::Query(mut plan) = planned.plan else { unreachable!("the statement is a SELECT") };
+    let memberships = std::mem::take(&mut plan.memberships);
+    let mut prepared = prepare_plan(service, script, statement, *plan, &planned.image).await?;
+    for plan in memberships {
+        let inner = prepare_plan(service, script, statement, plan, &planned.image).await?;
+        let further = inner.topics.iter().filter(|topic| !prepared.topics.contains(topic));
+        prepared.topics = prepared.topics.iter().chain(further).cloned().collect();
+        prepared.modules.extend_from_slice(&inner.modules);
+        prepared.memberships.push(Arc::new(inner));
+    }
+    Ok(PreparedQuery { slips, ..prepared })
+}
+
+async fn prepare_plan(
+    service: &QueryService,
+    script: &Script,
+    statement: &Statement,
+    plan: QueryPlan,
+    image: &Arc<Image>,
+) -> Result<PreparedQuery, QueryCause> {
     let specs = specs_of(&plan)?;
     let request = &script.request;
-    let costs = Costs::new(&plan, &specs, &planned.image, &service.feeds, &script.who);
+    let costs = Costs::new(&plan, &specs, image, &service.feeds, &script.who);
     let properties = costs.properties(request.interval_ms);
     let Costs { documents, terms, .. } = costs;
     let mut prepared = PreparedQuery {
@@ -55,11 +75,12 @@ pub(crate) async fn prepare(
         wait: Duration::from_millis(request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX)),
         interval_ms: request.interval_ms,
         run_hash: None,
-        slips,
+        slips: Vec::new(),
+        memberships: Vec::new(),
         description: OnceCell::new(),
-        image: planned.image,
+        image: image.clone(),
         planned_at: Instant::now(),
-        plan: *plan,
+        plan,
         specs,
         terms,
     };

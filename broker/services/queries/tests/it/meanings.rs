@@ -1,6 +1,7 @@
 //! Values whose meaning does not show in their JSON: times in other units or in text, ratios, and the messages of Debezium. Each
 //! gives the right result, or a warning with the remedy.
 
+mod dashboards;
 mod dialects;
 mod moves;
 mod quantifiers;
@@ -9,8 +10,9 @@ mod results;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_harness::{eventually, simulate};
 use levada_model::{FEATURE_LEVEL, Feature};
+use levada_api::SqlRequest;
+use levada_harness::{eventually, me, simulate};
 use serde_json::{Value, json};
 
 use crate::statements::persistent::wrong_fields;
@@ -22,13 +24,25 @@ async fn topic(node: &Node, name: &str, values: &[Value]) {
     node.write(name, &values.iter().map(|value| ("", &**value, 1_000)).collect::<Vec<_>>()).await;
 }
 
+/// The values of its `?` can follow a text after `⇐`.
+fn request_of(text: &str) -> SqlRequest {
+    let (sql, params) = text.split_once(" ⇐ ").unwrap_or((text, "[]"));
+    SqlRequest { params: serde_json::from_str(params).expect(text), ..SqlRequest::new(sql) }
+}
+
 /// Each line is `statements ⇒ the values of the column v`. A part of the only warning can follow after `!`.
 async fn check(node: &Node, table: &str) {
     let mut wrong = Vec::new();
     for line in table.lines().map(str::trim) {
         let (sql, expected) = line.split_once(" ⇒ ").expect(line);
         let (expected, warning) = expected.split_once(" ! ").map_or((expected, None), |(rows, it)| (rows, Some(it)));
-        let lines = node.sql(sql).await;
+        let lines = match node.try_sql(&me(), request_of(sql)).await {
+            Ok(lines) => lines,
+            Err(error) => {
+                wrong.push(format!("{line}, but it fails with {error:?}"));
+                continue;
+            }
+        };
         let values: Value = rows_of(&lines).iter().map(|row| row["v"].clone()).collect();
         let warnings = warnings_of(&lines);
         let has_warning = match warning {
@@ -46,7 +60,7 @@ async fn check(node: &Node, table: &str) {
 async fn check_errors(node: &Node, table: &str) {
     for line in table.lines().map(str::trim) {
         let (sql, part) = line.split_once(" ⇒ ").expect(line);
-        let error = format!("{:?}", node.error(sql).await).replace("\\'", "'");
+        let error = format!("{:?}", node.try_sql(&me(), request_of(sql)).await.expect_err(line)).replace("\\'", "'");
         assert!(error.contains(part), "{line}, but it is {error}");
     }
 }

@@ -16,6 +16,7 @@ use crate::error::SqlError;
 use crate::limits::SQL_COLUMNS_MAX;
 use crate::once::JoinKey;
 use crate::plan::names::Names;
+use crate::plan::outputs::Outputs;
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{ENDLESS_MS, Relation};
 use crate::plan::shape::{KeyPart, Kind, Shape, has_value};
@@ -36,6 +37,8 @@ pub(super) struct Link {
     pairs: Vec<Pair>,
     /// The conditions that are no part of the key.
     pub(super) conditions: Vec<Expr>,
+    /// See [`Method::Explodes`].
+    pub(super) elements: Option<Outputs>,
     method: Method,
     /// Whether a query that continues could have this join too.
     can_follow: bool,
@@ -71,6 +74,8 @@ enum Method {
     Follows { is_swapped: bool, looks_up: bool },
     /// It collects the rows of one side first.
     Once(JoinKey),
+    /// The next source is a function of the earlier rows. A select list adds its elements to these.
+    Explodes,
 }
 
 /// The indexes of the pairs that have a table's key, in the key's order, and the bounds of its window among them.
@@ -118,7 +123,7 @@ impl Side {
 impl Link {
     /// `later` has the conditions that all joined rows must meet afterwards.
     pub(super) fn new(
-        JoinClause { clause, conditions: all }: JoinClause,
+        JoinClause { clause, conditions: all, elements }: JoinClause,
         next: usize,
         sides: [Side; 2],
         later: &[Expr],
@@ -126,6 +131,11 @@ impl Link {
         names: &Names<'_>,
     ) -> Result<Self, SqlError> {
         let mut pairs = Vec::new();
+        if elements.is_some() {
+            let shape = Shape::of_kind(sides[0].shape.kind.without_key());
+            let method = Method::Explodes;
+            return Ok(Self { clause, next, sides, pairs, conditions: all, elements, method, can_follow: true, shape });
+        }
         let mut conditions = Vec::new();
         for condition in all {
             match equality(&condition, &sides, names) {
@@ -139,7 +149,7 @@ impl Link {
         }
         let method = Method::Once(JoinKey::Left);
         let shape = Shape::of_kind(Kind::Rows);
-        let once = Self { clause, next, sides, pairs, conditions, method, can_follow: false, shape };
+        let once = Self { clause, next, sides, pairs, conditions, elements, method, can_follow: false, shape };
         once.check_times(names.planner.mode)?;
         if names.planner.mode != Mode::Bounded {
             return once
@@ -169,7 +179,7 @@ impl Link {
 
     /// For a bounded query. The rows and their keys stay the same, but only one side stays in memory.
     pub(super) fn drop_operator(&mut self) {
-        if !self.is_once() {
+        if self.follows() {
             self.method = Method::Once(match self.sides.each_mut().map(|side| side.own_key.take()) {
                 [None, Some(_)] => JoinKey::Left,
                 [Some(_), None] => JoinKey::Right,
@@ -339,6 +349,10 @@ impl Link {
         matches!(self.method, Method::Follows { looks_up: true, .. })
     }
 
+    fn follows(&self) -> bool {
+        matches!(self.method, Method::Follows { .. })
+    }
+
     pub(super) fn is_once(&self) -> bool {
         matches!(self.method, Method::Once(_))
     }
@@ -353,7 +367,7 @@ impl Link {
 
     /// Whether it needs each change of the table on this side.
     pub(super) fn needs_history(&self, side: usize) -> bool {
-        !self.is_once() && self.tables()[side]
+        self.follows() && self.tables()[side]
     }
 
     /// Whether it takes a stream and gives none, in a way that only a bounded query has. The stream should look up its tables first.
@@ -370,7 +384,8 @@ impl Link {
     pub(super) fn values(&self) -> impl Iterator<Item = &Expr> {
         let sides = (0..2).filter(|side| self.sides[*side].own_key.is_none());
         let keys = sides.flat_map(|side| self.pairs.iter().map(move |pair| &pair.values[side]));
-        keys.chain(&self.conditions).chain(self.sides.iter().filter_map(|side| side.new_time.as_ref()))
+        let arrays = self.elements.iter().flat_map(Outputs::values);
+        keys.chain(&self.conditions).chain(arrays).chain(self.sides.iter().filter_map(|side| side.new_time.as_ref()))
     }
 }
 

@@ -103,9 +103,9 @@ impl Sources<'_> {
     /// Also returns the conditions that no join has. None if the joins cannot change places, or cannot run.
     fn reordered(&self, conditions: &[Expr]) -> Option<(Chain, Vec<Expr>)> {
         let mut all = Vec::new();
-        for JoinClause { clause, conditions } in self.clauses {
+        for JoinClause { clause, conditions, elements } in self.clauses {
             match clause.kind {
-                _ if clause.within_ms.is_some() || clause.grace_ms.is_some() => return None,
+                _ if clause.within_ms.is_some() || clause.grace_ms.is_some() || elements.is_some() => return None,
                 JoinKindWord::Inner => all.extend_from_slice(conditions),
                 JoinKindWord::Left => (),
                 JoinKindWord::Right | JoinKindWord::Full => return None,

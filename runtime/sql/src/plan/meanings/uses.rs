@@ -1,8 +1,9 @@
 //! The places where a meaning decides the result, and what the planner writes there. Each change that gives another result than
 //! the releases before feature level 15 is noted, so that a stored query of such a release can say so (`review`).
 
-use super::{Meaning, Operand, Walk, operands};
+use super::{Meaning, Operand, Walk, lacks_zone, operands};
 use crate::calendar::DAY_MS;
+use crate::coercion::BYTES_AS_TEXT;
 use crate::intervals::INTERVAL;
 use crate::plan::catalog::Column;
 use crate::plan::trees;
@@ -62,7 +63,47 @@ impl Walk<'_> {
                 self.names.shown(call.children()[0])
             ));
         }
+        if time.is_none() && call.clone().turn_to_moment() && self.may_be_local(call.children()[0]) {
+            self.names.planner.notes.add_slip(format!(
+                "{} has no zone, and AT TIME ZONE takes it for a time in UTC: write CONVERT_TZ(time, zone, 'UTC') if it \
+                 is a local time, or else CONVERT_TZ(time, 'UTC', zone)",
+                self.names.shown(call.children()[0])
+));
+        }
         call.is_local_time().then_some(Meaning::LocalTime)
+    }
+
+    /// Whether a time is made from a day, or from a text that probably has no offset.
+    fn may_be_local(&self, time: &Expr) -> bool {
+        let sql_type = self.type_of(time);
+        match &time.kind {
+            _ if sql_type == Some(Type::Date) => true,
+            ExprKind::Call { name, arguments, .. } if name.is("PARSE_TIMESTAMP") => {
+                matches!(&arguments[..], [_, pattern] if lacks_zone(pattern))
+            }
+            ExprKind::Binary { .. } if sql_type == Some(Type::String) => true,
+            ExprKind::Call { name, .. } if sql_type == Some(Type::String) => name.is("CONCAT") || name.is("CONCAT_WS"),
+            // These have got a zone.
+            ExprKind::Call { name, arguments, .. }
+                if arguments.len() == 3 && ["CONVERT_TZ", "DATE_TRUNC", "TIME_BUCKET"].iter().any(|it| name.is(it)) =>
+            {
+                false
+            }
+            _ => sql_type == Some(Type::Timestamp) && time.children().into_iter().any(|part| self.may_be_local(part)),
+        }
+    }
+
+    /// A cast between `BYTES` and `STRING` uses base64, as JSON does.
+    pub(super) fn warn_of_base64(&self, value: &Expr, to: &Type) {
+        let words = match to {
+            Type::String if self.type_of(value) == Some(Type::Bytes) => format!("gives base64: write {BYTES_AS_TEXT}"),
+            Type::Bytes if self.type_of(value) == Some(Type::String) => {
+                "reads base64: write TO_BYTES(…, 'utf8') for the bytes of the text".to_owned()
+            }
+            _ => return,
+        };
+        let value = self.names.shown(value);
+        self.names.planner.notes.add_slip(format!("CAST({value} AS {to}) {words}, or the same with 'base64'"));
     }
 
     /// `||` joins arrays, as in PostgreSQL. In a document it always joins texts.
@@ -75,7 +116,7 @@ impl Walk<'_> {
         if types.contains(&Type::String) || !types.iter().any(|it| matches!(it, Type::Array(_))) {
             if types.iter().any(|it| it.is_nested() || *it == Type::Bytes) {
                 self.names.planner.notes.add_slip(format!(
-                    "{} joins texts: write ARRAY_CONCAT for arrays, CONCAT for BYTES, or CAST(… AS STRING) for a text",
+                    "{} joins texts: write ARRAY_CONCAT for arrays, CONCAT or FROM_BYTES for BYTES, or CAST(… AS STRING) for a text",
                     self.names.shown(expr)
                 ));
             }

@@ -40,6 +40,7 @@ impl Select<'_> {
             () if self.mode() == Mode::Bounded && self.depends_on_order() => Wish::Live,
             () if self.query.window.is_some() => Wish::Stream,
             () if self.groups.is_some() || self.query.is_distinct || self.keeps_top() => Wish::Any,
+            () if !self.distinct_on.is_empty() => Wish::Any,
             () if self.has_over() => self.wish_of_over(wish),
             () => wish,
         };
@@ -64,6 +65,9 @@ impl Select<'_> {
         rows = self.add_over(rows, wish)?;
         if self.query.is_distinct {
             rows = self.add_distinct(rows)?;
+        }
+        if !self.distinct_on.is_empty() {
+            rows = self.add_distinct_on(rows)?;
         }
         if self.keeps_top() {
             rows = self.add_top(rows)?;
@@ -114,7 +118,7 @@ impl Select<'_> {
 
     /// The expressions that follow the aggregation, if there is one.
     pub(super) fn results(&self) -> Vec<&Expr> {
-        let order = self.order.iter().map(|item| &item.value);
+        let order = self.distinct_on.iter().chain(self.order.iter().map(|item| &item.value));
         self.outputs.values().into_iter().chain(&self.having).chain(&self.qualify).chain(order).collect()
     }
 
@@ -130,6 +134,7 @@ impl Select<'_> {
         values.extend(
             self.having.iter_mut().chain(&mut self.qualify).chain(self.order.iter_mut().map(|item| &mut item.value)),
         );
+        values.extend(&mut self.distinct_on);
         values.extend(self.maximums.iter_mut().map(|(value, _)| value));
         values
     }
@@ -167,6 +172,7 @@ impl Select<'_> {
         };
         self.query.is_distinct
             || self.keeps_top()
+            || !self.distinct_on.is_empty()
             || !self.sets.is_empty()
             || !self.qualify.is_empty()
             || self
@@ -192,6 +198,10 @@ impl Select<'_> {
             (
                 own_final.map(|emit| emit.1).filter(|_| query.all_queries().iter().all(|query| query.window.is_none())),
                 "only a window has a final row: add WINDOW, or write EMIT CHANGES",
+            ),
+            (
+                query.distinct_on.first().map(|value| value.span).filter(|_| continues),
+                "only a query that ends has DISTINCT ON: write QUALIFY ROW_NUMBER() OVER (PARTITION BY … ORDER BY …) = 1",
             ),
             (partition.filter(|_| is_aggregate), "the key of an aggregate is its group: remove PARTITION BY"),
             (
@@ -239,7 +249,10 @@ impl Select<'_> {
                 query.partition_by.first().map(|it| it.span),
                 "a table keeps its key: use GROUP BY instead of PARTITION BY".to_owned(),
             ),
-            (first_call(&values, &["EXPLODE"]), format!("a table has one row for each key: {remedy} to use EXPLODE")),
+            (
+                first_call(&values, &["EXPLODE"]).filter(|_| self.mode() != Mode::Bounded),
+                format!("a table that changes has one row for each key: {remedy} to use EXPLODE or HOP"),
+            ),
             (
                 first_call(&values, &["EARLIEST_BY_OFFSET", "LATEST_BY_OFFSET"]),
                 format!("the rows of a table have no order: use MIN or MAX, or {remedy}"),

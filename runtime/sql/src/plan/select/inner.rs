@@ -124,7 +124,7 @@ impl Select<'_> {
     pub(super) fn into_inner(mut self, wanted: &Wanted) -> Result<Relation, SqlError> {
         let Outputs { named, open } = std::mem::take(&mut self.outputs);
         // Without these rows, others would be within a `LIMIT`.
-        if self.limit.is_none() && self.offset == 0 {
+        if self.limit.is_none() && self.offset == 0 && self.distinct_on.is_empty() {
             self.maximums =
                 wanted.maximums.iter().map(|(index, maximum)| (named[*index].value.clone(), *maximum)).collect();
         }

@@ -79,7 +79,21 @@ impl Select<'_> {
     pub(super) fn add_top(&mut self, rows: Relation) -> Result<Relation, SqlError> {
         let rows = self.compute_outputs(rows)?;
         let call = row_number(Vec::new(), std::mem::take(&mut self.order), self.query.span);
-        let limit = Expr { kind: ExprKind::Number(self.limit.unwrap_or(0).to_string()), span: call.span };
+        self.keep_first(rows, call, self.limit.unwrap_or(0))
+    }
+
+    /// Of the rows that are equal in the values of `DISTINCT ON`, the first one in the query's order.
+    pub(super) fn add_distinct_on(&mut self, mut rows: Relation) -> Result<Relation, SqlError> {
+        if self.outputs.explodes() {
+            rows = self.compute_outputs(rows)?;
+        }
+        let call = row_number(std::mem::take(&mut self.distinct_on), self.order.clone(), self.query.span);
+        self.keep_first(rows, call, 1)
+    }
+
+    /// The rows for which a call of `ROW_NUMBER` is at most `count`.
+    fn keep_first(&mut self, rows: Relation, call: Expr, count: u64) -> Result<Relation, SqlError> {
+        let limit = Expr { kind: ExprKind::Number(count.to_string()), span: call.span };
         let kind = ExprKind::Binary { operator: Operator::LessOrEqual, left: call.into(), right: limit.into() };
         self.qualify = vec![Expr { kind, span: self.query.span }];
         self.add_over(rows, Wish::Table)

@@ -6,16 +6,22 @@ use super::Select;
 use super::inner::{Inner, Wanted};
 use crate::error::SqlError;
 use crate::plan::catalog::Column;
-use crate::plan::joins::{Reader, SourceSet};
+use crate::plan::joins::{JoinClause, Reader, SourceSet};
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Operation, Relation, Scan};
-use crate::plan::shape::{Kind, Shape};
+use crate::plan::shape::Shape;
 use crate::plan::types::TopicRead;
-use crate::plan::{bounds, expectations, joins, schemas, trees};
+use crate::plan::{bounds, expectations, joins, lateral, schemas, trees};
 use crate::syntax::{Expr, ExprKind, JoinCondition, Name, Operator, Source, SourceInput};
 
 impl Select<'_> {
     pub(super) fn add_source(&mut self, source: &Source) -> Result<(), SqlError> {
+        if !self.inner.is_empty()
+            && let Some(function) = lateral::function(source)
+        {
+            self.inner.push(None);
+            return self.names.add_inner(lateral::heading(function), source);
+        }
         let inner = match &source.input {
             SourceInput::Stored(name) => return self.names.add_stored(name, source).map(|()| self.inner.push(None)),
             SourceInput::Query(query) => Inner::of_query(query, self.names.planner)?,
@@ -67,13 +73,14 @@ impl Select<'_> {
             };
             sources.push(match self.inner[index].take() {
                 Some(inner) => inner.build(&self.wanted_of(index, wish))?,
+                // Its join computes the rows of a function.
+                None if self.names.sources[index].stored.is_none() => Relation::one_row(),
                 None => self.scan(index)?,
             });
         }
         if !is_join {
             let Some(mut rows) = sources.pop() else {
-                let shape = Shape::of_kind(Kind::Rows);
-                return Ok(Relation { operation: Operation::OneRow, inputs: Vec::new(), columns: Vec::new(), shape });
+                return Ok(Relation::one_row());
             };
             rows.shape = rows.shape.resolve(0, &mut self.names);
             self.drop_met_conditions(&rows);
@@ -129,7 +136,7 @@ impl Select<'_> {
     /// What the query needs of an inner one.
     fn wanted_of(&self, index: usize, wish: Wish) -> Wanted {
         let source = &self.names.sources[index];
-        let of_joins = self.joins.iter().flat_map(|join| &join.conditions);
+        let of_joins = self.joins.iter().flat_map(JoinClause::values);
         let origins = self
             .values()
             .into_iter()
@@ -173,8 +180,7 @@ impl Select<'_> {
             row.decodes_payload = source.has_payload();
         }
         row.decodes_connect_types = schemas::may_have_connect_types(declaration, planner.catalog);
-        let conditions: Vec<_> =
-            self.conditions.iter().chain(self.joins.iter().flat_map(|join| &join.conditions)).collect();
+        let conditions: Vec<_> = self.conditions.iter().chain(self.joins.iter().flat_map(JoinClause::values)).collect();
         let named = &mut planner.sources.borrow_mut()[stored.index];
         named.fields.clone_from(&source.fields);
         named.paths = expectations::paths(&[self.values(), conditions.clone()].concat(), index, &self.names);

@@ -326,6 +326,7 @@ impl Select<'_> {
             (self.has_over() || !self.qualify.is_empty(), "OVER"),
             (self.groups.is_some() && !is_value, "aggregate after IN, ANY, ALL or EXISTS"),
             (query.is_distinct && is_value && self.limit.is_none(), "DISTINCT"),
+            (!self.distinct_on.is_empty(), "DISTINCT ON"),
             (has_limit || self.offset > 0, "LIMIT or OFFSET, except LIMIT 1 for a value or for EXISTS"),
             (of_joins.any(|name| outer_index(name).is_some()), "outer column in ON"),
             (self.values().iter().any(|value| self.names.find_module_call(value).is_some()), "module"),

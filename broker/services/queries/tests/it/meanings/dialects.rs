@@ -59,7 +59,7 @@ fn arrays_are_joined_as_arrays_and_other_habits_get_a_warning() {
             SELECT a || b AS v FROM x ⇒ ["[1][2]"] ! write ARRAY_CONCAT
             SELECT s || 1 || CAST(a AS STRING) AS v FROM x ⇒ ["[x]1[1]"]
             SELECT ARRAY['a'] || 'b' AS v ⇒ ["[\"a\"]b"] ! joins texts
-            SELECT TO_BYTES('a', 'utf8') || TO_BYTES('b', 'utf8') AS v ⇒ ["YQ==Yg=="] ! CONCAT for BYTES
+            SELECT TO_BYTES('a', 'utf8') || TO_BYTES('b', 'utf8') AS v ⇒ ["YQ==Yg=="] ! FROM_BYTES for BYTES
             CREATE STREAM l (v ARRAY<INT>); INSERT INTO l VALUES (ARRAY[1] || ARRAY[2]); SELECT v FROM l ⇒ [[1,2]]
             CREATE STREAM m AS SELECT v || v AS v FROM l; SELECT v FROM m ⇒ [[1,2,1,2]]
             SELECT 'a_b' LIKE 'a\_b' AS v ⇒ [false] ! add ESCAPE

@@ -8,8 +8,9 @@ use crate::once::{JoinKey, JoinResult, JoinTime, OnceJoin, PairRules};
 use crate::plan::joins::columns_from;
 use crate::plan::names::Names;
 use crate::plan::outputs::Outputs;
-use crate::plan::planner::Wish;
+use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{ENDLESS_MS, Join, Operation, Relation};
+use crate::plan::shape::Kind;
 use crate::plan::trees;
 use crate::syntax::{Expr, Name};
 
@@ -39,6 +40,7 @@ impl Link {
         let is_swapped = match self.method {
             Method::Follows { is_swapped, .. } => is_swapped,
             Method::Once(key) => return self.once_relation(inputs, key),
+            Method::Explodes => unreachable!("a function has no rows of its own"),
         };
         let order = if is_swapped { [1, 0] } else { [0, 1] };
         inputs.iter_mut().zip(&self.sides).for_each(|(input, side)| input.shape = side.shape.clone());
@@ -71,6 +73,23 @@ impl Link {
             self.sides[0].with_new_time(left).join(self.sides[1].with_new_time(right), join)
         };
         Relation { shape: self.shape.clone(), ..joined }
+    }
+
+    /// The wanted columns of each earlier row, once with each of its elements.
+    pub(in crate::plan::joins) fn explode(
+        &self,
+        rows: Relation,
+        elements: &Outputs,
+        wanted: &[&Name],
+        names: &Names<'_>,
+    ) -> Result<Relation, SqlError> {
+        if rows.shape.kind == Kind::Table && names.planner.mode != Mode::Bounded {
+            let detail = "a table that changes has one row for each key: run the query once, or read a stream";
+            return Err(SqlError::invalid(self.clause.span, detail));
+        }
+        let mut outputs = columns_from(wanted, self.earlier(), names)?;
+        elements.named.iter().try_for_each(|it| outputs.push(it.name.clone(), it.value.clone()))?;
+        Ok(Relation { shape: self.shape.clone(), ..rows.select(Vec::new(), outputs, names)? })
     }
 
     fn once_relation(&self, [left, right]: [Relation; 2], key: JoinKey) -> Relation {

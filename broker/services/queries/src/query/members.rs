@@ -1,0 +1,78 @@
+//! The values of the inner queries that select the customers of a ticket. Each of these runs before the query itself, which is then
+//! planned again with its values. Not here: which inner queries these are (`levada_sql`), and how they run (`start`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use levada_model::json;
+use levada_sql::limits::{SQL_MEMBERSHIP_VALUES_MAX, SQL_TEXT_BYTES_MAX};
+use serde_json::value::RawValue;
+
+use crate::error::QueryCause;
+use crate::prepared::PreparedQuery;
+
+/// The memberships of a query that have run, in their order.
+#[derive(Default)]
+pub(super) struct Memberships(Vec<Membership>);
+
+/// An inner query with its result.
+pub(super) struct Membership {
+    pub(super) query: Arc<PreparedQuery>,
+    /// As JSON.
+    values: BTreeSet<String>,
+    bytes: usize,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Memberships {
+    /// The next one that a plan with the known [`lists`](Self::lists) needs, without values. None if the plan has all.
+    pub(super) fn next(&mut self, prepared: &PreparedQuery) -> Option<Membership> {
+        // A view may have changed between two plans.
+        let pairs = self.0.iter().zip(&prepared.memberships);
+        let valid = pairs.take_while(|(known, query)| documents(&known.query) == documents(query)).count();
+        self.0.truncate(valid);
+        let query = prepared.memberships.get(valid)?.clone();
+        Some(Membership { query, values: BTreeSet::new(), bytes: 0, warnings: Vec::new() })
+    }
+
+    pub(super) fn push(&mut self, membership: Membership) {
+        self.0.push(membership);
+    }
+
+    /// See [`Settings::members`](levada_sql::plan::Settings::members).
+    pub(super) fn lists(&self) -> Vec<Box<RawValue>> {
+        self.0.iter().map(Membership::list).collect()
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().flat_map(|membership| &membership.warnings)
+    }
+}
+
+impl Membership {
+    /// `row` is a JSON object with the one column.
+    pub(super) fn add(&mut self, row: &str) -> Result<(), QueryCause> {
+        for (_, value) in json::members(row) {
+            if value != "null" && self.values.insert(value.to_owned()) {
+                self.bytes += value.len();
+            }
+        }
+        if self.values.len() > SQL_MEMBERSHIP_VALUES_MAX || self.bytes > SQL_TEXT_BYTES_MAX {
+            return Err(QueryCause::too_large(format!(
+                "the inner query that selects the customers has more than {SQL_MEMBERSHIP_VALUES_MAX} values, or more than \
+                 {SQL_TEXT_BYTES_MAX} bytes: select by a group that these customers share"
+            )));
+        }
+        Ok(())
+    }
+
+    fn list(&self) -> Box<RawValue> {
+        let values: Vec<_> = self.values.iter().map(String::as_str).collect();
+        RawValue::from_string(format!("[{}]", values.join(","))).expect("each value is JSON")
+    }
+}
+
+fn documents(query: &PreparedQuery) -> String {
+    let documents: Vec<_> = query.plan.stages.iter().map(|stage| &stage.document).collect();
+    serde_json::to_string(&documents).expect("plain data has a JSON form")
+}

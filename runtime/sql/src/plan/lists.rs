@@ -1,0 +1,94 @@
+//! A JSON array as the value of a `?`. After `IN`, the planner writes its elements out, so the term routes and indexes a query as a
+//! written list does. In any other comparison, such a value is usually a mistake.
+
+use super::names::Names;
+use super::trees;
+use crate::error::{Span, SqlError};
+use crate::intervals::is_comparison;
+use crate::syntax::{Expr, ExprKind, Operator};
+use crate::types::Type;
+
+const AS_ONE_VALUE: &str = "is a list or an object, but is compared as one value: write IN (?) with a list of plain values, or \
+                            CAST(? AS JSON) to compare the whole";
+
+/// Writes out the lists in a resolved expression, and warns of those that stay one value.
+pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlError> {
+    expr.children_mut().into_iter().try_for_each(|child| write_out(child, names))?;
+    if let ExprKind::In { value, list, is_negated } = &mut expr.kind
+        && list.iter().any(|item| elements(item).is_some())
+        && !matches!(names.result_type(value), Ok(Type::Array(_)))
+    {
+        let span = list[0].span;
+        *list = list.iter().flat_map(|item| elements(item).unwrap_or_else(|| vec![item])).cloned().collect();
+        if list.is_empty() {
+            // SQL has no empty list. The test stays beside its result, because it may be the selector of a ticket.
+            list.push(Expr { kind: ExprKind::Null, span });
+            let is_negated = *is_negated;
+            let terms = vec![expr.clone(), Expr { kind: ExprKind::Boolean(is_negated), span: expr.span }];
+            expr.kind = if is_negated { ExprKind::Or(terms) } else { ExprKind::And(terms) };
+        }
+    }
+    match whole_value(expr, names) {
+        // The holder of a ticket gets no warning about the text.
+        Some((value, other))
+            if other != Type::Json && names.planner.ticket.as_ref().is_some_and(|it| it.has_page_value(value)) =>
+        {
+            return Err(rejection(value.span));
+        }
+        Some((value, _)) => {
+            let other = expr.children().into_iter().find(|other| other.span != value.span).unwrap_or(value);
+            names.planner.notes.add_slip(format!("the ? beside {} {AS_ONE_VALUE}", names.shown(other)));
+        }
+        None => (),
+    }
+    Ok(())
+}
+
+/// A filter need not tell FALSE from NULL. So there, the test of an empty list is a plain `IN (NULL)`.
+pub(super) fn simplify_filter(condition: &mut Expr) {
+    match &mut condition.kind {
+        ExprKind::And(terms) if matches!(terms[0].kind, ExprKind::In { .. }) && terms[0].span == terms[1].span => {
+            *condition = terms.swap_remove(0);
+        }
+        ExprKind::And(terms) | ExprKind::Or(terms) => terms.iter_mut().for_each(simplify_filter),
+        _ => (),
+    }
+}
+
+/// For `DELETE`, which would report a row and delete none.
+pub(super) fn reject_whole_values(conditions: &[Expr], names: &Names<'_>) -> Result<(), SqlError> {
+    let mut found = conditions.iter().flat_map(Expr::parts).filter_map(|part| whole_value(part, names));
+    found.find(|(_, other)| *other != Type::Json).map_or(Ok(()), |(value, _)| Err(rejection(value.span)))
+}
+
+fn rejection(span: Span) -> SqlError {
+    SqlError::invalid(span, format!("the value of this ? {AS_ONE_VALUE}"))
+}
+
+/// If a comparison has a list or an object beside what is probably a plain value: that `?`, and the type of the other value.
+fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)> {
+    let is_test = matches!(
+        expr.kind,
+        ExprKind::Like { .. }
+            | ExprKind::Binary { operator: Operator::IsDistinctFrom | Operator::IsNotDistinctFrom, .. }
+    );
+    if !is_test && !is_comparison(expr) {
+        return None;
+    }
+    let operands = expr.children();
+    let value = *operands.iter().find(|operand| trees::nested_parameter(operand).is_some())?;
+    let other = operands.iter().find(|operand| trees::nested_parameter(operand).is_none())?;
+    // The key of several columns is the text of an array.
+    let other_type = if names.is_row_key(other) { Type::Json } else { names.result_type(other).ok()? };
+    let is_doubtful = match &other_type {
+        Type::Json => elements(value).is_some() && !matches!(expr.kind, ExprKind::In { .. }),
+        known => !known.is_nested(),
+    };
+    is_doubtful.then_some((value, other_type))
+}
+
+/// If it is a `?` with a list: each element, as if it had a `?` of its own.
+fn elements(value: &Expr) -> Option<Vec<&Expr>> {
+    let ExprKind::Array(casts) = trees::nested_parameter(value)? else { return None };
+    Some(casts.iter().flat_map(Expr::children).collect())
+}
