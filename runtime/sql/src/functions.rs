@@ -124,8 +124,10 @@ const FIRST_RELEASE: &str = "\
     RPAD SIGN SLICE SPLIT SQRT STDDEV_SAMP SUBSTRING SUM TIMESTAMPADD TIMESTAMPSUB TOPK TOPKDISTINCT TO_BYTES \
     TO_JSON_STRING TRANSFORM TRIM TRUNC UCASE UNIX_TIMESTAMP UPPER";
 /// The functions that came after [`Feature::SqlFunctions`].
-const LATER_FUNCTIONS: &[(Feature, &[&str])] =
-    &[(Feature::SqlDialectFunctions, &["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"])];
+const LATER_FUNCTIONS: &[(Feature, &[&str])] = &[
+    (Feature::SqlDialectFunctions, &["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"]),
+    (Feature::SqlSeries, &["GENERATE_ARRAY"]),
+];
 /// The functions that read the clock if they have no argument.
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
 /// The end of a range of arguments that has no limit of its own.

@@ -32,7 +32,7 @@ pub(super) fn plan(query: &Query, catalog: &dyn Catalog, settings: &Settings<'_>
     let mut query = query.clone();
     found.take_from_query(&mut query);
     let mut plan = found.plan(&query)?;
-plan.warnings.extend(found.plans.iter().flat_map(|inner| &inner.warnings).cloned());
+    plan.warnings.extend(found.plans.iter().flat_map(|inner| &inner.warnings).cloned());
     Ok(QueryPlan { memberships: found.plans, ..plan })
 }
 

@@ -19,7 +19,7 @@ use super::typing::{Module, Place, Typing};
 use super::{clock, lists, ratios};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
-use crate::functions::{is_aggregate, is_built_in, is_of_first_release, unknown_function};
+use crate::functions::{is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function};
 use crate::limits::{SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 use crate::rows::pseudo_column;
 use crate::syntax::{Expr, ExprKind, Name, OverWindow, Query, Subquery, SubqueryKind};
@@ -522,6 +522,7 @@ impl<'a> Names<'a> {
     fn newer_function(&mut self, name: &Name) -> Result<String, SqlError> {
         let catalog = self.planner.catalog;
         let Some(declaration) = catalog::find_function(name, catalog)? else {
+            self.planner.notes.needs.borrow_mut().merge(needs_of(name));
             let is_known = is_built_in(&name.text) || name.is("GROUPING");
             return is_known
                 .then(|| name.text.to_ascii_uppercase())

@@ -8,6 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use levada_model::Needs;
+
 use super::catalog::OlderQuery;
 use super::meanings::{ColumnMeanings, Meaning};
 use super::names::{NamedSource, Names};
@@ -33,6 +35,8 @@ pub(super) struct Notes {
     known_subtractions: RefCell<BTreeSet<Arc<str>>>,
     pub(super) corrections: RefCell<Vec<Correction>>,
     pub(super) slips: RefCell<Vec<String>>,
+    /// See [`QueryPlan::needs`](super::QueryPlan::needs).
+    pub(super) needs: RefCell<Needs>,
     /// The names of the columns of inner queries that read the clock.
     clock_columns: RefCell<BTreeSet<String>>,
     /// The first comparison with the clock.

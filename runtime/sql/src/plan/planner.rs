@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
+use levada_model::{Feature, Needs};
 
 use super::catalog::{Catalog, Column};
 use super::meanings::ColumnMeanings;
@@ -77,6 +78,7 @@ pub(super) struct Tree {
     pub(super) format: RowFormat,
     /// After so many rows the query ends.
     pub(super) limit: Option<u64>,
+    pub(super) needs: Needs,
     pub(super) views: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
@@ -95,6 +97,10 @@ impl<'a> Planner<'a> {
             ticket: None,
             warnings: RefCell::default(),
         }
+    }
+
+    pub(super) fn need(&self, feature: Feature) {
+        self.notes.needs.borrow_mut().add(feature);
     }
 
     /// Adds a warning to the plan, unless it has the same one.
@@ -148,6 +154,7 @@ impl<'a> Planner<'a> {
             key_format: shape.key_format,
             has_new_key: !is_table && (has_new_text_key || !relation.keeps_keys()),
             sources: self.sources.take(),
+            needs: self.notes.needs.take(),
             views: query.views.clone(),
             warnings: self.warnings.take(),
             mode: self.mode,

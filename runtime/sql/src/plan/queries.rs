@@ -35,6 +35,7 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
         limit,
         allows_cursor,
         memberships: Vec::new(),
+        needs: tree.needs,
         now: Timestamp(settings.now_ms),
         views,
         warnings,

@@ -6,6 +6,7 @@
 use levada_api::{
     CallStep, EmitWord, GroupBy, JoinKindWord, ProcessorRow, ProcessorWindow, SqlAggregate, WindowBoundWord,
 };
+use levada_model::Feature;
 
 use super::catalog::Column;
 use super::names::Names;
@@ -273,6 +274,7 @@ impl Relation {
 
     /// The current rows of a table as plain rows, with the columns that some values use. A step on a table gives one row for each key.
     fn without_keys(self, mut values: Vec<&mut Expr>, names: &Names<'_>) -> Result<Self, SqlError> {
+        names.planner.need(Feature::SqlSeries);
         let carried = carry_columns(&mut values)?;
         // Only the `ROWVALUE` of a `*` has no type yet.
         let columns =

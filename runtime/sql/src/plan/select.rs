@@ -12,7 +12,7 @@ mod subqueries;
 
 use std::sync::Arc;
 
-use levada_model::Timestamp;
+use levada_model::{Feature, Timestamp};
 
 pub(super) use self::inner::Heading;
 use self::inner::Inner;
@@ -28,7 +28,7 @@ use super::{meanings, ratios, temporal, trees};
 use crate::binder::bind_as;
 use crate::error::SqlError;
 use crate::faults::Faults;
-use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem};
+use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem, Source};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -97,6 +97,9 @@ impl<'a> Select<'a> {
         if query.is_function && planner.mode != Mode::Bounded {
             let detail = "this function has no records to follow: give it a column of a stream, or run the query once";
             return Err(SqlError::invalid(query.span, detail));
+        }
+        if !query.distinct_on.is_empty() || query.sources().flat_map(Source::queries).any(|inner| inner.is_function) {
+            planner.need(Feature::SqlSeries);
         }
         temporal::reject_first(&query)?;
         query.sources().try_for_each(|source| select.add_source(source))?;
@@ -303,6 +306,7 @@ impl<'a> Select<'a> {
             Err(error) if parameter.is_some() => return Err(error),
             Err(_) => None,
         };
+        self.names.planner.need(Feature::SqlSeries);
         match value {
             Some(Value::Int(count @ 0..)) => Ok(count.cast_unsigned()),
             // Each run checks the page's value.

@@ -1,7 +1,7 @@
 //! What the planner gets, and what it returns.
 
 use levada_api::{ProcessorDocument, ProcessorRow, SinkSchema};
-use levada_model::{SchemaType, Timestamp};
+use levada_model::{Needs, SchemaType, Timestamp};
 use serde_json::value::RawValue;
 
 use super::catalog::{Column, Declaration, FunctionDeclaration};
@@ -265,6 +265,8 @@ pub struct QueryPlan {
     /// The inner queries that select the customers of a ticket, each with one column. They run first, in this order. After each one,
     /// the statement needs a new plan, with its values in [`Settings::members`].
     pub memberships: Vec<QueryPlan>,
+    /// What a node needs to plan the same text, if it knows views.
+    pub needs: Needs,
     /// The value of `NOW()`, if it is bounded.
     pub now: Timestamp,
     /// As in a [`PersistentQuery`].

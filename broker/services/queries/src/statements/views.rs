@@ -37,7 +37,9 @@ impl Attempt<'_> {
         reads.dedup();
         let view = View { reads, statement: self.text.to_owned() };
         let declaration = Some(self.to_stored_source(Ok(view.to_json()), replaces, span)?);
-        self.image.nodes.require(Feature::Views).map_err(ProcessorError::from)?;
+        for feature in [Feature::Views].into_iter().chain(query.needs.newest()) {
+            self.image.nodes.require(feature).map_err(ProcessorError::from)?;
+        }
         let declaration = Some(Command::Declare { name, declaration });
         self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
     }

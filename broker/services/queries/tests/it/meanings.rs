@@ -10,9 +10,9 @@ mod results;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_model::{FEATURE_LEVEL, Feature};
 use levada_api::SqlRequest;
 use levada_harness::{eventually, me, simulate};
+use levada_model::{FEATURE_LEVEL, Feature};
 use serde_json::{Value, json};
 
 use crate::statements::persistent::wrong_fields;

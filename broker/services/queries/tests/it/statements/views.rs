@@ -170,6 +170,20 @@ fn a_view_is_stored_only_when_all_nodes_know_views() {
         cluster.stop(1).await;
         cluster.restart(1).await;
         node.sql(LARGE).await;
+
+        node.sql("CREATE TABLE lists (id INT PRIMARY KEY, ns ARRAY<INT>) WITH (PARTITIONS=1)").await;
+        for newer in [
+            "VIEW v AS SELECT * FROM GENERATE_SERIES(1, 2)",
+            "VIEW v AS SELECT n FROM lists, UNNEST(ns) n",
+            "VIEW v AS SELECT EXPLODE(ns) FROM lists",
+            "VIEW v AS SELECT DISTINCT ON (ns) id FROM lists",
+            "VIEW v AS SELECT id FROM lists LIMIT 1 + 1",
+            "VIEW v AS SELECT GENERATE_ARRAY(1, id) FROM lists",
+            "TABLE v AS SELECT id, GENERATE_ARRAY(1, id) FROM lists",
+        ] {
+            let error = node.error(&format!("CREATE {newer}")).await;
+            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{newer}: {error:?}");
+        }
     });
 }
 
