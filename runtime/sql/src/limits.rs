@@ -28,7 +28,7 @@ pub const SQL_JOIN_DELAY_MS_MAX: u64 = 60_000;
 pub const SQL_DECLARATIONS_MAX: usize = 1_000;
 /// Largest declaration of a stream, a table, a view or a function, as JSON text.
 pub const SQL_DECLARATION_BYTES_MAX: usize = 128 << 10;
-/// Most keys that the condition of a `DELETE` names. A query that names more scans its table.
+/// Most keys that the condition of a `DELETE` names. A query that names more, or a join that needs more, scans its table.
 pub const SQL_KEYS_MAX: usize = 10_000;
 /// Most different values of an inner query that selects the customers of a ticket.
 pub const SQL_MEMBERSHIP_VALUES_MAX: usize = 1_000;
@@ -68,6 +68,8 @@ pub const SQL_LONE_ROWS_BYTES_MAX: usize = 32 << 20;
 pub const SQL_INDEXED_COLUMNS_MAX: usize = 8;
 /// Most bytes of records that the index of a column keeps in memory, so that a query need not read them from the log.
 pub const SQL_INDEX_COPIES_BYTES_MAX: usize = 64 << 20;
+/// The same for the index of a stream. Its lists of records may take as much again. It keeps the newest of both.
+pub const SQL_STREAM_INDEX_BYTES_MAX: usize = 256 << 20;
 /// Most entries in the list of running queries.
 pub const SQL_LISTED_QUERIES_MAX: usize = 1_000;
 /// Longest text of a query in that list.

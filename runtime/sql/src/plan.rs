@@ -16,6 +16,7 @@ mod joins;
 mod lateral;
 mod lineage;
 mod lists;
+mod look_ups;
 mod meanings;
 mod memberships;
 mod names;
@@ -24,6 +25,7 @@ mod outputs;
 mod planner;
 mod properties;
 mod queries;
+mod ranges;
 mod ratios;
 mod relation;
 mod review;
@@ -42,12 +44,15 @@ mod windows;
 mod writes;
 
 pub use advice::{reads_clock, table_for_parameters};
+pub use bounds::EarliestTime;
 pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, Selected, TopicFacts,
 };
 pub use expectations::FieldPath;
 pub use lineage::term_at_source;
+pub use look_ups::{Driver, LookUp};
 pub use meanings::ColumnMeanings;
+pub use ranges::TimeRange;
 pub use review::{Review, review};
 pub use sample::Sample;
 pub use types::{
@@ -88,6 +93,8 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
             if settings.page_params.is_none() {
                 plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
             }
+            ranges::add_ranges(&mut plan);
+            plan.look_ups = look_ups::find_look_ups(&plan);
             Plan::Query(plan.into())
         }
         StatementKind::Create(create) => Plan::Create(declarations::create(create, catalog, settings)?.into()),

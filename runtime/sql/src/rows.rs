@@ -34,6 +34,7 @@ pub use joins::RowJoin;
 pub(crate) use joins::bind_key;
 pub use outcome::{RowOutcome, RowOutput, RowRejection};
 pub use program::RowProgram;
+pub(crate) use routing::time_ms;
 pub use routing::{Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm};
 
 /// Each row with which a document reads a topic, with the steps after it.

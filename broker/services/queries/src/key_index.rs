@@ -1,18 +1,24 @@
 //! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions at its first
 //! use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders' ends. An index that exceeds
 //! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a value.
+//! The indexes of streams (`stream`) share the memory and the eviction of the key indexes.
 //!
 //! The principal that first needs some records pays for reading them.
 //!
 //! Not here: reading the records that an index names (`table_scan`, `lookup`).
 
+mod blocks;
 mod column;
 mod entries;
 mod file;
 mod form;
 mod index;
+mod minutes;
+mod stream;
 mod versions;
 
+use std::any::Any;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,12 +37,14 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, oneshot};
 use tokio::time::timeout;
 
 use crate::error::QueryCause;
-use crate::memory::Memory;
+use crate::memory::{Memory, Share};
 pub(crate) use entries::{KeyHash, KeyHasher, Place};
 use file::{FileScan, IndexFile};
+use form::read_routes;
 pub(crate) use form::{IndexForm, KeyForm};
 pub(crate) use index::IndexedPartition;
 use index::KeyIndex;
+pub(crate) use stream::{RecordSelection, TimeSelection};
 
 /// One read of a build.
 const READ_SIZE: ReadSize = ReadSize { records: 10_000, bytes: 1 << 20 };
@@ -64,7 +72,8 @@ struct KnownIndex {
     form: IndexForm,
     /// The name of the principal that has first used the index.
     builder: Principal,
-    index: SharedIndex,
+    /// A mutex with the type of index for the kind of its form.
+    index: Arc<dyn Any + Send + Sync>,
 }
 
 type SharedIndex = Arc<AsyncMutex<KeyIndex>>;
@@ -77,6 +86,8 @@ pub(crate) enum WantedRows<'a> {
     Keys(&'a [KeyHash]),
     /// Those with one of these values in the column of the index.
     Values(&'a [RouteValue]),
+    /// Those within a range of its time column. If it has a column too, those of them with one of these values.
+    Times(&'a RangeInclusive<i64>, Option<&'a [RouteValue]>),
 }
 
 /// What an index had at one moment.
@@ -159,7 +170,7 @@ impl KeyIndexes {
         form: &IndexForm,
         wanted: WantedRows<'_>,
     ) -> Result<Snapshot, QueryCause> {
-        let mut index = self.index_of(who, topic, form).lock_owned().await;
+        let mut index = self.index_of(who, topic, form, KeyIndex::new).lock_owned().await;
         index.follow_partitions(topic)?;
         if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
             index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
@@ -172,6 +183,10 @@ impl KeyIndexes {
                 Ok(Snapshot { places, pages: None, copies: Vec::new(), partitions: index.partitions.clone() })
             }
             WantedRows::Values(values) => self.find_values(who, topic, index, values).await,
+            WantedRows::Times(times, values) => match index.minutes.values(values, times, self.list_places_max()) {
+                Some(values) => self.find_values(who, topic, index, &values).await,
+                None => self.find_all(who, topic, index).await,
+            },
         }
     }
 
@@ -184,7 +199,8 @@ impl KeyIndexes {
     ) -> Result<Snapshot, QueryCause> {
         let values = [values, &[column::UNKNOWN]].concat();
         // A file can have any number of candidates.
-        let count = if index.file.is_some() { usize::MAX } else { index.candidate_count(&values) };
+        let is_large = index.file.is_some() || values.len() > IN_PLACE_MAX;
+        let count = if is_large { usize::MAX } else { index.candidate_count(&values) };
         let count_max = self.list_places_max();
         let name = topic.name().clone();
         match self.read(who, topic, index, count, move |it| it.rows_with(&name, &values, count_max)).await? {
@@ -249,23 +265,29 @@ impl KeyIndexes {
     }
 
     /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
-    fn index_of(&self, who: &Principal, topic: &Arc<Topic>, form: &IndexForm) -> SharedIndex {
+    fn index_of<T: Send + 'static>(
+        &self,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        form: &IndexForm,
+        new_index: fn(Share) -> T,
+    ) -> Arc<AsyncMutex<T>> {
         self.drop_deleted();
         let mut indexes = self.indexes.lock();
         let at = indexes.iter().rposition(|known| Arc::ptr_eq(&known.topic, topic) && known.form.is_for(form));
         let used = match at.map(|at| indexes.remove(at)) {
             Some(known) if known.form.has_schemas_of(form) => known,
             _ => {
-                if form.column.is_some() {
+                if form.has_column() {
                     make_room_for_column(&mut indexes, who, topic);
                 }
-                let index = Arc::new(AsyncMutex::new(KeyIndex::new(self.memory.for_index())));
+                let index = Arc::new(AsyncMutex::new(new_index(self.memory.for_index())));
                 KnownIndex { topic: topic.clone(), form: form.clone(), builder: who.without_login(), index }
             }
         };
         let index = used.index.clone();
         indexes.push(used);
-        index
+        index.downcast().expect("each kind of form has one type of index")
     }
 
     fn drop_deleted(&self) {
@@ -291,10 +313,10 @@ impl KeyIndexes {
                     index.start_again(at);
                     continue;
                 }
-                let routes = match &form.column {
-                    Some(column) => column.read(&who, &records.batch).await?,
-                    None => Vec::new(),
-                };
+                let routes = [
+                    read_routes(form.column.as_ref(), &who, &records.batch).await?,
+                    read_routes(form.time.as_ref(), &who, &records.batch).await?,
+                ];
                 index.partitions[at].reader = reader;
                 let this = self.clone();
                 let mut form = form.keys.clone();
@@ -380,7 +402,7 @@ impl PlacePages {
 
 /// Drops only an index that the same principal has built, so that none takes the columns of the others.
 fn make_room_for_column(indexes: &mut Vec<KnownIndex>, who: &Principal, topic: &Arc<Topic>) {
-    let columns = indexes.iter().enumerate().rev().filter(|(_, known)| known.form.column.is_some());
+    let columns = indexes.iter().enumerate().rev().filter(|(_, known)| known.form.has_column());
     let mut own = columns.filter(|(_, known)| Arc::ptr_eq(&known.topic, topic) && known.builder == *who);
     if let Some((oldest, _)) = own.nth(SQL_INDEXED_COLUMNS_MAX - 1) {
         indexes.remove(oldest);

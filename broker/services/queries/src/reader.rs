@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use levada_engine::{FetchError, PartitionHandle, Topic, TopicState};
+use levada_extension::{CallBatch, CallSection};
 use levada_model::{LeaderEpoch, Offset, Principal};
 use levada_processors::{ProcessorService, ReadSize, StoredRecords};
 
@@ -45,7 +46,7 @@ impl Reader {
         Ok(records)
     }
 
-    /// Moves forward over offsets that the topic's feed has read in its place. The feed stops where a tombstone may be missing.
+    /// Moves forward over offsets that the topic's feed or an index has read in its place. The feed stops where a tombstone may be missing.
     pub(crate) fn skip_to(&mut self, next: Offset) {
         if next > self.next {
             self.next = next;
@@ -67,6 +68,24 @@ impl Reader {
     pub(crate) fn is_in(&self, state: &TopicState) -> bool {
         state.partition(self.partition.index()).is_some_and(|now| Arc::ptr_eq(now, &self.partition))
     }
+}
+
+pub(crate) fn batch_bytes(batch: &CallBatch) -> usize {
+    batch.sections.iter().map(|section| section.records.len()).sum()
+}
+
+/// `is_kept` gets the offset of each record, in order.
+pub(crate) fn retain_records(batch: &mut CallBatch, is_kept: &mut dyn FnMut(Offset) -> bool) {
+    for section in &mut batch.sections {
+        let mut records = Vec::new();
+        let mut record_count = 0;
+        for record in section.read().flatten().filter(|record| is_kept(record.offset)) {
+            record.write_with([record.key, record.value], &[], &mut records);
+            record_count += 1;
+        }
+        *section = CallSection { record_count, records: records.into(), ..section.clone() };
+    }
+    batch.sections.retain(|section| section.record_count > 0);
 }
 
 fn marks(partition: &PartitionHandle) -> (LeaderEpoch, Offset) {

@@ -1,6 +1,7 @@
 //! What a condition says about the records to read: their earliest time, or their keys. The condition itself still applies.
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowKindWord};
+use levada_model::Timestamp;
 
 use super::names::NamedSource;
 use super::shape::Shape;
@@ -8,14 +9,27 @@ use super::trees;
 use crate::binder::{Scope, bind, bind_as};
 use crate::coercion::is_time_text;
 use crate::error::SqlError;
+use crate::faults::Faults;
 use crate::formats::Layout;
 use crate::limits::SQL_KEYS_MAX;
 use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
 use crate::value::Value;
 
+/// The lower limits of `ROWTIME`. They stay expressions, because a live query uses its plan at many times.
+#[derive(Clone, Debug)]
+pub struct EarliestTime(Vec<Expr>);
+
 /// For expressions that have no row.
 pub(super) struct NoColumns;
+
+impl EarliestTime {
+    /// The time for this value of `NOW()`.
+    #[must_use]
+    pub fn at(&self, now: Timestamp) -> Option<Timestamp> {
+        self.0.iter().filter_map(|limit| time_at(limit, now)).max()
+    }
+}
 
 impl Scope for NoColumns {
     fn resolve(&mut self, expr: &Expr, _: bool) -> Result<Option<(usize, Type)>, SqlError> {
@@ -30,11 +44,12 @@ impl Scope for NoColumns {
 }
 
 /// A time before which no record of a stream meets the conditions.
-pub(super) fn time_from(conditions: &[Expr], source: &NamedSource, row: &ProcessorRow, now_ms: i64) -> Option<i64> {
+pub(super) fn time_from(conditions: &[Expr], source: &NamedSource, row: &ProcessorRow) -> Option<EarliestTime> {
     if source.has_column("ROWTIME") || row.kind == RowKindWord::Table || row.timestamp.is_some() {
         return None;
     }
-    conditions.iter().filter_map(|condition| lower_bound(condition, now_ms)).max()
+    let limits: Vec<_> = conditions.iter().filter_map(lower_limit).cloned().collect();
+    (!limits.is_empty()).then_some(EarliestTime(limits))
 }
 
 /// The record keys of all rows of a table that can meet the conditions. None if the table must be scanned.
@@ -99,25 +114,23 @@ pub(super) fn record_keys(choices: &[Vec<Value<'static>>], layout: &Layout) -> R
     Ok(keys)
 }
 
-fn lower_bound(condition: &Expr, now_ms: i64) -> Option<i64> {
+fn lower_limit(condition: &Expr) -> Option<&Expr> {
     use Operator::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
-    let bound = match &condition.kind {
+    let limit: &Expr = match &condition.kind {
         ExprKind::Binary { operator: Equal | Greater | GreaterOrEqual, left, right } if is_time(left) => right,
         ExprKind::Binary { operator: Equal | Less | LessOrEqual, left, right } if is_time(right) => left,
         ExprKind::Between { value, low, is_negated: false, .. } if is_time(value) => low,
         _ => return None,
     };
-    let mut bound = (**bound).clone();
-    let replaced = trees::rewrite(&mut bound, &mut |expr, _| {
-        let is_now = matches!(&expr.kind, ExprKind::Call { name, .. } if name.is("NOW"));
-        if is_now {
-            *expr = trees::cast(Expr { kind: ExprKind::Number(now_ms.to_string()), span: expr.span }, &Type::Timestamp);
-        }
-        Ok(is_now)
-    });
-    replaced.ok()?;
-    match bind(&bound, &mut NoColumns).ok()?.constant()?.borrowed().cast(&Type::Timestamp) {
-        Ok(Value::Timestamp(ms, _)) => Some(ms),
+    bind(limit, &mut NoColumns).is_ok().then_some(limit)
+}
+
+/// None if the expression fails, so that the query reads the records and warns.
+fn time_at(limit: &Expr, now: Timestamp) -> Option<Timestamp> {
+    let bound = bind(limit, &mut NoColumns).ok()?;
+    let mut faults = Faults::new(now);
+    match bound.evaluate(&[], &mut faults).cast(&Type::Timestamp) {
+        Ok(Value::Timestamp(ms, _)) if faults.take().is_empty() => Some(Timestamp(ms)),
         _ => None,
     }
 }

@@ -5,7 +5,7 @@
 
 use levada_api::{ProcessorDocument, ProcessorStep, RowKindWord, SelectStep};
 
-use super::trees::{condition_text, conjuncts, is_constant};
+use super::trees::{condition_text, conjuncts, is_constant, rewrite};
 use crate::syntax::{Expr, ExprKind, Name, Operator, SelectItem, parse_expression, parse_select_list};
 
 /// Copies the equalities of a document's steps to the first step that has their columns.
@@ -37,7 +37,7 @@ fn copy_to_start(steps: &mut [ProcessorStep], mut terms: Vec<Expr>) {
             terms.clear();
             continue;
         };
-        terms.retain_mut(|term| rename_to_input(term, step).is_some());
+        terms.retain_mut(|term| column_mut(term).and_then(|name| rename_to_input(name, step)).is_some());
         if index > 0 {
             terms.extend(equalities(step));
         } else if !terms.is_empty() {
@@ -47,7 +47,27 @@ fn copy_to_start(steps: &mut [ProcessorStep], mut terms: Vec<Expr>) {
     }
 }
 
-fn conditions(step: &SelectStep) -> Vec<Expr> {
+/// An expression on the rows after some steps, with the names that its columns have before them. None unless the steps pass these
+/// columns unchanged.
+pub(super) fn before_steps(mut value: Expr, steps: &[ProcessorStep]) -> Option<Expr> {
+    for step in steps.iter().rev() {
+        let ProcessorStep::Select(step) = step else { return None };
+        let mut are_passed = true;
+        let renamed = rewrite(&mut value, &mut |expr, is_in_lambda| {
+            // A variable of a lambda could hide the new name.
+            if let ExprKind::Column { name, .. } = &mut expr.kind {
+                are_passed &= !is_in_lambda && rename_to_input(name, step).is_some();
+            }
+            Ok(false)
+        });
+        if renamed.is_err() || !are_passed {
+            return None;
+        }
+    }
+    Some(value)
+}
+
+pub(super) fn conditions(step: &SelectStep) -> Vec<Expr> {
     step.condition.iter().flat_map(|text| conjuncts(parse_expression(text).expect("a printed tree parses"))).collect()
 }
 
@@ -57,9 +77,8 @@ fn equalities(step: &SelectStep) -> Vec<Expr> {
     terms
 }
 
-/// Gives the column of a term the name that it has before a step. None unless the step passes that column unchanged.
-fn rename_to_input(term: &mut Expr, step: &SelectStep) -> Option<()> {
-    let name = column_mut(term)?;
+/// Gives a column the name that it has before a step. None unless the step passes that column unchanged.
+fn rename_to_input(name: &mut Name, step: &SelectStep) -> Option<()> {
     *name = input_column(name, step.columns.as_deref())?;
     Some(())
 }

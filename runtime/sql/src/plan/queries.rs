@@ -28,6 +28,7 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
     Ok(QueryPlan {
         stages,
         sources,
+        look_ups: Vec::new(),
         columns,
         open_fields,
         is_table,

@@ -174,7 +174,7 @@ impl Relation {
 }
 
 /// Whether the rows of a join's side stay without a partner.
-fn keeps_unmatched(kind: JoinKindWord, side: usize) -> bool {
+pub(super) fn keeps_unmatched(kind: JoinKindWord, side: usize) -> bool {
     matches!((kind, side), (JoinKindWord::Full, _) | (JoinKindWord::Left, 0) | (JoinKindWord::Right, 1))
 }
 

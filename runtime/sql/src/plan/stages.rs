@@ -364,7 +364,7 @@ impl Draft {
 }
 
 /// How a stage reads the JSON rows of an earlier one.
-fn stage_row(columns: &[Column], is_table: bool) -> ProcessorRow {
+pub(super) fn stage_row(columns: &[Column], is_table: bool) -> ProcessorRow {
     ProcessorRow { kind: row_kind(is_table), columns: Some(columns_text(columns, is_table)), ..ProcessorRow::default() }
 }
 

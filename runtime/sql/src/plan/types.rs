@@ -4,8 +4,11 @@ use levada_api::{ProcessorDocument, ProcessorRow, SinkSchema};
 use levada_model::{Needs, SchemaType, Timestamp};
 use serde_json::value::RawValue;
 
+use super::bounds::EarliestTime;
 use super::catalog::{Column, Declaration, FunctionDeclaration};
 use super::expectations::FieldPath;
+use super::look_ups::LookUp;
+use super::ranges::TimeRange;
 use crate::error::Span;
 use crate::once::OnceOperation;
 use crate::syntax::{ControlAction, IfExists, Name, ObjectKind, ShowKind};
@@ -250,6 +253,8 @@ pub struct QueryPlan {
     pub stages: Vec<Stage>,
     /// One for each name after `FROM` and `JOIN`.
     pub sources: Vec<QuerySource>,
+    /// The tables of which a join needs only some keys, in the order in which these keys can be collected.
+    pub look_ups: Vec<LookUp>,
     /// The columns of the result that have a name.
     pub columns: Vec<Column>,
     /// Where the result has fields that are not known before the records are read.
@@ -287,7 +292,7 @@ pub struct OpenFields {
 }
 
 /// A stored topic that a stage reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct TopicRead {
     /// Its name.
     pub topic: String,
@@ -295,6 +300,8 @@ pub struct TopicRead {
     pub is_table: bool,
     /// The index of the query's source whose bounds apply. None if the stage reads the topic for several.
     pub source: Option<usize>,
+    /// The times that the stage needs, if an index can find them.
+    pub range: Option<TimeRange>,
 }
 
 /// A stream or table that a query reads.
@@ -311,7 +318,7 @@ pub struct QuerySource {
     /// Whether the catalog has a declaration of it.
     pub is_declared: bool,
     /// No record with an earlier timestamp passes `WHERE`. Only the one stream of a bounded `SELECT` has it.
-    pub time_from: Option<i64>,
+    pub time_from: Option<EarliestTime>,
     /// No record with another key passes `WHERE`. Only the one table of a bounded or push `SELECT` has them.
     pub keys: Option<Vec<Vec<u8>>>,
     /// The undeclared fields that the query names.

@@ -88,6 +88,11 @@ impl RowJoin {
         Ok(chain.into_objects(KeyEnd::Unchanged, GroupEnd::Slots(slots)))
     }
 
+    /// The types in which the parts of the key are compared.
+    pub(crate) fn key_types(&self) -> &[Type] {
+        &self.key_types
+    }
+
     /// The columns of the joined rows.
     #[must_use]
     pub fn columns(&self) -> Columns {

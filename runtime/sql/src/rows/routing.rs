@@ -1,7 +1,8 @@
 //! The term of a `WHERE` by which records are routed: `column = value` or `column IN (…)`. Many queries that differ only in their
 //! values then share one computation of the column. Not here: the tables that find queries or rows by a value (`levada_queries`).
 //!
-//! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may.
+//! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may. The indexes also route records
+//! by the key of a join, and by a time.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,13 +14,16 @@ use levada_extension::{CallBatch, CallSection, Moment, SectionWriter};
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use super::chain::RowChain;
+use super::joins::{RowJoin, bind_key};
 use super::program::{GroupEnd, KeyEnd, Operation, Place, RowProgram, ValueEnd};
 use super::source_rows;
 use crate::binder::bind;
+use crate::calendar::DAY_MS;
+use crate::cast::expected;
 use crate::conversion::Conversion;
 use crate::expression::{Arguments, Bound, Node};
 use crate::faults::Faults;
-use crate::syntax::{Expr, ExprKind, Name, Operator, parse_expression};
+use crate::syntax::{Expr, ExprKind, List, Name, Operator, parse_expression};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -39,12 +43,23 @@ pub struct RoutingColumn(Arc<CompiledColumn>);
 struct CompiledColumn {
     row: ProcessorRow,
     text: String,
-    conversion: Option<Conversion>,
-    /// Gives each row the [text](key_text) of its value as its group.
+    purpose: Purpose,
+    /// Gives each row the text of its value as its group.
     program: RowProgram,
 }
 
-/// The hash of a value. It is the same within one process.
+/// How the values of a column are compared.
+#[derive(PartialEq)]
+enum Purpose {
+    /// By `=`.
+    Equality(Option<Conversion>),
+    /// By their order, with a time of this type.
+    Time(Option<Conversion>, Type),
+    /// By a join, in these types.
+    JoinKey(Vec<Type>),
+}
+
+/// The hash of a value, or a [time](Self::time_ms). It is the same within one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RouteValue(pub u64);
 
@@ -68,6 +83,8 @@ pub struct RoutedRecord {
     pub route: Route,
     /// The hash of the key of the row that it replaces. None in a stream, and with [`Route::All`].
     pub key: Option<u64>,
+    /// Whether its column causes a warning although it may have a value, such as a time that is probably in seconds.
+    pub is_doubtful: bool,
 }
 
 impl RoutingTerm {
@@ -100,13 +117,14 @@ impl RoutingTerm {
     /// The same condition on a column of another source. None if that column has another type.
     pub(crate) fn moved_to(&self, row: &ProcessorRow, name: Name) -> Option<Self> {
         let own = &self.column.0;
+        let Purpose::Equality(conversion) = &own.purpose else { return None };
         let column = Expr { span: name.span, kind: ExprKind::Column { source: None, name } };
         let old = bind(&parse_expression(&own.text).ok()?, &mut RowChain::of_source(&own.row).ok()?).ok()?;
         let new = bind(&column, &mut RowChain::of_source(row).ok()?).ok()?;
         if old.ty() != new.ty() {
             return None;
         }
-        Some(Self { column: RoutingColumn::new(row, &column, own.conversion.clone())?, values: self.values.clone() })
+        Some(Self { column: RoutingColumn::new(row, &column, conversion.clone())?, values: self.values.clone() })
     }
 
     fn in_condition(condition: &Expr, row: &ProcessorRow) -> Option<Self> {
@@ -133,18 +151,49 @@ impl RoutingTerm {
 impl RoutingColumn {
     fn new(row: &ProcessorRow, column: &Expr, conversion: Option<Conversion>) -> Option<Self> {
         let mut chain = RowChain::of_source(row).ok()?;
-        let mut bound = bind(column, &mut chain).ok()?;
-        if let Some(conversion) = conversion.clone() {
-            bound = Bound::new(Type::Null, Node::Convert(bound.into(), conversion), "");
-        }
-        let text = Bound::new(Type::String, Node::Call(Box::new(key_text), vec![bound]), "");
-        let group = GroupEnd::Slots(chain.compute(vec![text]));
-        let mut program = chain.into_program(KeyEnd::Unchanged, ValueEnd::Arguments(0..0), group);
+        let value = bind_converted(column, conversion.clone(), &mut chain)?;
+        let text = Bound::new(Type::String, Node::Call(Box::new(key_text), vec![value]), "");
+        Some(Self::of_program(row, column.to_string(), Purpose::Equality(conversion), grouped_by(chain, vec![text])))
+    }
+
+    /// A column that is compared with a time of this type. A value of another type has [`Route::All`].
+    pub(crate) fn of_time(row: &ProcessorRow, column: &Expr, conversion: Option<Conversion>, ty: Type) -> Option<Self> {
+        let mut chain = RowChain::of_source(row).ok()?;
+        // The digits below a millisecond are no reason to doubt a time.
+        chain.cut_parts = None;
+        let value = bind_converted(column, conversion.clone(), &mut chain)?;
+        let purpose = Purpose::Time(conversion, ty.clone());
+        let ms = Node::Call(
+            Box::new(move |arguments| time_ms(&arguments.some(0)?, &ty).map(Value::Int).ok_or(expected(&ty))),
+            vec![value],
+        );
+        let program = grouped_by(chain, vec![Bound::new(Type::BigInt, ms, "")]);
+        Some(Self::of_program(row, column.to_string(), purpose, program))
+    }
+
+    /// The key of a join that compares these parts in these types. Two partners have the same route.
+    pub(crate) fn of_join_key(row: &ProcessorRow, parts: &[Expr], types: &[Type]) -> Option<Self> {
+        let mut chain = RowChain::of_source(row).ok()?;
+        let values = parts.iter().zip(types).map(|(part, ty)| bind_key(part, ty, &mut chain).ok());
+        let values = values.collect::<Option<_>>()?;
+        let purpose = Purpose::JoinKey(types.to_vec());
+        Some(Self::of_program(row, List(parts).to_string(), purpose, grouped_by(chain, values)))
+    }
+
+    /// The same for the table that a stream looks up. A tombstone has the route of its key.
+    pub(crate) fn of_table_key(row: &ProcessorRow, join: &RowJoin) -> Option<Self> {
+        let mut chain = RowChain::of_source(row).ok()?;
+        chain.items.clear();
+        let purpose = Purpose::JoinKey(join.key_types().to_vec());
+        Some(Self::of_program(row, "record key".to_owned(), purpose, join.end_side(true, chain).ok()?))
+    }
+
+    fn of_program(row: &ProcessorRow, text: String, purpose: Purpose, mut program: RowProgram) -> Self {
         if !needs_value(&program) {
             program.reader.value = None;
             program.reader.time = None;
         }
-        Some(Self(Arc::new(CompiledColumn { row: row.clone(), text: column.to_string(), conversion, program })))
+        Self(Arc::new(CompiledColumn { row: row.clone(), text, purpose, program }))
     }
 
     /// How the records of its source are read.
@@ -173,13 +222,18 @@ impl RoutingColumn {
         let outcome = outcome.ok().filter(|outcome| !outcome.is_too_large)?;
         let routes = outcome.outputs.iter().map(|output| {
             let offset = output.offset;
+            let is_doubtful = outcome.faults.iter().any(|fault| fault.offsets.binary_search(&offset).is_ok());
             let route = match &output.group {
+                Some(text) if matches!(self.0.purpose, Purpose::Time(..)) => {
+                    RouteValue::of_time(text).map_or(Route::All, Route::Value)
+                }
                 Some(text) => Route::Value(RouteValue(hash(text))),
-                None if outcome.faults.iter().any(|fault| fault.offsets.binary_search(&offset).is_ok()) => Route::All,
+                None if is_doubtful => Route::All,
                 None => Route::Nobody,
             };
             let has_key = program.reader.is_table && route != Route::All;
-            RoutedRecord { offset, route, key: if has_key { output.record.key.as_deref().map(hash) } else { None } }
+            let key = if has_key { output.record.key.as_deref().map(hash) } else { None };
+            RoutedRecord { offset, route, key, is_doubtful }
         });
         Some(routes.collect())
     }
@@ -187,7 +241,7 @@ impl RoutingColumn {
 
 impl PartialEq for RoutingColumn {
     fn eq(&self, Self(other): &Self) -> bool {
-        self.0.text == other.text && self.0.conversion == other.conversion && self.0.row == other.row
+        self.0.text == other.text && self.0.purpose == other.purpose && self.0.row == other.row
     }
 }
 
@@ -211,12 +265,52 @@ impl fmt::Debug for RoutingColumn {
     }
 }
 
+impl RoutedRecord {
+    /// The route for a query that must not lose the warning about a doubtful value.
+    #[must_use]
+    pub fn sure_route(&self) -> Route {
+        if self.is_doubtful { Route::All } else { self.route }
+    }
+}
+
 impl RouteValue {
+    /// The milliseconds, if its column is that of a [`TimeRange`](crate::plan::TimeRange).
+    #[must_use]
+    pub fn time_ms(self) -> i64 {
+        self.0.cast_signed()
+    }
+
+    fn of_time(ms: &[u8]) -> Option<Self> {
+        Some(Self(str::from_utf8(ms).ok()?.parse::<i64>().ok()?.cast_unsigned()))
+    }
+
     fn of(value: Value<'_>) -> Self {
         let mut text = Vec::new();
         value.write_key(&mut text);
         Self(hash(&text))
     }
+}
+
+/// The milliseconds of a time, if it has this type.
+pub(crate) fn time_ms(time: &Value<'_>, ty: &Type) -> Option<i64> {
+    match (time, ty) {
+        (Value::Timestamp(ms, _), Type::Timestamp) | (Value::Int(ms), Type::BigInt) => Some(*ms),
+        (Value::Date(days, _), Type::Date) => Some(i64::from(*days) * DAY_MS),
+        _ => None,
+    }
+}
+
+fn bind_converted(column: &Expr, conversion: Option<Conversion>, chain: &mut RowChain) -> Option<Bound> {
+    let bound = bind(column, chain).ok()?;
+    Some(match conversion {
+        Some(conversion) => Bound::new(Type::Null, Node::Convert(bound.into(), conversion), ""),
+        None => bound,
+    })
+}
+
+fn grouped_by(mut chain: RowChain, values: Vec<Bound>) -> RowProgram {
+    let group = GroupEnd::Slots(chain.compute(values));
+    chain.into_program(KeyEnd::Unchanged, ValueEnd::Arguments(0..0), group)
 }
 
 /// A header of a table's row can change, and only the whole record says whether it replaces the row.

@@ -165,7 +165,9 @@ fn conditions_narrow_what_is_read_only_where_that_loses_no_row() {
         ("payments WHERE ROWTIME > 5", None),
         ("customers WHERE ROWTIME > 5", None),
     ] {
-        assert_eq!(query(&format!("SELECT * FROM {source}")).sources[0].time_from, time_from, "{source}");
+        let plan = query(&format!("SELECT * FROM {source}"));
+        let found = plan.sources[0].time_from.as_ref().and_then(|time| time.at(plan.now));
+        assert_eq!(found.map(|time| time.0), time_from, "{source}");
     }
     for (source, keys) in [
         ("customers WHERE id IN ('b', 'a', 'b', NULL) AND name = 'x'", Some("a b")),

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::router::{Router, SubscriptionId};
 use super::tail::{FedRead, Positions, Tail};
 use super::{Feed, SUBSCRIPTIONS_MIN, State};
+use crate::reader::batch_bytes;
 
 /// A viewer changes so many of its keys at once, and then lets the others use the feed.
 const KEYS_AT_ONCE: usize = 1 << 10;
@@ -163,7 +164,7 @@ impl FeedSubscription {
             }
             None => add_whole_reads(tail, partition, offsets, size, &mut batch)?,
         };
-        self.count(batch.record_count() as u64, bytes_of(&batch));
+        self.count(batch.record_count() as u64, batch_bytes(&batch));
         Some((batch, next))
     }
 
@@ -245,7 +246,7 @@ fn add_whole_reads(
     for read in tail.reads_from(partition, next)? {
         let is_within = read.fetched().from == next && read.fetched().next_offset <= offsets.end;
         let Some(mut more) = read.batch(batch.moment) else { break };
-        bytes += bytes_of(&more);
+        bytes += batch_bytes(&more);
         if !is_within || records >= size.records || bytes > size.bytes {
             break;
         }
@@ -254,8 +255,4 @@ fn add_whole_reads(
         next = read.fetched().next_offset;
     }
     (next > offsets.start).then_some(next)
-}
-
-fn bytes_of(batch: &CallBatch) -> usize {
-    batch.sections.iter().map(|section| section.records.len()).sum()
 }

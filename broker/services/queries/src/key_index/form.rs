@@ -1,22 +1,35 @@
 //! The form in which an index knows the keys of a topic: decoded, so that all versions of a schema give one key, or as stored.
-//! An index may also have a column.
+//! An index may also have a column, and a time column.
 
 use std::borrow::Cow;
 
 use levada_engine::{Decoder, EngineHandle, Topic};
-use levada_extension::CallRecord;
-use levada_model::RecordPart;
+use levada_extension::{CallBatch, CallRecord};
+use levada_model::{ClusterError, Principal, RecordPart};
 use levada_processors::RouteReader;
-use levada_sql::RoutingColumn;
+use levada_sql::{RoutedRecord, RoutingColumn};
 
 /// What tells the indexes of one topic apart.
 #[derive(Clone)]
 pub(crate) struct IndexForm {
+    pub(super) kind: IndexKind,
     pub(crate) keys: KeyForm,
     /// The column that it indexes besides the keys.
     pub(super) column: Option<RouteReader>,
-    /// The schemas with which that column is read.
+    /// The column of which it finds ranges.
+    pub(super) time: Option<RouteReader>,
+    /// The schemas with which these columns are read.
     values: Option<Decoder>,
+}
+
+/// Which records of its topic an index finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IndexKind {
+    /// The last one of each key.
+    Rows,
+    Stream,
+    /// All records of a table, by their keys.
+    Versions,
 }
 
 /// The default is the stored form.
@@ -25,17 +38,30 @@ pub(crate) struct KeyForm(Option<Decoder>);
 
 impl IndexForm {
     pub(crate) fn of_keys(keys: KeyForm) -> Self {
-        Self { keys, column: None, values: None }
+        Self { kind: IndexKind::Rows, keys, column: None, time: None, values: None }
     }
 
-    pub(crate) fn with_column(engine: &EngineHandle, topic: &Topic, keys: KeyForm, column: &RoutingColumn) -> Self {
+    pub(crate) fn with_columns(
+        engine: &EngineHandle,
+        topic: &Topic,
+        keys: KeyForm,
+        column: Option<&RoutingColumn>,
+        time: Option<&RoutingColumn>,
+    ) -> Self {
         let values = engine.schemas().decoder(topic.name(), topic.state().config.schema_decode);
-        Self { keys, column: Some(RouteReader::new(engine, topic.name(), column)), values }
+        let [column, time] = [column, time].map(|column| Some(RouteReader::new(engine, topic.name(), column?)));
+        Self { kind: IndexKind::Rows, keys, column, time, values }
+    }
+
+    pub(super) fn has_column(&self) -> bool {
+        self.column.is_some() || self.time.is_some()
     }
 
     /// Whether both are for the same index. Its schemas may have changed.
     pub(super) fn is_for(&self, other: &Self) -> bool {
-        self.keys.decodes() == other.keys.decodes()
+        self.kind == other.kind
+            && self.keys.decodes() == other.keys.decodes()
+            && self.time.as_ref().map(RouteReader::column) == other.time.as_ref().map(RouteReader::column)
             && self.column.as_ref().map(RouteReader::column) == other.column.as_ref().map(RouteReader::column)
     }
 
@@ -71,6 +97,16 @@ impl KeyForm {
             _ => stored.into(),
         }
     }
+}
+
+/// None without a column.
+pub(super) async fn read_routes(
+    column: Option<&RouteReader>,
+    who: &Principal,
+    batch: &CallBatch,
+) -> Result<Option<Vec<RoutedRecord>>, ClusterError> {
+    let Some(column) = column else { return Ok(None) };
+    column.read(who, batch).await.map(Some)
 }
 
 fn are_same(own: Option<&Decoder>, other: Option<&Decoder>, part: RecordPart) -> bool {

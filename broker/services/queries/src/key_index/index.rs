@@ -14,12 +14,15 @@ use super::column::Candidates;
 use super::entries::{Entries, KeyHash, KeyHasher, Place};
 use super::file::IndexFile;
 use super::form::KeyForm;
+use super::minutes::Minutes;
 use super::versions::{Pass, Span, View};
 use crate::memory::Share;
 use crate::reader::Reader;
 
 /// The copies of records take at most this part (1/N) of an index's memory.
 const COPIES_PART: usize = 4;
+/// The same for its minutes, which never move to the file.
+const MINUTES_PART: usize = 16;
 
 /// The places of rows, or else copies of their records.
 type FoundRows = (Vec<Place>, Vec<CallSection>);
@@ -29,6 +32,7 @@ pub(super) struct KeyIndex {
     pub(super) entries: Entries,
     /// The same for its column. Without a column, there are none.
     pub(super) candidates: Candidates,
+    pub(super) minutes: Minutes,
     pub(super) file: Option<IndexFile>,
     pub(super) partitions: Vec<IndexedPartition>,
     pub(super) share: Share,
@@ -52,6 +56,7 @@ impl KeyIndex {
         Self {
             entries: Entries::default(),
             candidates,
+            minutes: Minutes::new(share.bytes_max() / MINUTES_PART),
             file: None,
             partitions: Vec::new(),
             share,
@@ -60,7 +65,7 @@ impl KeyIndex {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.unwritten_bytes() + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
+        self.unwritten_bytes() + self.minutes.memory_bytes() + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
     }
 
     /// The memory that a move to the file would free.
@@ -97,12 +102,12 @@ impl KeyIndex {
         self.must_sweep_entries() || self.candidates.has_doubled()
     }
 
-    /// With a column, `routes` has one for each record.
+    /// `routes` are those of the column and of the time column, if the index has them.
     pub(super) fn add(
         &mut self,
         at: usize,
         records: &StoredRecords,
-        routes: &[RoutedRecord],
+        routes: &[Option<Vec<RoutedRecord>>; 2],
         form: &mut KeyForm,
         hasher: &KeyHasher,
     ) {
@@ -122,9 +127,11 @@ impl KeyIndex {
                 continue;
             };
             self.entries.insert(key, &record);
-            if let Some(routed) = routes.get(index) {
+            let [value, time] = routes.each_ref().map(|routes| routes.as_ref()?.get(index));
+            let value = value.map(|value| value.route);
+            if let Some(route) = time.map(|time| self.minutes.add(value, time)).or(value) {
                 let place = Place { key, partition: record.partition, offset: record.offset };
-                self.candidates.insert(routed.route, place, &record);
+                self.candidates.insert(route, place, &record);
             }
         }
     }

@@ -4,17 +4,20 @@
 //! a table's current rows. `start` makes the parts, and `rounds` decides how far each round reads them.
 
 mod key_filter;
+mod look_ups;
 mod rounds;
 mod start;
 mod subscriptions;
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Principal, Timestamp};
 use levada_processors::{InputRole, ReadSize, WriterLag};
+use levada_sql::plan::LookUp;
 use levada_streams::RoundClock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -24,7 +27,9 @@ use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::FeedSubscription;
+use crate::key_index::{RecordSelection, TimeSelection};
 use crate::lines::Permissions;
+use crate::reader::batch_bytes;
 use crate::service::QueryService;
 
 pub(super) use key_filter::KeyFilter;
@@ -41,6 +46,8 @@ pub(super) struct Sources {
     sources: Vec<Source>,
     /// The first ones are those of the earlier rounds.
     pub(super) parts: Vec<Part>,
+    /// By part: the records that were read for a look-up, and that their stage has not taken.
+    ahead: BTreeMap<usize, VecDeque<CallBatch>>,
     /// The rounds. The sources of this clock are the parts.
     pub(super) clock: RoundClock<Instant>,
     /// Notified by the subscriptions, and by the topics whose logs the query watches itself.
@@ -84,6 +91,11 @@ pub(super) struct Source {
     pub(super) role: InputRole,
     pub(super) topic: Arc<Topic>,
     pub(super) begin: Begin,
+    /// After the round of a bounded query, a table that was looked up has all keys of the look-up here, also the missing ones.
+    pub(super) selection: RowSelection,
+    pub(super) times: Option<TimeSelection>,
+    /// Both for the index of a stream, once the source is open.
+    pub(super) indexed: Option<Arc<RecordSelection>>,
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
     /// Only a push query has one.
@@ -99,7 +111,9 @@ pub(super) enum Begin {
     /// A stream, without the records before a time.
     Stream(StartPosition, Option<Timestamp>),
     /// Current rows of a table.
-    CurrentRows(RowSelection),
+    CurrentRows,
+    /// The same, as soon as a join knows which keys it [looks up](Sources::look_up).
+    LookedUpRows,
     /// All records of the table of a stream-table join.
     History,
 }
@@ -111,6 +125,8 @@ pub(super) struct Part {
 }
 
 enum PartKind {
+    /// It waits for the keys of a look-up.
+    AwaitedScan,
     /// None when it has ended.
     Scan(Option<Box<TableScan>>),
     Partition(PartitionPart),
@@ -131,6 +147,7 @@ impl Sources {
             options,
             sources,
             parts: Vec::new(),
+            ahead: BTreeMap::new(),
             clock,
             woken,
             must_reach_ends: true,
@@ -144,6 +161,10 @@ impl Sources {
 
     fn partitions(&self) -> impl Iterator<Item = (&Source, &PartitionPart)> {
         self.parts.iter().filter_map(|part| Some((&self.sources[part.source], part.partition()?)))
+    }
+
+    pub(super) fn principal(&self) -> &Principal {
+        &self.permissions.who
     }
 
     pub(super) fn source_of(&self, part: usize) -> &Source {
@@ -166,9 +187,17 @@ impl Sources {
 
     /// The next records of a part in this round, perhaps none of them; none at its end. After an error it may be called again.
     pub(super) async fn read(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
+        match self.ahead.get_mut(&part).and_then(VecDeque::pop_front) {
+            Some(batch) => Ok(Some(batch)),
+            None => self.read_stored(part, size).await,
+        }
+    }
+
+    async fn read_stored(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
         let Part { source, kind } = &mut self.parts[part];
         let source = &self.sources[*source];
         let mut batch = match kind {
+            PartKind::AwaitedScan => unreachable!("a look-up comes before the work of its join"),
             PartKind::Scan(None) => None,
             PartKind::Scan(Some(scan)) => {
                 let batch = scan.read(&self.service, size).await?;
@@ -189,7 +218,12 @@ impl Sources {
                 return Ok(Some(batch));
             }
             PartKind::Partition(part) => {
-                let records = part.reader.read(&self.service.processors, &self.permissions.who, part.end, size).await?;
+                let QueryService { indexes, processors, .. } = &*self.service;
+                let who = &self.permissions.who;
+                let records = match &source.indexed {
+                    Some(selection) => indexes.read_selected(who, selection, &mut part.reader, part.end, size).await?,
+                    None => part.reader.read(processors, who, part.end, size).await?,
+                };
                 part.check(!matches!(source.begin, Begin::Stream(..)))?;
                 self.lost += records.damaged + records.removed;
                 Some(records.batch)
@@ -216,6 +250,7 @@ impl Sources {
     pub(super) fn lag(&self) -> u64 {
         let parts = self.parts.iter().filter(|part| self.sources[part.source].role != InputRole::Copy);
         let lags = parts.map(|Part { source, kind }| match kind {
+            PartKind::AwaitedScan => 0,
             PartKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
             // The feed of the topic does not wake the query when it passes the later offsets.
             PartKind::Partition(part) if part.fed_end.is_some() && self.is_routed(*source) => {
@@ -235,7 +270,8 @@ impl Sources {
             _ => size_of::<Part>(),
         });
         let subscriptions = self.sources.iter().filter_map(|source| source.subscription.as_ref());
-        scans.chain(subscriptions.map(FeedSubscription::memory_bytes)).sum()
+        let ahead = self.ahead.values().flatten().map(batch_bytes);
+        scans.chain(ahead).chain(subscriptions.map(FeedSubscription::memory_bytes)).sum()
     }
 
     /// Each with its cause.
@@ -254,10 +290,17 @@ impl Sources {
     }
 }
 
+impl Source {
+    pub(super) fn is_table_of(&self, look_up: &LookUp) -> bool {
+        self.stage == look_up.stage && self.topic.name().as_str() == look_up.topic
+    }
+}
+
 impl Part {
     /// Whether the round has records for it.
     pub(super) fn has_more(&self) -> bool {
         match &self.kind {
+            PartKind::AwaitedScan => true,
             PartKind::Scan(scan) => scan.is_some(),
             PartKind::Partition(part) => part.reader.next < part.end,
         }

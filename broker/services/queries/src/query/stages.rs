@@ -1,5 +1,7 @@
 //! The stages of a query, connected in memory. The last stage pulls: a stage works only when a later one needs its records.
 
+mod look_ups;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +23,12 @@ use super::once::OnceStage;
 use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceOptions, Sources, can_route};
 use super::table_scan::RowSelection;
 use crate::error::QueryCause;
+use crate::key_index::TimeSelection;
 use crate::lines::Permissions;
 use crate::prepared::PreparedQuery;
 use crate::run::Progress;
 use crate::service::QueryService;
+use look_ups::LookUps;
 
 /// The waits before a read is tried again.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
@@ -40,6 +44,7 @@ pub(super) struct Stages {
     service: Arc<QueryService>,
     stages: Vec<Stage>,
     pub(super) sources: Sources,
+    look_ups: LookUps,
     omissions: Omissions,
     /// All that the query reads.
     topics: Arc<[TopicName]>,
@@ -154,13 +159,18 @@ impl Stages {
                 let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
                 let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
-                    let begin =
-                        if gives_history { Begin::History } else { begin(plan, planned, source, role, term.as_ref()) };
+                    let (begin, selection, times) = match gives_history {
+                        true => (Begin::History, RowSelection::All, None),
+                        false => begin(plan, stage, source, role, term.as_ref(), now),
+                    };
                     sources.push(Source {
                         stage,
                         role,
                         topic: topic.clone(),
                         begin,
+                        selection,
+                        times,
+                        indexed: None,
                         reads_stored_keys,
                         subscription: plan
                             .is_push
@@ -188,8 +198,10 @@ impl Stages {
             wait: *wait,
             delay: Duration::from_millis(delays.max().unwrap_or(0)),
         };
+        let look_ups = plan.look_ups.iter().filter(|look_up| !stages[look_up.stage].gives_history);
         Ok(Self {
             service: service.clone(),
+            look_ups: LookUps::new(look_ups.cloned().collect()),
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
             omissions: Omissions::new(service, permissions.clone(), plan.is_push, selectors(permissions, specs, terms)),
@@ -248,10 +260,23 @@ impl Stages {
     }
 
     async fn try_next_rows(&mut self) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
-        // The stage that works, and the input of the later stage that waits for it.
-        let mut stage = self.stages.len() - 1;
+        if self.look_ups.are_done() {
+            return self.pull(self.stages.len() - 1).await;
+        }
+        Box::pin(self.advance_look_up()).await?;
+        Ok(Some(Vec::new()))
+    }
+
+    /// As [`next_rows`](Self::next_rows), for any stage.
+    async fn pull(&mut self, mut stage: usize) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
+        // The input of the later stage that waits for the stage that works.
         let mut waiting = None;
         let records = loop {
+            if waiting.is_some()
+                && let Some(records) = self.look_ups.take_results(stage)
+            {
+                break Some(records);
+            }
             match self.stages[stage].run.advance().await? {
                 RunStep::Gave(records) => break Some(records),
                 RunStep::Ended => break None,
@@ -266,6 +291,10 @@ impl Stages {
                     }
                     Origin::Part(part) => {
                         let batch = self.sources.read(part, self.read_size(stage, records)).await?;
+                        // An index can exclude records for a long time, and the client should see that progress.
+                        if !self.is_push && batch.as_ref().is_some_and(|batch| batch.sections.is_empty()) {
+                            return Ok(Some(Vec::new()));
+                        }
                         if let Run::Document(run) = &mut self.stages[stage].run {
                             run.push(input, batch);
                         }
@@ -329,7 +358,9 @@ impl Stages {
     pub(super) fn memory_bytes(&self) -> usize {
         let copies = self.stages.iter().flat_map(|stage| &stage.copies).flat_map(|batch| &batch.sections);
         let runs = self.stages.iter().map(|stage| stage.run.memory_bytes());
-        self.sources.memory_bytes() + runs.chain(copies.map(|section| section.records.len())).sum::<usize>()
+        self.sources.memory_bytes()
+            + self.look_ups.memory_bytes()
+            + runs.chain(copies.map(|section| section.records.len())).sum::<usize>()
     }
 
     /// What to do if the query needs too much memory.
@@ -429,29 +460,33 @@ pub(super) fn history_topics(plan: &QueryPlan) -> Vec<&String> {
     topics
 }
 
-/// What an input of a stage gives first.
+/// What an input of a stage gives first, and the rows and times that an index selects there.
 fn begin(
     plan: &QueryPlan,
-    stage: &plan::Stage,
+    stage: usize,
     source: &SourceSpec,
     role: InputRole,
     term: Option<&RoutingTerm>,
-) -> Begin {
-    let read = stage.reads.iter().find(|read| read.topic == source.topic.as_str());
+    now: Timestamp,
+) -> (Begin, RowSelection, Option<TimeSelection>) {
+    let read = plan.stages[stage].reads.iter().find(|read| read.topic == source.topic.as_str());
     let bounds = read.and_then(|read| plan.sources.get(read.source?));
-    match role {
-        InputRole::Right | InputRole::Copy => Begin::History,
-        InputRole::All if read.is_some_and(|read| read.is_table) => {
-            Begin::CurrentRows(match (bounds.and_then(|it| it.keys.clone()), term) {
-                (Some(keys), _) => RowSelection::Keys(keys),
-                (None, Some(term)) => RowSelection::Term(term.clone()),
-                (None, None) => RowSelection::All,
-            })
-        }
+    let begin = match role {
+        InputRole::Right | InputRole::Copy => return (Begin::History, RowSelection::All, None),
+        InputRole::All if plan.look_ups.iter().any(|look_up| look_up.stage == stage) => Begin::LookedUpRows,
+        InputRole::All if read.is_some_and(|read| read.is_table) => Begin::CurrentRows,
         InputRole::All | InputRole::Left => {
-            Begin::Stream(source.start, bounds.and_then(|it| it.time_from).map(Timestamp))
+            Begin::Stream(source.start, bounds.and_then(|it| it.time_from.as_ref()?.at(now)))
         }
-    }
+    };
+    let selection = match (bounds.and_then(|it| it.keys.clone()), term) {
+        _ if plan.is_push && matches!(begin, Begin::Stream(..)) => RowSelection::All,
+        (Some(keys), _) => RowSelection::Keys(keys),
+        (None, Some(term)) => RowSelection::Term(term.clone()),
+        (None, None) => RowSelection::All,
+    };
+    let range = read.and_then(|read| read.range.as_ref());
+    (begin, selection, range.map(|range| TimeSelection { column: range.column.clone(), range: range.at(now) }))
 }
 
 /// The results of a stage, for the next one. A stage that gives each row of a table once needs no tombstones.

@@ -6,17 +6,20 @@ use std::sync::Arc;
 use levada_engine::Topic;
 use levada_extension::{CallBatch, CallSection, SectionWriter};
 use levada_model::Principal;
+use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 use levada_processors::ReadSize;
 use levada_sql::RoutingTerm;
 
 use crate::error::QueryCause;
-use crate::key_index::{IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, WantedRows};
+use crate::key_index::{
+    IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, TimeSelection, WantedRows,
+};
 use crate::service::QueryService;
 
 /// Two records that are further apart get a read each.
 const GAP_OFFSETS_MAX: u64 = 256;
 
-/// The rows of a table that can pass the `WHERE` of a query.
+/// The rows of a source that can pass the `WHERE` of a query, or that its join looks up.
 pub(super) enum RowSelection {
     All,
     Keys(Vec<Vec<u8>>),
@@ -41,6 +44,12 @@ pub(super) struct TableScan {
     has_missed_rows: bool,
 }
 
+impl RowSelection {
+    pub(super) fn term(&self) -> Option<&RoutingTerm> {
+        if let Self::Term(term) = self { Some(term) } else { None }
+    }
+}
+
 impl TableScan {
     /// Also returns the positions after its records.
     pub(super) async fn new(
@@ -49,17 +58,25 @@ impl TableScan {
         topic: &Arc<Topic>,
         form: KeyForm,
         selection: &RowSelection,
+        times: Option<&TimeSelection>,
         is_bounded: bool,
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
         let hashes: Vec<_>;
         let (form, wanted) = match selection {
+            _ if let Some(TimeSelection { column: time, range }) = times => {
+                let (column, values) = selection.term().map(|term| (&term.column, &term.values[..])).unzip();
+                (
+                    IndexForm::with_columns(&service.engine, topic, form, column, Some(time)),
+                    WantedRows::Times(range, values),
+                )
+            }
             RowSelection::All => (IndexForm::of_keys(form), WantedRows::All),
             RowSelection::Keys(keys) => {
                 hashes = keys.iter().map(|key| service.indexes.hasher.hash(key)).collect();
                 (IndexForm::of_keys(form), WantedRows::Keys(&hashes))
             }
             RowSelection::Term(RoutingTerm { column, values }) => {
-                (IndexForm::with_column(&service.engine, topic, form, column), WantedRows::Values(values))
+                (IndexForm::with_columns(&service.engine, topic, form, Some(column), None), WantedRows::Values(values))
             }
         };
         let Snapshot { places, pages, copies, partitions } = service.indexes.find(who, topic, &form, wanted).await?;
@@ -126,7 +143,8 @@ impl TableScan {
             }
             last = place.offset;
         }
-        let size = ReadSize { records: size.records.min((last.0 - first.offset.0 + 1) as usize), ..size };
+        // The records between the places do not count for the size, because each read takes whole batches anyway.
+        let size = ReadSize { records: MODULE_CALL_RECORDS_MAX.min((last.0 - first.offset.0 + 1) as usize), ..size };
         let stored = service
             .processors
             .read_stored(&self.who, &self.topic, &partition, first.offset..last.advance(1), size)

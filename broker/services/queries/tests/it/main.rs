@@ -6,6 +6,7 @@ mod support;
 mod bounded;
 mod cold;
 mod dry_runs;
+mod indexes;
 mod key_index;
 mod key_index_files;
 mod limits;

@@ -190,6 +190,7 @@ impl Select<'_> {
             topic: declaration.topic.clone(),
             is_table: declaration.is_table(),
             source: Some(stored.index),
+            range: None,
         };
         let scan = Scan { name: declaration.name.clone(), row, read, needs_history: false };
         let shape = Shape::of_declaration(declaration, source.span)?;
@@ -203,8 +204,7 @@ impl Select<'_> {
         let (Operation::Scan(scan), Mode::Bounded | Mode::Push) = (&rows.operation, planner.mode) else { return };
         let source = &mut planner.sources.borrow_mut()[scan.read.source.expect("it is read for one source")];
         if planner.mode == Mode::Bounded {
-            source.time_from =
-                bounds::time_from(&self.conditions, &self.names.sources[0], &scan.row, planner.settings.now_ms);
+            source.time_from = bounds::time_from(&self.conditions, &self.names.sources[0], &scan.row);
         }
         source.keys = bounds::looked_up_keys(&self.conditions, &rows.shape, &scan.row);
     }

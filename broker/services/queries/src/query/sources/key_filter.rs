@@ -2,10 +2,12 @@
 //! a warning only to the viewers of its own key, whether they are routed or not.
 
 use levada_engine::EngineHandle;
-use levada_extension::{CallBatch, CallSection};
+use levada_extension::CallBatch;
 use levada_model::{Principal, TopicName};
 use levada_processors::RouteReader;
 use levada_sql::{Route, RouteValue, RoutedRecord, RoutingTerm};
+
+use crate::reader::retain_records;
 
 /// A routing term whose column is not in the value.
 pub(in crate::query) struct KeyFilter {
@@ -30,16 +32,7 @@ impl KeyFilter {
             return;
         }
         let mut routes = routes.iter();
-        for section in &mut batch.sections {
-            let mut records = Vec::new();
-            let mut record_count = 0;
-            for (record, _) in section.read().flatten().zip(&mut routes).filter(|(_, route)| self.keeps(route)) {
-                record.write_with([record.key, record.value], &[], &mut records);
-                record_count += 1;
-            }
-            *section = CallSection { record_count, records: records.into(), ..section.clone() };
-        }
-        batch.sections.retain(|section| section.record_count > 0);
+        retain_records(batch, &mut |_| routes.next().is_some_and(|record| self.keeps(record)));
     }
 
     fn keeps(&self, record: &RoutedRecord) -> bool {

@@ -128,7 +128,7 @@ impl Sources {
                 continue;
             };
             // The first round reads only the scan, which has all records before the part's position.
-            let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows(_));
+            let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows);
             if selection.includes(source.is_joined_table()) && !is_scanned {
                 part.note_end(self.must_reach_ends)?;
             }

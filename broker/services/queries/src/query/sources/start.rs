@@ -7,7 +7,7 @@ use levada_model::Timestamp;
 
 use super::{Begin, Part, PartKind, QueryKind, Source, Sources};
 use crate::error::QueryCause;
-use crate::key_index::KeyForm;
+use crate::key_index::{KeyForm, RecordSelection};
 use crate::query::cursor;
 use crate::query::partition_part::PartitionPart;
 use crate::query::table_scan::{RowSelection, TableScan};
@@ -31,44 +31,57 @@ impl Sources {
 
     /// Gives a source its parts. If it has them, adds those of new partitions.
     pub(super) async fn open_source(&mut self, index: usize) -> Result<(), QueryCause> {
-        let Source { topic, begin, is_open, reads_stored_keys, .. } = &self.sources[index];
+        let Source { topic, begin, is_open, selection, times, .. } = &self.sources[index];
         if topic.is_deleted() {
             return Err(FetchError::NotFound(topic.name().clone()).into());
         }
         let readers = match begin {
-            Begin::Stream(start, time) if !is_open => self.stream_readers(topic, *start, *time).await?,
-            Begin::CurrentRows(selection) if !is_open => {
-                let is_bounded = self.options.kind == QueryKind::Bounded;
-                let form =
-                    if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
-                let (scan, partitions) =
-                    TableScan::new(&self.service, &self.permissions.who, topic, form, selection, is_bounded).await?;
-                self.parts.push(Part { source: index, kind: PartKind::Scan(Some(Box::new(scan))) });
-                if !matches!(selection, RowSelection::Keys(_)) {
-                    self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
-                }
-                self.lost += partitions.iter().map(|partition| partition.lost).sum::<u64>();
-                if is_bounded {
-                    Vec::new()
-                } else {
-                    // They read the changes after the scan.
-                    partitions.into_iter().map(|partition| partition.reader).collect()
-                }
+            Begin::Stream(start, time) if !is_open => {
+                let readers = self.stream_readers(topic, *start, *time).await?;
+                self.sources[index].indexed =
+                    RecordSelection::of_stream(&self.service.engine, topic, selection.term(), times.as_ref());
+                readers
+            }
+            Begin::CurrentRows if !is_open => {
+                let (kind, readers) = self.open_scan(index).await?;
+                self.parts.push(Part { source: index, kind });
+                readers
+            }
+            Begin::LookedUpRows if !is_open => {
+                self.parts.push(Part { source: index, kind: PartKind::AwaitedScan });
+                Vec::new()
             }
             // The scan is all that a bounded query reads of a table.
-            Begin::CurrentRows(_) if self.options.kind == QueryKind::Bounded => Vec::new(),
-            Begin::Stream(..) | Begin::CurrentRows(_) | Begin::History => {
+            Begin::CurrentRows | Begin::LookedUpRows if self.options.kind == QueryKind::Bounded => Vec::new(),
+            Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows | Begin::History => {
                 let new = self.new_partitions(index);
                 refresh_marks(&new).await?;
                 new.iter().map(|partition| Reader::new(topic, partition, partition.log_start())).collect()
             }
         };
-        // A push query stays for long, and its selection can be large.
-        if let Begin::CurrentRows(selection) = &mut self.sources[index].begin {
-            *selection = RowSelection::All;
-        }
         self.add_readers(index, readers);
         Ok(())
+    }
+
+    /// The scan of a table. For a push query, also the readers of the changes after it.
+    pub(super) async fn open_scan(&mut self, index: usize) -> Result<(PartKind, Vec<Reader>), QueryCause> {
+        let Source { topic, selection, times, reads_stored_keys, .. } = &mut self.sources[index];
+        let who = &self.permissions.who;
+        let is_bounded = self.options.kind == QueryKind::Bounded;
+        let form = if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
+        let (scan, partitions) =
+            TableScan::new(&self.service, who, topic, form, selection, times.as_ref(), is_bounded).await?;
+        if !matches!(selection, RowSelection::Keys(_)) {
+            self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
+        }
+        self.lost += partitions.iter().map(|partition| partition.lost).sum::<u64>();
+        let mut readers = Vec::new();
+        if !is_bounded {
+            // A push query stays for long, and its selection can be large.
+            *selection = RowSelection::All;
+            readers.extend(partitions.into_iter().map(|partition| partition.reader));
+        }
+        Ok((PartKind::Scan(Some(Box::new(scan))), readers))
     }
 
     /// A reader for each partition, which begins at `start` or at `time`, whichever is later.

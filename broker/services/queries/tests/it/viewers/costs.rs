@@ -97,6 +97,8 @@ fn explain_says_whether_a_query_is_routed_indexed_and_shared() {
         for (sql, wanted) in [
             ("SELECT * FROM t WHERE shop = 7 EMIT CHANGES", "routed, indexed, shared"),
             ("SELECT * FROM t WHERE id = 'a'", "indexed, not shared"),
+            ("SELECT * FROM s WHERE n > 1", "not indexed, not shared"),
+            ("SELECT t.shop FROM s JOIN t ON s.ROWKEY = t.id WHERE s.shop = 7", "indexed, indexed, not shared"),
             ("SELECT * FROM t WHERE shop > 7 EMIT CHANGES LIMIT 1", "not routed, not indexed, not shared"),
             ("SELECT * FROM s WHERE shop IN (1, 2) EMIT CHANGES", "routed, shared"),
             ("SELECT shop, SUM(n) AS n FROM s GROUP BY shop EMIT CHANGES", "not routed, shared"),

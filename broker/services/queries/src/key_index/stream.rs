@@ -1,0 +1,266 @@
+//! The index of a stream: it finds all kept records with some values of a column, and within a range of a time column. It has no build
+//! of its own. A query that reads offsets which the index lacks adds them for all others, so the index may be dropped at any time.
+//!
+//! Not here: what it keeps of a partition (`blocks`).
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use levada_engine::{EngineHandle, PartitionHandle, Topic};
+use levada_extension::CallBatch;
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp};
+use levada_processors::{ReadSize, StoredRecords};
+use levada_sql::limits::SQL_STREAM_INDEX_BYTES_MAX;
+use levada_sql::{RoutingColumn, RoutingTerm};
+use levada_threads::boxed;
+use tokio::sync::OwnedMutexGuard;
+
+use super::blocks::{ALL_TIMES, Block, Blocks, Finding, List, WantedRecords};
+use super::form::{IndexForm, IndexKind, KeyForm, read_routes};
+use super::{IN_PLACE_MAX, KeyIndexes, READ_SIZE};
+use crate::error::QueryCause;
+use crate::memory::Share;
+use crate::reader::{Reader, retain_records};
+
+/// The lists take at most this part (1/N) of an index's memory, and so do the copies.
+const LISTS_PART: usize = 4;
+
+/// The milliseconds that a query needs of a time column.
+#[derive(Clone)]
+pub(crate) struct TimeSelection {
+    pub(crate) column: RoutingColumn,
+    pub(crate) range: RangeInclusive<i64>,
+}
+
+/// The records that a query needs of a topic.
+pub(crate) struct RecordSelection {
+    form: IndexForm,
+    wanted: WantedRecords,
+}
+
+struct StreamIndex {
+    partitions: BTreeMap<PartitionIndex, KnownPartition>,
+    share: Share,
+}
+
+struct KnownPartition {
+    /// The state of the partition before its first block.
+    marks: Marks,
+    blocks: Blocks,
+    memory_bytes: usize,
+}
+
+/// What shows that a partition may no longer have the records that were read.
+struct Marks {
+    partition: Arc<PartitionHandle>,
+    epoch: LeaderEpoch,
+    dropped_end: Offset,
+    /// A topic can be compacted for a while between two queries.
+    topic_version: u64,
+}
+
+impl RecordSelection {
+    /// None if nothing excludes a record.
+    pub(crate) fn of_stream(
+        engine: &EngineHandle,
+        topic: &Topic,
+        term: Option<&RoutingTerm>,
+        times: Option<&TimeSelection>,
+    ) -> Option<Arc<Self>> {
+        (term.is_some() || times.is_some()).then(|| Self::new(engine, topic, IndexKind::Stream, term, times))
+    }
+
+    /// All versions of some keys of a table. The index may give versions that compaction has removed.
+    pub(crate) fn of_versions(engine: &EngineHandle, topic: &Topic, keys: &RoutingTerm) -> Arc<Self> {
+        Self::new(engine, topic, IndexKind::Versions, Some(keys), None)
+    }
+
+    fn new(
+        engine: &EngineHandle,
+        topic: &Topic,
+        kind: IndexKind,
+        term: Option<&RoutingTerm>,
+        times: Option<&TimeSelection>,
+    ) -> Arc<Self> {
+        let column = term.map(|term| &term.column);
+        let time = times.map(|times| &times.column);
+        let mut form = IndexForm::with_columns(engine, topic, KeyForm::decoded(engine, topic), column, time);
+        form.kind = kind;
+        let values = term.map(|term| term.values.clone()).unwrap_or_default();
+        Arc::new(Self { form, wanted: WantedRecords { values, times: times.map_or(ALL_TIMES, |it| it.range.clone()) } })
+    }
+}
+
+impl KeyIndexes {
+    /// As [`Reader::read`], but it passes the records that the selection excludes.
+    #[boxed]
+    pub(crate) async fn read_selected(
+        &self,
+        who: &Principal,
+        selection: &Arc<RecordSelection>,
+        reader: &mut Reader,
+        end: Offset,
+        size: ReadSize,
+    ) -> Result<StoredRecords, QueryCause> {
+        if reader.next < reader.partition.log_start() {
+            return Ok(reader.read(&self.processors, who, end, size).await?);
+        }
+        let size = ReadSize { records: size.records.max(IN_PLACE_MAX), ..size };
+        let mut index = Arc::new(self.lock_stream(who, selection, reader).await);
+        let partition = reader.partition.index();
+        let finding = {
+            let index = index.clone();
+            let selection = selection.clone();
+            let offsets = reader.next..end;
+            let slices = self.processors.slices(who);
+            slices.run_brief(move || index.partitions[&partition].blocks.find(&selection.wanted, offsets, size)).await
+        };
+        let finding = match finding {
+            Finding::NoList(until) => {
+                // The reader keeps its position until the block is there, because the routes can fail.
+                let mut ahead = reader.clone();
+                let records = ahead.read(&self.processors, who, until, READ_SIZE).await?;
+                let Some(block) = self.new_block(who, selection, reader.next..ahead.next, &records).await? else {
+                    *reader = ahead;
+                    return Ok(records);
+                };
+                let finding = block.find(&selection.wanted, size);
+                self.keep_block(Arc::get_mut(&mut index).expect("the slice has ended"), selection, reader, block);
+                finding
+            }
+            finding => finding,
+        };
+        drop(index);
+        match finding {
+            Finding::Copies(copies, next) => {
+                let sections = copies.into_section(reader.topic.name(), partition).into_iter().collect();
+                let batch = CallBatch { moment: self.processors.engine().moment(None), sections };
+                reader.skip_to(next);
+                Ok(StoredRecords { batch, next, removed: 0, damaged: 0 })
+            }
+            Finding::Offsets(offsets) => {
+                reader.skip_to(offsets[0]);
+                let end = offsets[offsets.len() - 1].advance(1);
+                let size = ReadSize { records: READ_SIZE.records.min((end.0 - reader.next.0) as usize), ..size };
+                let mut records = reader.read(&self.processors, who, end, size).await?;
+                retain_records(&mut records.batch, &mut |offset| offsets.binary_search(&offset).is_ok());
+                Ok(records)
+            }
+            Finding::NoList(_) => unreachable!("a new block with wanted records has a list"),
+        }
+    }
+
+    /// For some versions after a reader's position, in order: whether a record may come before each with a later timestamp.
+    pub(crate) async fn are_behind(
+        &self,
+        who: &Principal,
+        selection: &RecordSelection,
+        reader: &Reader,
+        versions: &[(Offset, Timestamp)],
+    ) -> Vec<bool> {
+        let index = self.lock_stream(who, selection, reader).await;
+        index.partitions[&reader.partition.index()].blocks.are_behind(reader.next, versions)
+    }
+
+    /// Lets the next query read a reader's partition from the log.
+    pub(crate) async fn forget_partition(&self, who: &Principal, selection: &RecordSelection, reader: &Reader) {
+        self.lock_stream(who, selection, reader).await.partitions.remove(&reader.partition.index());
+    }
+
+    /// The index then has the reader's partition, without the blocks that may be wrong.
+    async fn lock_stream(
+        &self,
+        who: &Principal,
+        selection: &RecordSelection,
+        reader: &Reader,
+    ) -> OwnedMutexGuard<StreamIndex> {
+        let mut index = self.index_of(who, &reader.topic, &selection.form, StreamIndex::new).lock_owned().await;
+        let known = index.partitions.entry(reader.partition.index()).or_insert_with(|| KnownPartition::new(reader));
+        if !known.marks.are_current(reader) {
+            *known = KnownPartition::new(reader);
+        }
+        known.blocks.remove_before(reader.partition.log_start());
+        index
+    }
+
+    /// None if some offsets cannot be read. Each query then reads them itself, and warns.
+    async fn new_block(
+        &self,
+        who: &Principal,
+        selection: &RecordSelection,
+        offsets: Range<Offset>,
+        StoredRecords { batch, removed, damaged, .. }: &StoredRecords,
+    ) -> Result<Option<Block>, QueryCause> {
+        let count = batch.record_count();
+        let times = read_routes(selection.form.time.as_ref(), who, batch).await?;
+        if offsets.is_empty() || removed + damaged > 0 || times.as_ref().is_some_and(|times| times.len() != count) {
+            return Ok(None);
+        }
+        let mut block = Block::new(offsets, times.as_deref());
+        // A few records get a list in any case, so that they can join the block before them.
+        if !block.may_have(&selection.wanted) && count > IN_PLACE_MAX {
+            return Ok(Some(block));
+        }
+        let values = read_routes(selection.form.column.as_ref(), who, batch).await?;
+        block.list = if count <= IN_PLACE_MAX {
+            List::new(batch, values.as_deref(), times.as_deref())
+        } else {
+            let batch = batch.clone();
+            self.processors.slices(who).run(move || List::new(&batch, values.as_deref(), times.as_deref())).await
+        };
+        Ok(block.list.is_some().then_some(block))
+    }
+
+    /// The index only saves work, so a lack of memory empties it, and fails no query.
+    fn keep_block(&self, index: &mut StreamIndex, selection: &RecordSelection, reader: &Reader, mut block: Block) {
+        let state = reader.topic.state();
+        if let (Some(list), IndexKind::Stream) = (&mut block.list, selection.form.kind) {
+            list.peaks = Vec::new();
+            // Only the log knows which records compaction has removed.
+            if state.config.cleanup.compact {
+                list.copies = None;
+            }
+        }
+        let bytes_max = SQL_STREAM_INDEX_BYTES_MAX.min(index.share.bytes_max() / LISTS_PART);
+        let known = index.partitions.get_mut(&reader.partition.index()).expect("it was locked for the partition");
+        known.blocks.insert(block);
+        known.memory_bytes = known.blocks.trim(bytes_max / state.partitions().count().max(1));
+        index.partitions.retain(|partition, _| state.partition(*partition).is_some());
+        let bytes = index.partitions.values().map(|known| known.memory_bytes).sum();
+        if index.share.set(bytes, ("the index of a stream", "read less"), &|| self.drop_oldest()).is_err() {
+            *index = StreamIndex::new(self.memory.for_index());
+        }
+    }
+}
+
+impl StreamIndex {
+    fn new(share: Share) -> Self {
+        Self { partitions: BTreeMap::new(), share }
+    }
+}
+
+impl KnownPartition {
+    fn new(Reader { topic, partition, .. }: &Reader) -> Self {
+        let marks = Marks {
+            partition: partition.clone(),
+            epoch: partition.leader_epoch(),
+            dropped_end: partition.dropped_end(),
+            topic_version: topic.state().image.version,
+        };
+        Self { marks, blocks: Blocks::default(), memory_bytes: 0 }
+    }
+}
+
+impl Marks {
+    fn are_current(&self, Reader { topic, partition, .. }: &Reader) -> bool {
+        let state = topic.state();
+        // Each replica compacts by itself.
+        let has_other_records = state.config.cleanup.compact && partition.leader_epoch() != self.epoch;
+        Arc::ptr_eq(&self.partition, partition)
+            && !partition.is_unclean_since(self.epoch)
+            && !has_other_records
+            && partition.dropped_end() == self.dropped_end
+            && state.image.version == self.topic_version
+    }
+}
