@@ -9,6 +9,7 @@ mod cluster;
 mod http;
 #[cfg(feature = "instructions")]
 mod instructions;
+mod live;
 mod measuring;
 mod modules;
 mod scale;
@@ -24,6 +25,7 @@ const SUBJECTS: &[(&str, fn())] = &[
     ("scale", scale::run),
     ("store", store::run),
     ("viewers", viewers::run),
+    ("live", live::run),
     #[cfg(feature = "instructions")]
     ("instructions", instructions::run),
 ];

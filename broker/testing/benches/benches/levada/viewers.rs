@@ -7,7 +7,7 @@
 
 mod event_streams;
 mod nchan;
-mod queries;
+pub(crate) mod queries;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -20,9 +20,7 @@ type Case = fn(u64);
 const RECORD_BYTES: usize = 200;
 
 pub(crate) fn run() {
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    setrlimit(Resource::Nofile, files).expect("a process may raise its limit to the maximum");
+    raise_file_limit();
     let turns = number("LEVADA_BENCH_TURNS", 3);
     let all: [(&str, Case); 6] = [
         ("streams", event_streams::one_topic),
@@ -38,6 +36,13 @@ pub(crate) fn run() {
             run(turns);
         }
     }
+}
+
+/// Each viewer may need a socket.
+pub(crate) fn raise_file_limit() {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    setrlimit(Resource::Nofile, files).expect("a process may raise its limit to the maximum");
 }
 
 /// A JSON object with these members, and a text that fills it. Only that text has a `~`, so a client can count records by it.

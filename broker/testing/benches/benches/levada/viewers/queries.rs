@@ -27,7 +27,7 @@ const SALES: &str =
     "CREATE TABLE sales (id STRING PRIMARY KEY, shop INT, sent BIGINT, text STRING) WITH (KAFKA_TOPIC='sales')";
 const BY_REGION: &str = "SELECT region, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY region";
 /// A client that sends nothing counts as gone after a while, because this one does not answer pings.
-const PING_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Viewers of one `GROUP BY` over 500,000 records.
 pub(super) fn one_aggregate(turns: u64) {
@@ -112,7 +112,7 @@ pub(super) fn many_subscriptions(viewers: u64) {
     });
 }
 
-fn print(what: &str, ours: &Turns, baseline: &str, theirs: &Turns) {
+pub(crate) fn print(what: &str, ours: &Turns, baseline: &str, theirs: &Turns) {
     table::row(what, &format!("{ours:.0} ms"), &format!("{baseline} {theirs:.0} ms"), ours.ratio_to(theirs));
 }
 
@@ -126,7 +126,7 @@ fn start(topic: &str, policy: &str, declaration: &str) -> (Broker, TempDir) {
     (broker, dir)
 }
 
-fn fill(broker: &Broker, topic: &str, count: u64, record: impl Fn(u64) -> String) {
+pub(crate) fn fill(broker: &Broker, topic: &str, count: u64, record: impl Fn(u64) -> String) {
     for first in (0..count).step_by(1_000) {
         let body = records_json((first..count.min(first + 1_000)).map(&record));
         broker.ask(Method::POST, &format!("/v1/topics/{topic}/records"), "application/json", body);
@@ -185,7 +185,7 @@ async fn receive(mut socket: Socket, began: Instant, latencies_ms: Arc<Mutex<Vec
     }
 }
 
-async fn next_frame(socket: &mut Socket) -> String {
+pub(crate) async fn next_frame(socket: &mut Socket) -> String {
     let frame = String::from_utf8(socket.message().await.expect("it continues")).expect("it is text");
     assert!(!frame.starts_with(r#"{"type":"error""#), "{frame}");
     frame

@@ -1,0 +1,52 @@
+//! Dashboards of live queries, beside the polling of PostgreSQL in the same run: `cargo bench -p levada-benches -- live`.
+//!
+//! Further arguments select among these measurements: customers, polling, opening, sliding, history. `polling` needs PostgreSQL (in
+//! Debian: `postgresql`), and starts a server of its own. `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS`
+//! (default 3) how often a figure is measured, and `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a quick trial,
+//! `LEVADA_BENCH_PERCENT` (default 100) reduces the customers and the records.
+
+mod cases;
+mod pages;
+mod postgres;
+mod shops;
+
+use crate::measuring::{is_wanted, number, table};
+use crate::viewers::raise_file_limit;
+
+/// A measurement.
+type Case = fn(Size);
+
+#[derive(Clone, Copy)]
+struct Size {
+    turns: u64,
+    seconds: u64,
+    percent: u64,
+}
+
+pub(crate) fn run() {
+    raise_file_limit();
+    let size = Size {
+        turns: number("LEVADA_BENCH_TURNS", 3),
+        seconds: number("LEVADA_BENCH_SECONDS", 30),
+        percent: number("LEVADA_BENCH_PERCENT", 100),
+    };
+    let all: [(&str, Case); 5] = [
+        ("customers", cases::many_customers),
+        ("polling", cases::beside_polling),
+        ("opening", cases::opening),
+        ("sliding", cases::sliding_count),
+        ("history", cases::long_history),
+    ];
+    table::head();
+    for (name, run) in all {
+        if is_wanted(name) {
+            run(size);
+        }
+    }
+}
+
+impl Size {
+    fn of(self, full: u64) -> u64 {
+        (full * self.percent).div_ceil(100)
+    }
+}

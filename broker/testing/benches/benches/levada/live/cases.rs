@@ -1,0 +1,128 @@
+//! The measurements of live queries. Each has a new broker, so it also builds the indexes.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use super::pages::{OrderKind, Pages, record, start_broker};
+use super::shops::{Shops, Source, TILES, TOP_PAGES, VISITORS, WRITES_A_SECOND, now_ms, ticks};
+use super::{Size, postgres};
+use crate::measuring::broker::Broker;
+use crate::measuring::latency::{Percentiles, print_comparison};
+use crate::measuring::table;
+use crate::measuring::turns::{Turns, in_turns};
+use crate::viewers::queries::{fill, print};
+
+/// How many dashboards a node keeps up to date.
+pub(super) fn many_customers(size: Size) {
+    let count = size.of(10_000);
+    let shops = Shops { count, hits: 100 * count, orders: 20 * count, products: size.of(20_000) };
+    let (broker, _dir) = start_broker(shops, OrderKind::Table);
+    let (cores, delays) = watch_dashboards(&broker, shops, size);
+    let what = format!("{count} customers with five live tiles, {WRITES_A_SECOND} records/s");
+    table::figure(&format!("{what}: most memory"), &format!("{} MiB", broker.server.memory_kib("VmHWM:") >> 10));
+    table::figure(&format!("{what}: from a write to the page"), &format!("{delays}, {cores:.2} cores"));
+}
+
+/// The same dashboards from both servers, with each kind of join.
+pub(super) fn beside_polling(size: Size) {
+    let count = size.of(1_000);
+    let shops = Shops { count, hits: 1_000 * count, orders: 100 * count, products: size.of(20_000) };
+    let mut polled = Vec::new();
+    let mut live = [(OrderKind::Table, "table", Vec::new()), (OrderKind::Stream, "stream", Vec::new())];
+    for _ in 0..size.turns {
+        polled.push(postgres::measure(shops, size.seconds));
+        for (orders, _, turns) in &mut live {
+            let (broker, _dir) = start_broker(shops, *orders);
+            turns.push(watch_dashboards(&broker, shops, size));
+        }
+    }
+    let baseline = "polling PostgreSQL each second";
+    let (their_cores, their_delays) = split(polled);
+    for (_, kind, turns) in live {
+        let (cores, delays) = split(turns);
+        let what =
+            format!("{count} dashboards over {} hits, orders in a {kind}, {WRITES_A_SECOND} records/s", shops.hits);
+        let theirs = format!("{baseline} {their_cores:.2} cores");
+        table::row(&format!("{what}: CPU time"), &format!("{cores:.2} cores"), &theirs, cores.ratio_to(&their_cores));
+        print_comparison(&format!("{what}: from a write to the page"), &delays, baseline, &their_delays);
+    }
+}
+
+/// Whether one scan serves all customers.
+pub(super) fn opening(size: Size) {
+    let shops = Shops { count: size.of(1_000), hits: size.of(1_000_000), ..Shops::default() };
+    let [cpu_ms] = in_turns(&[shops.count, 1], size.turns, |pages| {
+        let (broker, _dir) = start_broker(shops, OrderKind::Table);
+        let before = broker.server.cpu_seconds();
+        let _pages = Pages::open_live(&broker, *pages, &[VISITORS]);
+        [(broker.server.cpu_seconds() - before) * 1e3]
+    });
+    let what = format!("{} customers open their last 15 minutes of {} hits: CPU time", shops.count, shops.hits);
+    print(&what, &cpu_ms[0], "one customer", &cpu_ms[1]);
+}
+
+/// The last minute is full from the start, so as many records leave it as enter. Both queries send their rows ten times a second.
+pub(super) fn sliding_count(size: Size) {
+    const REQUESTS_A_SECOND: u64 = 100;
+    let rate = size.of(10_000);
+    let batch = rate / REQUESTS_A_SECOND;
+    let shops = Shops { count: 1, ..Shops::default() };
+    let queries = [
+        "LIVE SELECT page, COUNT(*) AS n FROM hits WHERE ts > NOW() - INTERVAL '1' MINUTE GROUP BY page",
+        "SELECT page, COUNT(*) AS n FROM hits GROUP BY page EMIT CHANGES",
+    ];
+    let [cpu_ms, versions] = in_turns(&queries, size.turns, |sql| {
+        let (broker, _dir) = start_broker(shops, OrderKind::Table);
+        let start_ms = now_ms() - 60_000;
+        fill(&broker, "hits", 60 * rate, |n| record(shops, Source::Hits, n, start_ms + (n * 1_000 / rate) as i64));
+        let pages = Pages::open(&broker, 1, &[(*sql).to_owned()], Some(100));
+        write_hits(&broker, &pages, shops, [REQUESTS_A_SECOND, batch], size).map(|figure| figure / size.seconds as f64)
+    });
+    let what = format!("a live count by page of the last minute, {rate} records/s");
+    let baseline = "EMIT CHANGES without the condition";
+    print(&format!("{what}: CPU time of a second, with the writes"), &cpu_ms[0], baseline, &cpu_ms[1]);
+    // A run that is too slow saves CPU time with fewer versions.
+    table::figure(&format!("{what}: versions a second, of at most 10"), &format!("{:.1}", versions[0]));
+}
+
+/// Whether the records outside of a range cost anything.
+pub(super) fn long_history(size: Size) {
+    let count = size.of(1_000);
+    // These hits are those of the last 15 minutes.
+    let recent = 36 * count;
+    let [cpu_us] = in_turns(&[11 * recent, recent], size.turns, |hits| {
+        let shops = Shops { count, hits: *hits, ..Shops::default() };
+        let (broker, _dir) = start_broker(shops, OrderKind::Table);
+        let pages = Pages::open_live(&broker, count, &[TOP_PAGES]);
+        let [cpu_ms, versions] = write_hits(&broker, &pages, shops, [WRITES_A_SECOND, 1], size);
+        [cpu_ms * 1e3 / versions]
+    });
+    let what = "top pages of 15 minutes, with ten times as many older hits: CPU time for a version, with the writes";
+    let theirs = format!("without older hits {:.0} µs", cpu_us[1]);
+    table::row(what, &format!("{:.0} µs", cpu_us[0]), &theirs, cpu_us[0].ratio_to(&cpu_us[1]));
+}
+
+/// The cores that the broker uses while all pages are open, and the delays of the writes.
+fn watch_dashboards(broker: &Broker, shops: Shops, size: Size) -> (f64, Percentiles) {
+    let pages = Pages::open_live(broker, shops.count, &TILES);
+    let before = broker.server.cpu_seconds();
+    let began = Instant::now();
+    let delays = shops.write(size.seconds, &pages.seen.delays, &mut |source, n| {
+        fill(broker, source.name(), 1, |_| record(shops, source, n, now_ms()));
+    });
+    ((broker.server.cpu_seconds() - before) / began.elapsed().as_secs_f64(), delays)
+}
+
+/// Sends `rate` requests a second with `batch` hits each. Returns the broker's CPU time in milliseconds, and the pages' new versions.
+fn write_hits(broker: &Broker, pages: &Pages, shops: Shops, [rate, batch]: [u64; 2], size: Size) -> [f64; 2] {
+    pages.seen.versions.store(0, Ordering::Relaxed);
+    let before = broker.server.cpu_seconds();
+    for (request, _) in (0..size.seconds * rate).zip(ticks(Instant::now(), rate)) {
+        fill(broker, "hits", batch, |n| record(shops, Source::Hits, shops.hits + request * batch + n, now_ms()));
+    }
+    [(broker.server.cpu_seconds() - before) * 1e3, pages.seen.versions.load(Ordering::Relaxed) as f64]
+}
+
+fn split(turns: Vec<(f64, Percentiles)>) -> (Turns, Vec<Percentiles>) {
+    (Turns::of(&turns, |(cores, _)| *cores), turns.into_iter().map(|(_, delays)| delays).collect())
+}

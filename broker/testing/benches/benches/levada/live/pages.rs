@@ -1,0 +1,150 @@
+//! Levada's side: a broker with the records of the shops, and a page with one WebSocket for each shop.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use futures_util::{StreamExt, stream};
+use reqwest::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+
+use super::shops::{Delays, Shops, Source, now_ms};
+use crate::http::sockets::Socket;
+use crate::measuring::broker::Broker;
+use crate::measuring::temporary_dir;
+use crate::viewers::queries::{PING_INTERVAL, fill, next_frame};
+
+/// So many pages open at the same time.
+const OPENING_PAGES: usize = 50;
+
+/// What the orders are, which decides how they are joined with their products.
+#[derive(Clone, Copy)]
+pub(super) enum OrderKind {
+    Table,
+    Stream,
+}
+
+/// Open pages. They receive on a thread of their own until this is dropped.
+pub(super) struct Pages {
+    tasks: Vec<JoinHandle<()>>,
+    _runtime: Runtime,
+    pub(super) seen: Arc<Seen>,
+}
+
+#[derive(Default)]
+pub(super) struct Seen {
+    pub(super) delays: Delays,
+    pub(super) versions: AtomicU64,
+}
+
+struct Page {
+    shop: u64,
+    socket: Socket,
+    seen: Arc<Seen>,
+    /// For each tile that has had a version: the rows of its next one.
+    rows: HashMap<u64, Vec<Value>>,
+}
+
+pub(super) fn start_broker(shops: Shops, orders: OrderKind) -> (Broker, TempDir) {
+    let dir = temporary_dir();
+    let broker = Broker::start(dir.path(), &[]);
+    let now_ms = now_ms();
+    for (source, count) in shops.history() {
+        let (kind, columns) = match (source, orders) {
+            (Source::Products, _) => ("TABLE", "id INT PRIMARY KEY, name STRING"),
+            (Source::Orders, OrderKind::Table) => ("TABLE", "id INT PRIMARY KEY, shop INT, product INT, amount INT"),
+            (Source::Orders, OrderKind::Stream) => ("STREAM", "id INT KEY, shop INT, product INT, amount INT"),
+            (Source::Hits, _) => ("STREAM", "shop INT, page STRING, visitor INT, ts TIMESTAMP"),
+        };
+        let name = source.name();
+        let config =
+            json!({ "durability": "page-cache", "cleanup.policy": if kind == "TABLE" { "compact" } else { "delete" } });
+        broker.json(Method::POST, "/v1/topics", &json!({ "name": name, "partitions": 1, "config": config }));
+        let sql = format!("CREATE {kind} {name} ({columns}) WITH (KAFKA_TOPIC='{name}')");
+        broker.json(Method::POST, "/v1/sql", &json!({ "sql": sql }));
+        fill(&broker, name, count, |n| record(shops, source, n, now_ms));
+    }
+    (broker, dir)
+}
+
+pub(super) fn record(shops: Shops, source: Source, n: u64, now_ms: i64) -> String {
+    format!(r#"{{"key":"{n}","value":{}}}"#, shops.row(source, n, now_ms))
+}
+
+impl Pages {
+    /// Returns when the pages of the first shops have all their rows.
+    pub(super) fn open(broker: &Broker, shops: u64, queries: &[String], interval_ms: Option<u64>) -> Self {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let seen = Arc::new(Seen::default());
+        let pages = stream::iter(0..shops).map(async |shop| {
+            let mut socket = Socket::open(&broker.server, "/v1/ws").await.expect("it opens");
+            for (id, sql) in queries.iter().enumerate() {
+                let params = vec![shop; sql.matches('?').count()];
+                let mut subscribe =
+                    json!({ "type": "subscribe", "id": id, "sql": sql, "params": params, "versions": true });
+                if let Some(interval_ms) = interval_ms {
+                    subscribe["interval_ms"] = interval_ms.into();
+                }
+                for message in [subscribe, json!({ "type": "credit", "id": id, "records": 1_000_000 })] {
+                    socket.send(&message.to_string()).await.expect("it reads");
+                }
+            }
+            let mut page = Page { shop, socket, seen: seen.clone(), rows: HashMap::new() };
+            while page.rows.len() < queries.len() {
+                page.receive().await;
+            }
+            tokio::spawn(page.follow())
+        });
+        let tasks = runtime.block_on(pages.buffer_unordered(OPENING_PAGES).collect());
+        Self { tasks, _runtime: runtime, seen }
+    }
+
+    /// The same for the live form of some tiles.
+    pub(super) fn open_live(broker: &Broker, shops: u64, tiles: &[&str]) -> Self {
+        Self::open(broker, shops, &tiles.iter().map(|sql| format!("LIVE {sql}")).collect::<Vec<_>>(), None)
+    }
+}
+
+impl Drop for Pages {
+    fn drop(&mut self) {
+        assert!(std::thread::panicking() || !self.tasks.iter().any(JoinHandle::is_finished), "a page has failed");
+    }
+}
+
+impl Page {
+    async fn follow(mut self) {
+        let mut pinged = Instant::now();
+        loop {
+            self.receive().await;
+            if pinged.elapsed() > PING_INTERVAL {
+                pinged = Instant::now();
+                self.socket.send(r#"{"type":"ping","id":"ping"}"#).await.expect("it reads");
+            }
+        }
+    }
+
+    /// A page shows its rows at the end of their version.
+    async fn receive(&mut self) {
+        let frame: Value = serde_json::from_str(&next_frame(&mut self.socket).await).expect("a frame is JSON");
+        let Some((tile, lines)) = frame["id"].as_u64().zip(frame["lines"].as_array()) else { return };
+        for line in lines {
+            match line["type"].as_str() {
+                Some("row") if let Some(rows) = self.rows.get_mut(&tile) => rows.push(line["row"].clone()),
+                Some("caught_up") => {
+                    self.seen.versions.fetch_add(1, Ordering::Relaxed);
+                    let rows = self.rows.insert(tile, Vec::new()).unwrap_or_default();
+                    for (column, value) in rows.iter().filter_map(Value::as_object).flatten() {
+                        self.seen.delays.note(self.shop, column, value.as_u64().unwrap_or(0));
+                    }
+                }
+                Some("problem") => panic!("{line}"),
+                _ => (),
+            }
+        }
+    }
+}
