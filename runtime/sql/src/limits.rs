@@ -56,6 +56,12 @@ pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
 pub const SQL_QUERIES_MAX: usize = 1_000;
 /// Most clients that get the rows of a query on a node. Each viewer of a shared run counts.
 pub const SQL_VIEWERS_MAX: usize = 200_000;
+/// Most rows of the result of a live query.
+pub const SQL_LIVE_ROWS_MAX: usize = 10_000;
+/// Most bytes of these rows, as JSON text.
+pub const SQL_LIVE_BYTES_MAX: usize = 8 << 20;
+/// Most live queries of a node that compute at the same time. Further ones wait.
+pub const SQL_LIVE_COMPUTATIONS_MAX: usize = 256;
 /// How long a shared run stays after its last viewer.
 pub const SQL_IDLE_RUN_MS: u64 = 30_000;
 /// Most shared runs without a viewer on a node. Beyond that, the oldest one ends.

@@ -7,6 +7,7 @@ mod advice;
 mod bounds;
 mod catalog;
 mod clock;
+mod clock_uses;
 mod declarations;
 mod equalities;
 mod expectations;
@@ -48,6 +49,7 @@ pub use bounds::EarliestTime;
 pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, Selected, TopicFacts,
 };
+pub use clock_uses::{ClockUse, ComparedColumn, GroupEffect, LivePlan};
 pub use expectations::FieldPath;
 pub use lineage::term_at_source;
 pub use look_ups::{Driver, LookUp};
@@ -88,7 +90,8 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
     }
     Ok(match &statement.kind {
         StatementKind::Select(query) => {
-            let mut plan = memberships::plan(query, catalog, settings)?;
+            let plan = memberships::plan(query, catalog, settings);
+            let mut plan = plan.map_err(|error| queries::suggest_live(error, query, catalog, settings))?;
             // The query of a ticket has its terms in order already, and no value of the page may come first.
             if settings.page_params.is_none() {
                 plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));

@@ -111,8 +111,8 @@ pub use samples::{
 pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRun};
 pub use settings::{TopicSetting, TopicSettingList};
 pub use sql::{
-    HolderLine, RunningQuery, RunningQueryList, SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine,
-    SqlLineFields, SqlLineType, SqlRequest, SqlResult,
+    HOLDER_WARNING, HolderLine, LiveClock, LiveCosts, RunningQuery, RunningQueryList, SqlChunk, SqlColumn, SqlColumns,
+    SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlRequest, SqlResult, SqlVersion,
 };
 pub use store::{
     Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, RestoreTopic,

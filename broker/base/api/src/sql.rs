@@ -9,7 +9,7 @@ mod request;
 mod running;
 
 pub use chunk::SqlChunk;
-pub use holder_line::HolderLine;
-pub use line::{SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult};
+pub use holder_line::{HOLDER_WARNING, HolderLine};
+pub use line::{SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult, SqlVersion};
 pub use request::SqlRequest;
-pub use running::{RunningQuery, RunningQueryList};
+pub use running::{LiveClock, LiveCosts, RunningQuery, RunningQueryList};

@@ -139,6 +139,11 @@ impl Printer {
         self.out.flush()
     }
 
+    /// Lets the next line be the first one of an empty terminal.
+    pub(crate) fn clear_screen(&mut self) -> io::Result<()> {
+        self.out.write_all(b"\x1b[H\x1b[J")
+    }
+
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }

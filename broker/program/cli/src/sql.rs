@@ -4,6 +4,7 @@
 
 mod caret;
 mod grid;
+mod live;
 mod plan;
 mod progress;
 mod results;

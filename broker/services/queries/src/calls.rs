@@ -17,7 +17,7 @@ use crate::lookup::look_up;
 use crate::script::{Script, check_fields, check_order};
 use crate::service::QueryService;
 use crate::statements::QueryCosts;
-use crate::{dry_run, query, statements};
+use crate::{dry_run, live, query, statements};
 
 impl QueryService {
     /// Parses all statements, and runs them in order. Returns when the last one is planned.
@@ -107,6 +107,9 @@ impl QueryService {
         check_order(&statements, is_read_only)?;
         check_fields(&script.request, &statements)?;
         for statement in statements.into_iter().map(Arc::new) {
+            if statement.is_live {
+                return live::start(self, script, &statement).await;
+            }
             if statement.is_query() {
                 return query::start(self, script, &statement).await;
             }
@@ -140,9 +143,10 @@ impl QueryService {
         let (planned, _) = self.plan_with_own_image(script, &Arc::new(select.clone())).await?;
         let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
         let text = script.text_of(select).to_owned();
+        let is_live = select.is_live;
         let service = self.clone();
         let who = script.who.clone();
         let slices = self.processors.slices(&script.who);
-        Ok(slices.run(move || query::explain(&plan, &planned.image, &service.feeds, &who, &text)).await?)
+        Ok(slices.run(move || query::explain(&plan, &planned.image, &service.feeds, &who, &text, is_live)).await?)
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct Planned {
     pub(crate) plan: Plan,
     /// See [`levada_processors::StatementChange::used_names`].
     pub(crate) used_names: BTreeSet<String>,
+    /// Whether the plan depends on [`Settings::sampled_fields`].
+    pub(crate) is_sampled: bool,
 }
 
 /// What a principal sees of one image.
@@ -65,7 +67,12 @@ pub(crate) fn plan(
     let image = engine.image();
     let catalog = Catalog::new(engine, who, &image);
     match plan::plan(statement, &catalog, settings) {
-        Ok(plan) => Ok(Planned { used_names: catalog.used_names.take(), image: image.clone(), plan }),
+        Ok(plan) => Ok(Planned {
+            used_names: catalog.used_names.take(),
+            is_sampled: !settings.sampled_fields.is_empty(),
+            image: image.clone(),
+            plan,
+        }),
         Err(error) => {
             if let Some(hidden) = catalog.hidden.get().filter(|hidden| !catalog.has_in_another_case(hidden)) {
                 engine.access().authorize(who, Operation::Describe, Resource::Topic(hidden))?;

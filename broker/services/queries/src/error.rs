@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use levada_engine::{ClusterError, FetchError, ModuleError, ProduceError, RegistryError, StoreError, TopicError};
+use levada_engine::{
+    ClusterError, ColdReadError, FetchError, ModuleError, ProduceError, RegistryError, StoreError, TopicError,
+};
 use levada_model::{Denied, TopicName};
 use levada_processors::{ProcessorError, RunError};
+use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
 use levada_sql::{Position, Span, SqlError};
 use levada_streams::FileError;
 use thiserror::Error;
@@ -35,6 +38,12 @@ pub enum QueryCause {
         /// Why, and what to do.
         reason: String,
     },
+    /// The result of a live query is beyond its limits.
+    #[error(
+        "the result of a LIVE query may have {SQL_LIVE_ROWS_MAX} rows and {SQL_LIVE_BYTES_MAX} bytes: add LIMIT, or \
+        write EMIT CHANGES in place of LIVE to get each change"
+    )]
+    LiveResultTooLarge,
     /// The node cannot do it now. A retry may succeed.
     #[error("{0}")]
     Busy(String),
@@ -98,10 +107,21 @@ impl QueryCause {
         SqlError::too_large(Span::default(), detail).into()
     }
 
+    /// Whether a leader or the store is missing, the memory for reads is full, or a module is busy.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::Fetch(
+                FetchError::Cluster(_) | FetchError::Overloaded | FetchError::Store(ColdReadError::Unavailable { .. })
+            ) | Self::Processor(ProcessorError::Busy { .. })
+        )
+    }
+
     /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause by itself.
     pub(crate) fn repeated(&self) -> Self {
         match self {
             Self::Sql(error) => error.clone().into(),
+            Self::LiveResultTooLarge => Self::LiveResultTooLarge,
             Self::Denied(denied) => denied.clone().into(),
             Self::DiskLow(topic) => Self::DiskLow(topic.clone()),
             Self::Fetch(FetchError::NotFound(topic)) => FetchError::NotFound(topic.clone()).into(),

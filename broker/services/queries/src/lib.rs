@@ -1,4 +1,4 @@
-//! SQL statements, bounded and push queries, look-ups by key, and the dry run of a schema. They stand above the processors, which do not know them.
+//! SQL statements, bounded, push and live queries, look-ups by key, and the dry run of a schema. They stand above the processors, which do not know them.
 //!
 //! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. A good place to start is `calls`: every
 //! call of [`QueryService`] begins there.
@@ -13,6 +13,8 @@ mod feed;
 mod holder;
 mod key_index;
 mod lines;
+mod live;
+mod live_run;
 mod lookup;
 mod memory;
 mod misfits;
@@ -30,6 +32,7 @@ mod service;
 mod shapes;
 mod statements;
 mod versions;
+mod watcher;
 mod weak_map;
 
 pub use error::{QueryCause, QueryError};

@@ -1,5 +1,6 @@
 //! The lines of a response, on their way from a query's task to the client. Each client is checked by itself, also in a shared run.
 
+mod live_viewer;
 mod sender;
 mod viewer;
 
@@ -13,6 +14,7 @@ use levada_processors::WriterLag;
 
 use crate::error::{QueryCause, QueryError};
 use crate::run::ChunkSize;
+pub(crate) use live_viewer::LiveViewer;
 pub(crate) use sender::{LineSender, SILENCE_MAX};
 pub(crate) use viewer::Viewer;
 
@@ -25,7 +27,13 @@ pub struct SqlLines {
     first: Option<SqlChunk>,
     is_push: bool,
     /// None without a query, and after its end.
-    viewer: Option<Box<Viewer>>,
+    viewer: Option<AnyViewer>,
+}
+
+enum AnyViewer {
+    /// Of a bounded query or a push query.
+    Plain(Box<Viewer>),
+    Live(Box<LiveViewer>),
 }
 
 /// What a query needs for as long as it runs.
@@ -46,7 +54,13 @@ impl SqlLines {
 
     /// A response that a run continues.
     pub(crate) fn of_query(first: SqlChunk, is_push: bool, viewer: Viewer) -> Self {
-        Self { first: Some(first), is_push, viewer: Some(Box::new(viewer)) }
+        Self { first: Some(first), is_push, viewer: Some(AnyViewer::Plain(Box::new(viewer))) }
+    }
+
+    /// The same for a live query. `first` has the lines of the request's other statements.
+    pub(crate) fn of_live_query(mut first: SqlChunk, viewer: LiveViewer) -> Self {
+        first.push(&viewer.columns_line());
+        Self { first: Some(first), is_push: true, viewer: Some(AnyViewer::Live(Box::new(viewer))) }
     }
 
     /// The next lines, at least one. None after the last ones, and after an error. If the future is dropped, no line is lost.
@@ -55,12 +69,14 @@ impl SqlLines {
             return Some(Ok(first));
         }
         let viewer = self.viewer.as_mut()?;
-        let permissions = viewer.permissions.clone();
+        let permissions = viewer.permissions().clone();
         let next = tokio::select! {
             biased;
             next = viewer.next() => next,
             denied = permissions.until_denied() => Err(denied),
         };
+        // A new version of a live query can need other ones.
+        let permissions = viewer.permissions().clone();
         // No line outlives the permission, however long it has waited.
         let cause = match next.transpose()?.and_then(|chunk| permissions.check().map(|()| chunk).map_err(Into::into)) {
             Ok(chunk) => return Some(Ok(chunk)),
@@ -76,25 +92,55 @@ impl SqlLines {
         let cause = tokio::select! {
             biased;
             // A run that has ended well may have lines that the client has not taken.
-            Some(cause) = viewer.member.failure() => cause,
-            denied = viewer.permissions.until_denied() => denied,
+            Some(cause) = viewer.failure() => cause,
+            denied = viewer.permissions().until_denied() => denied,
         };
-        let error = viewer.permissions.error(cause);
+        let error = viewer.permissions().error(cause);
         self.first = None;
         self.viewer = None;
         error
     }
 
-    /// Whether they are those of a push query, which continue until the client leaves.
+    /// Whether they are those of a push query or a live query, which continue until the client leaves.
     #[must_use]
     pub fn is_push(&self) -> bool {
         self.is_push && self.viewer.is_some()
     }
 
+    /// Whether the rows come in versions.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        matches!(self.viewer, Some(AnyViewer::Live(_)))
+    }
+
     /// The topics that the query reads; none without a query.
     #[must_use]
     pub fn topics(&self) -> &[TopicName] {
-        self.viewer.as_ref().map_or(&[], |viewer| &viewer.permissions.topics)
+        self.viewer.as_ref().map_or(&[], |viewer| &viewer.permissions().topics)
+    }
+}
+
+impl AnyViewer {
+    fn permissions(&self) -> &Arc<Permissions> {
+        match self {
+            Self::Plain(viewer) => &viewer.permissions,
+            Self::Live(viewer) => &viewer.permissions,
+        }
+    }
+
+    async fn next(&mut self) -> Result<Option<SqlChunk>, QueryCause> {
+        match self {
+            Self::Plain(viewer) => viewer.next().await,
+            Self::Live(viewer) => viewer.next().await.map(Some),
+        }
+    }
+
+    /// Returns when the run has ended, with its error.
+    async fn failure(&self) -> Option<QueryCause> {
+        match self {
+            Self::Plain(viewer) => viewer.member.failure().await,
+            Self::Live(viewer) => Some(viewer.member.run.failure().await),
+        }
     }
 }
 

@@ -115,6 +115,7 @@ impl PlanJob {
             start: request.from.clone(),
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,
+            is_live: statement.is_live,
             sampled_fields: &fields,
             has_older_node: !engine.image().nodes.has(Feature::RowOptions),
         };

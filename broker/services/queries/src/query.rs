@@ -4,6 +4,7 @@
 //! Not here: what a document does with records (`levada_processors::MemoryRun`), and how viewers take the lines (`run`).
 
 mod columns;
+mod computation;
 mod costs;
 mod cursor;
 mod members;
@@ -33,11 +34,17 @@ use crate::memory::Share;
 use crate::prepared::PreparedQuery;
 use crate::run::{Run, STREAM_LAG_MAX};
 use crate::service::QueryService;
+pub(crate) use columns::describe;
+pub(crate) use computation::{ClockReading, Computation, compute};
 pub(crate) use costs::explain;
 pub(crate) use cursor::Cursor;
+pub(crate) use members::Memberships;
+pub(crate) use preparation::{prepare, prepare_once, request_hash};
 use results::Results;
+pub(crate) use sources::SECOND_MS;
+pub(crate) use stages::KeptAggregate;
 use stages::Stages;
-pub(crate) use start::{check, start};
+pub(crate) use start::{check, common_principal, permissions, start};
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;
@@ -74,7 +81,7 @@ impl Query {
         let needs_permit = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
         let mut permit = if needs_permit { Some(service.take_permit(who).await?) } else { None };
         let mut share = service.indexes.memory.for_query(who);
-        let mut stages = Stages::new(service, &permissions, prepared, share.bytes_max()).await?;
+        let mut stages = Stages::new(service, &permissions, prepared, plan.now, share.bytes_max()).await?;
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {

@@ -42,6 +42,19 @@ impl Script {
         }
     }
 
+    /// The same request, to plan its last statement again for this principal.
+    pub(crate) fn again_for(&self, who: Principal) -> Self {
+        Self {
+            who,
+            request: self.request.clone(),
+            lines: SqlChunk::default(),
+            is_partial: false,
+            start: self.start.clone(),
+            page_params: self.page_params.clone(),
+            members: Vec::new(),
+        }
+    }
+
     pub(crate) fn text_of(&self, statement: &Statement) -> &str {
         &self.request.sql[statement.span.start as usize..statement.span.end as usize]
     }
@@ -65,6 +78,7 @@ impl Script {
                     columns,
                     push: false,
                     resumed: false,
+                    live: false,
                 }));
                 rows.iter().for_each(|row| self.lines.push_row(None, row.as_bytes()));
                 warnings.for_each(|warning| self.lines.push(&warning));

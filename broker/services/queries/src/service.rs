@@ -6,13 +6,15 @@ use std::sync::Arc;
 use levada_engine::{EngineHandle, Permit, PermitPool};
 use levada_model::Principal;
 use levada_processors::ProcessorService;
-use levada_sql::limits::{SQL_QUERIES_MAX, SQL_VIEWERS_MAX};
+use levada_sql::limits::{SQL_LIVE_COMPUTATIONS_MAX, SQL_QUERIES_MAX, SQL_VIEWERS_MAX};
 
 use crate::error::QueryCause;
 use crate::feed::Feeds;
 use crate::key_index::KeyIndexes;
+use crate::live_run::LiveRuns;
 use crate::omission_watches::OmissionWatches;
 use crate::runs::Runs;
+use crate::watcher::Watchers;
 
 /// The statements, queries and key indexes of a node. Its queries end when the engine closes.
 pub struct QueryService {
@@ -22,6 +24,10 @@ pub struct QueryService {
     pub(crate) feeds: Feeds,
     pub(crate) omission_watches: OmissionWatches,
     pub(crate) runs: Runs,
+    pub(crate) watchers: Watchers,
+    pub(crate) live_runs: LiveRuns,
+    /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no other query.
+    pub(crate) live_permits: PermitPool,
     /// One for each run that scans or keeps state.
     permits: PermitPool,
     /// One for each viewer. Most viewers need none of `permits`.
@@ -31,7 +37,7 @@ pub struct QueryService {
 /// Numbers for the metrics page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueryStats {
-    /// The runs of bounded and push queries that have a viewer.
+    /// The runs of bounded, push and live queries that have a viewer.
     pub running: u64,
     /// Their viewers.
     pub viewers: u64,
@@ -51,12 +57,16 @@ impl QueryService {
     /// `memory_bytes` is the most memory for all queries and key indexes.
     #[must_use]
     pub fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Arc<Self> {
+        let indexes = Arc::new(KeyIndexes::new(processors.clone(), memory_bytes));
         Arc::new(Self {
             engine: processors.engine().clone(),
-            indexes: Arc::new(KeyIndexes::new(processors.clone(), memory_bytes)),
+            watchers: Watchers::new(processors.clone(), indexes.clone()),
+            indexes,
             feeds: Feeds::new(processors.engine().clone()),
             omission_watches: OmissionWatches::default(),
             runs: Runs::default(),
+            live_runs: LiveRuns::default(),
+            live_permits: PermitPool::new(SQL_LIVE_COMPUTATIONS_MAX, "computations of live queries of this node"),
             processors,
             permits: PermitPool::new(SQL_QUERIES_MAX, "queries of this node"),
             viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
@@ -88,7 +98,8 @@ impl QueryService {
     #[must_use]
     pub fn stats(&self) -> QueryStats {
         let (memory_bytes, memory_bytes_max) = self.indexes.memory.usage();
-        let viewers: Vec<_> = self.runs.all.to_vec().iter().map(|run| run.usage().viewers as u64).collect();
+        let mut viewers: Vec<_> = self.runs.all.to_vec().iter().map(|run| run.usage().viewers as u64).collect();
+        viewers.extend(self.live_runs.to_vec().iter().map(|run| run.viewer_count() as u64));
         let idle = viewers.iter().filter(|count| **count == 0).count() as u64;
         QueryStats {
             running: viewers.len() as u64 - idle,

@@ -7,7 +7,7 @@ use levada_model::Offset;
 
 use super::aggregator::SqlAggregator;
 use super::call::Change;
-use super::list::ValueList;
+use super::list::{Order, ValueList};
 use super::plan::AggregatePlan;
 use super::state::GroupState;
 use super::sum::ExactSum;
@@ -20,6 +20,16 @@ impl AggregatePlan {
     #[must_use]
     pub fn read_columns(&self) -> Vec<Option<&str>> {
         self.0.input.decoder.used_names().collect()
+    }
+
+    /// Whether its results are the same for each order of the rows.
+    pub(crate) fn ignores_order(&self) -> bool {
+        self.0.input.layout.lists.iter().all(|rule| rule.order != Order::Arrival)
+    }
+
+    /// Whether its states have only counts and sums, as [`GroupState::subtract`] needs.
+    pub(crate) fn can_subtract_states(&self) -> bool {
+        self.0.input.layout.lists.is_empty()
     }
 }
 
@@ -46,6 +56,13 @@ impl SqlAggregator {
 }
 
 impl GroupState {
+    /// Takes out the state of some of its rows. `rest` has the states of all others. It must have only counts and sums.
+    pub fn subtract<'a>(&mut self, old: &Self, mut rest: impl Iterator<Item = &'a Self>) {
+        self.has_string_key = self.has_string_key && rest.any(|state| state.has_string_key);
+        self.counts.iter_mut().zip(&old.counts).for_each(|(count, old)| *count -= old);
+        self.sums.iter_mut().zip(&old.sums).for_each(|(sum, old)| sum.add(&old.times(&ExactSum::integer(-1))));
+    }
+
     /// Reads the start of each part, so that the CPU loads them before a row changes them.
     #[inline]
     pub fn load_into_cache(&self) {

@@ -2,12 +2,16 @@
 
 use levada_api::EmitWord;
 
-use super::trees;
-use crate::functions::{is_aggregate, listed_name};
+use super::{clock, trees};
+use crate::functions::{self, is_aggregate, listed_name};
 use crate::syntax::{Expr, ExprKind, List, Name, Operator, Query, SelectItem, SourceInput, parse_statements};
 
 /// Without arguments, these functions read the clock.
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
+
+/// Follows a warning or an error of a push query that a live query does not have.
+pub(super) const OR_LIVE: &str =
+    ". Or write LIVE before the query in place of EMIT, which keeps its whole result up to date";
 
 /// Whether printed expressions, such as those in documents, may read the clock. A string with such a call counts too.
 #[must_use]
@@ -19,11 +23,20 @@ pub fn reads_clock(printed: &str) -> bool {
 }
 
 /// For an aggregate with `column = ?`: the `CREATE TABLE` that keeps the groups of all values, and the query that reads those of one.
-/// None if the text is another statement, or has parameters that such a table cannot take.
+/// None if the text is another statement, or has parameters that such a table cannot take. A push query that reads the clock gets
+/// its form with `LIVE`.
 #[must_use]
 pub fn table_for_parameters(text: &str) -> Option<String> {
     let statement = parse_statements(text).ok()?.pop()?;
     let query = statement.query()?;
+    // A stored table would read the clock once for each record.
+    if statement.parts().into_iter().any(is_clock) {
+        let (EmitWord::Changes, emit) = query.emit? else { return None };
+        let before = text.get(statement.span.start as usize..last_word(text, "EMIT", emit.end)?)?;
+        let advice =
+            format!("LIVE {}{};", before.trim_end(), text.get(emit.end as usize..statement.span.end as usize)?);
+        return parse_statements(&advice).is_ok().then_some(advice);
+    }
     let SourceInput::Stored(source) = &query.from.as_ref()?.input else { return None };
     let condition = query.condition.as_ref()?;
     let (of_viewer, fixed): (Vec<_>, _) =
@@ -65,9 +78,17 @@ pub fn table_for_parameters(text: &str) -> Option<String> {
         let mut wanted = trees::all(of_viewer)?;
         drop_sources(&mut wanted);
         let emit = if query.emit.is_some() { " EMIT CHANGES" } else { "" };
-        advice = format!("{advice}\nSELECT * FROM {table} WHERE {wanted}{emit};");
+        let live = if statement.is_live { "LIVE " } else { "" };
+        advice = format!("{advice}\n{live}SELECT * FROM {table} WHERE {wanted}{emit};");
     }
     parse_statements(&advice).is_ok().then_some(advice)
+}
+
+fn is_clock(part: &Expr) -> bool {
+    match &part.kind {
+        ExprKind::Call { name, arguments, .. } => functions::reads_clock(name, arguments.len()),
+        _ => part.as_column().and_then(clock::value).is_some(),
+    }
 }
 
 fn is_plain_aggregate(query: &Query) -> bool {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use levada_model::Needs;
 
+use super::advice::OR_LIVE;
 use super::catalog::OlderQuery;
 use super::meanings::{ColumnMeanings, Meaning};
 use super::names::{NamedSource, Names};
@@ -108,7 +109,8 @@ impl<'a> Planner<'a> {
         self.notes.slips.take().into_iter().for_each(|slip| self.warn(slip));
         let keeps_rows = self.mode == Mode::Persistent || (self.mode == Mode::Push && is_table);
         if keeps_rows && let Some(warning) = self.notes.clock_warning() {
-            self.warn(warning);
+            let remedy = if self.mode == Mode::Push { OR_LIVE } else { ", such as a LIVE SELECT" };
+            self.warn(warning + remedy);
         }
         if self.mode == Mode::Persistent {
             costs::warnings(result).into_iter().for_each(|warning| self.warn(warning));

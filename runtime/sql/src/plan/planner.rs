@@ -4,12 +4,13 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
-use levada_model::{Feature, Needs};
+use levada_model::{Feature, Needs, Timestamp};
 
 use super::catalog::{Catalog, Column};
+use super::clock_uses::LivePlan;
 use super::meanings::ColumnMeanings;
 use super::notes::Notes;
-use super::relation::Relation;
+use super::relation::{Operation, Relation};
 use super::selectors::TicketValues;
 use super::shape::Kind;
 use super::stages::Stages;
@@ -173,6 +174,24 @@ impl Tree {
     /// Whether it only filters and projects one stream or table.
     pub(super) fn reads_one_source(&self) -> bool {
         self.relation.keeps_keys()
+    }
+
+    pub(super) fn live_plan(&self, now: Timestamp) -> LivePlan {
+        LivePlan::new(&self.relation, now)
+    }
+
+    /// Whether only operations that keep the order of the rows follow a sort.
+    pub(super) fn is_sorted(&self) -> bool {
+        let mut rows = &self.relation;
+        loop {
+            match &rows.operation {
+                Operation::Sort(sort) if !sort.keys.is_empty() => return true,
+                Operation::Sort(_) | Operation::Filter(_) | Operation::Project(_) | Operation::Call(_) => {
+                    rows = &rows.inputs[0];
+                }
+                _ => return false,
+            }
+        }
     }
 
     /// `starts` says where the streams begin, and where those of `IN (SELECT …)` begin.

@@ -1,9 +1,13 @@
 //! The kinds of query: where they begin, where they write, and what `WITH` adds to their stages.
 
-use levada_api::{KeyFormatWord, LateRecords, ProcessorDocument, ProcessorRow, RowKindWord, SinkRow, ValueFormatWord};
+use levada_api::{
+    EmitWord, KeyFormatWord, LateRecords, ProcessorDocument, ProcessorRow, RowKindWord, SinkRow, ValueFormatWord,
+};
 use levada_model::{ProcessorName, Timestamp};
 
+use super::advice::OR_LIVE;
 use super::catalog::{self, Catalog, Column, Declaration, in_key_order};
+use super::clock_uses::LivePlan;
 use super::planner::{Mode, Planner, Tree, Wish};
 use super::properties::{self, OF_QUERIES, Properties};
 use super::schemas::{self, Choice};
@@ -24,6 +28,8 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
     apply(Properties::default(), settings.idle_ms.filter(|_| is_push), &mut stages)?;
     check(&stages, query.span)?;
     let allows_cursor = is_push && !tree.is_table && tree.reads_one_source();
+    let live = if settings.is_live { tree.live_plan(Timestamp(settings.now_ms)) } else { LivePlan::default() };
+    let is_sorted = tree.is_sorted();
     let Tree { sources, columns, open_fields, is_table, limit, views, warnings, .. } = tree;
     Ok(QueryPlan {
         stages,
@@ -38,9 +44,25 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
         memberships: Vec::new(),
         needs: tree.needs,
         now: Timestamp(settings.now_ms),
+        live,
+        is_sorted,
         views,
         warnings,
     })
+}
+
+/// Adds `LIVE` as a remedy to the error of a push query, if the query can run once.
+pub(super) fn suggest_live(
+    mut error: SqlError,
+    query: &Query,
+    catalog: &dyn Catalog,
+    settings: &Settings<'_>,
+) -> SqlError {
+    let emits_changes = matches!(query.emit, Some((EmitWord::Changes, _)));
+    if emits_changes && transient(&Query { emit: None, ..query.clone() }, catalog, settings).is_ok() {
+        error.detail.push_str(OR_LIVE);
+    }
+    error
 }
 
 /// `INSERT INTO … SELECT`.

@@ -27,6 +27,14 @@ pub struct TimeRange {
     limits: Arc<[Limit]>,
 }
 
+/// A column of a source, and a time that needs no row.
+pub(super) struct TimeComparison {
+    pub(super) column: RoutingColumn,
+    pub(super) value: Bound,
+    /// Whether the comparison is NULL for each record whose route has no time.
+    pub(super) is_exact: bool,
+}
+
 /// One comparison of the column.
 struct Limit {
     end: End,
@@ -106,22 +114,30 @@ fn limits_in(steps: &[ProcessorStep], row: &ProcessorRow) -> Vec<(RoutingColumn,
     limits
 }
 
-/// The conversions of both sides come from the bound comparison, so that they are what the query itself uses.
 fn limit(column: &Expr, end: End, value: &Expr, row: &ProcessorRow) -> Option<(RoutingColumn, Limit)> {
-    if !column.is_plain_read() || !trees::columns(value).is_empty() {
-        return None;
+    let compared = TimeComparison::new(column, value, row)?;
+    Some((compared.column, Limit { end, value: compared.value, reads_clock: reads_clock(&value.to_string()) }))
+}
+
+impl TimeComparison {
+    /// The conversions of both sides come from the bound comparison, so that they are what the query itself uses.
+    pub(super) fn new(column: &Expr, value: &Expr, row: &ProcessorRow) -> Option<Self> {
+        if !column.is_plain_read() || !trees::columns(value).is_empty() {
+            return None;
+        }
+        let comparison = trees::binary(Operator::Less, column.clone(), value.clone());
+        let bound = bind(&comparison, &mut RowChain::of_source(row).ok()?).ok()?;
+        let Node::Tests { value: compared, mut tests, .. } = bound.into_node() else { return None };
+        let test = tests.pop()?;
+        let is_window = column.as_column().is_some_and(|name| name.is("WINDOWSTART") || name.is("WINDOWEND"));
+        // Milliseconds since 1970 exceed an INT. A smaller number is rather an amount.
+        let ty = match (compared.ty(), test.other.ty()) {
+            (_, ty @ (Type::Timestamp | Type::Date)) | (Type::BigInt | Type::Json, ty @ Type::BigInt) => ty.clone(),
+            (Type::BigInt, Type::Int) if is_window => Type::BigInt,
+            _ => return None,
+        };
+        let is_exact = *compared.ty() == ty || (test.conversion.is_some() && ty == Type::Timestamp);
+        let column = RoutingColumn::of_time(row, column, test.conversion, ty.clone())?;
+        Some(Self { column, value: test.other.widened(ty), is_exact })
     }
-    let comparison = trees::binary(Operator::Less, column.clone(), value.clone());
-    let bound = bind(&comparison, &mut RowChain::of_source(row).ok()?).ok()?;
-    let Node::Tests { value: compared, mut tests, .. } = bound.into_node() else { return None };
-    let test = tests.pop()?;
-    let is_window = column.as_column().is_some_and(|name| name.is("WINDOWSTART") || name.is("WINDOWEND"));
-    // Milliseconds since 1970 exceed an INT. A smaller number is rather an amount.
-    let ty = match (compared.ty(), test.other.ty()) {
-        (_, ty @ (Type::Timestamp | Type::Date)) | (Type::BigInt | Type::Json, ty @ Type::BigInt) => ty.clone(),
-        (Type::BigInt, Type::Int) if is_window => Type::BigInt,
-        _ => return None,
-    };
-    let column = RoutingColumn::of_time(row, column, test.conversion, ty.clone())?;
-    Some((column, Limit { end, value: test.other.widened(ty), reads_clock: reads_clock(&value.to_string()) }))
 }

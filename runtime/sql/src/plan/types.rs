@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::bounds::EarliestTime;
 use super::catalog::{Column, Declaration, FunctionDeclaration};
+use super::clock_uses::LivePlan;
 use super::expectations::FieldPath;
 use super::look_ups::LookUp;
 use super::ranges::TimeRange;
@@ -32,6 +33,8 @@ pub struct Settings<'a> {
     pub idle_ms: Option<u64>,
     /// The value of `NOW()` in a bounded query, in `INSERT … VALUES` and in `DELETE`.
     pub now_ms: i64,
+    /// Whether a bounded query gets a [`LivePlan`].
+    pub is_live: bool,
     /// Each of the [`topics_to_sample`](super::topics_to_sample), with the fields of its last records.
     pub sampled_fields: &'a [(String, Vec<String>)],
     /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`, or with the `timestamp` of a sink.
@@ -274,6 +277,10 @@ pub struct QueryPlan {
     pub needs: Needs,
     /// The value of `NOW()`, if it is bounded.
     pub now: Timestamp,
+    /// Empty unless the query [is live](Settings::is_live).
+    pub live: LivePlan,
+    /// Whether an `ORDER BY` may decide the order of its rows.
+    pub is_sorted: bool,
     /// As in a [`PersistentQuery`].
     pub views: Vec<String>,
     /// See [`Plan::warnings`].

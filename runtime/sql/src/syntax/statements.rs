@@ -20,8 +20,10 @@ const TYPES: (&str, &str) = ("named types are", "write the STRUCT in each column
 const ALL: (&str, &str) = ("ALL is", "name each query, as SHOW QUERIES lists them");
 const EXTENDED: (&str, &str) =
     ("EXTENDED is", "leave it out. SHOW STREAMS and SHOW TABLES have the formats, and SHOW QUERIES the counts");
-const MATERIALIZED: (&str, &str) =
-    ("MATERIALIZED VIEW is", "write CREATE TABLE or CREATE STREAM with AS SELECT, which keeps the rows up to date");
+const MATERIALIZED: (&str, &str) = (
+    "MATERIALIZED VIEW is",
+    "write CREATE TABLE or CREATE STREAM with AS SELECT to store the rows, or CREATE VIEW and read it with LIVE SELECT",
+);
 const TEMPORARY: (&str, &str) = ("TEMPORARY is", "leave it out, and DROP the name later. For one query, write WITH");
 /// How statements of other products begin, each with its feature and what to do instead.
 const UNSUPPORTED: [(&str, (&str, &str)); 22] = [
@@ -61,6 +63,8 @@ pub struct Statement {
     pub parameters: usize,
     /// About words and comments that have another meaning in other dialects.
     pub warnings: Vec<String>,
+    /// Whether it is a `SELECT` after `LIVE`. It has the plan of a bounded query.
+    pub is_live: bool,
     pub(crate) kind: StatementKind,
 }
 
@@ -315,7 +319,11 @@ impl<'a> Parser<'a> {
     fn statement(&mut self) -> Result<Statement, SqlError> {
         let start = self.peek().span;
         let earlier = self.parameters;
+        let is_live = self.take("LIVE");
         self.reject(&UNSUPPORTED)?;
+        if is_live && !self.is_at_query() {
+            return Err(self.none_of(&["SELECT", "WITH"]));
+        }
         let rules: [(&str, Rule<'a, StatementKind>); 13] = [
             ("SELECT", |parser| Ok(StatementKind::Select(parser.query()?.into()))),
             ("CREATE", Self::create),
@@ -337,7 +345,20 @@ impl<'a> Parser<'a> {
             return Err(self.none_of(&rules.map(|(word, _)| word)));
         };
         let kind = rule(self)?;
-        Ok(Statement { span: self.since(start), parameters: self.parameters - earlier, warnings: Vec::new(), kind })
+        if is_live
+            && let StatementKind::Select(query) = &kind
+            && let Some((_, span)) = query.emit
+        {
+            let detail = "LIVE keeps the whole result up to date, and EMIT sends each change: remove one of them";
+            return Err(SqlError::syntax(span, detail));
+        }
+        Ok(Statement {
+            span: self.since(start),
+            parameters: self.parameters - earlier,
+            warnings: Vec::new(),
+            is_live,
+            kind,
+        })
     }
 
     /// Parses what follows the first word of a statement.
@@ -504,7 +525,7 @@ impl<'a> Parser<'a> {
 
     fn explain(&mut self) -> Result<StatementKind, SqlError> {
         self.advance();
-        if !self.is_at_query() && !self.is_at("CREATE") && !self.is_at("INSERT") {
+        if !self.is_at_query() && !self.is_at("LIVE") && !self.is_at("CREATE") && !self.is_at("INSERT") {
             return Err(self.none_of(&["SELECT", "CREATE", "INSERT"]));
         }
         Ok(StatementKind::Explain(self.statement()?.into()))

@@ -143,6 +143,8 @@ mod tests {
             r#"{"type":"row","key":"a\n","row":{"n":12345678901234567890.10}}"#,
             r#"{"type":"row","row":{}}"#,
             r#"{"type":"caught_up"}"#,
+            r#"{"type":"caught_up","as_of":1000,"warnings":["x"],"order":["a"]}"#,
+            r#"{"type":"progress","age_ms":2000}"#,
             r#"{"type":"delete","key":"\"a\""}"#,
             r#"{"type":"progress","read":9,"lag":0,"cursor":null}"#,
             r#"{"type":"warning","detail":"x"}"#,

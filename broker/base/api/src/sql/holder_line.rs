@@ -2,11 +2,10 @@
 
 use serde::Serialize;
 
-use super::{SqlChunk, SqlColumns, SqlLineType};
+use super::{SqlChunk, SqlColumns, SqlLine, SqlLineType, SqlVersion};
 
 /// The only warning that a holder gets.
-const INCOMPLETE: &[u8] =
-    br#"{"type":"warning","detail":"the result may lack records or values; to see why, run the query with a token"}"#;
+pub const HOLDER_WARNING: &str = "the result may lack records or values; to see why, run the query with a token";
 
 /// A line for the holder of a ticket. It has no place for a count of records, an offset or a free text, which could describe other rows.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +14,13 @@ pub enum HolderLine<'a> {
     Columns(&'a SqlColumns),
     /// A push query has sent the current rows of its table.
     CaughtUp,
+    /// The end of a version of a live result. All its warnings become the fixed one.
+    Version(&'a SqlVersion),
+    /// A live query still runs.
+    Age {
+        /// As in [`SqlLine::Age`].
+        age_ms: u64,
+    },
     /// The query still runs.
     Progress {
         /// The encrypted position after all earlier lines, in Base64 for URLs; none if the query cannot be continued.
@@ -54,7 +60,12 @@ impl HolderLine<'_> {
             Self::Progress { cursor: None } => {
                 chunk.push_parts(SqlLineType::Progress, &[br#"{"type":"progress","cursor":null}"#]);
             }
-            Self::Incomplete => chunk.push_parts(SqlLineType::Warning, &[INCOMPLETE]),
+            Self::Incomplete => chunk.push(&SqlLine::Warning { detail: HOLDER_WARNING.to_owned() }),
+            Self::Version(SqlVersion { as_of, warnings, order }) => {
+                let warnings = if warnings.is_empty() { Vec::new() } else { vec![HOLDER_WARNING.to_owned()] };
+                chunk.push(&SqlLine::Version(SqlVersion { as_of: *as_of, warnings, order: order.clone() }));
+            }
+            Self::Age { age_ms } => chunk.push(&SqlLine::Age { age_ms }),
             Self::End { rows } => {
                 chunk.push_parts(SqlLineType::End, &[br#"{"type":"end","rows":"#, rows.to_string().as_bytes(), b"}"]);
             }
@@ -65,12 +76,12 @@ impl HolderLine<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{SqlKind, SqlLine};
+    use crate::SqlKind;
 
     #[test]
     fn a_client_can_parse_every_line() {
         let mut written = SqlChunk::default();
-        let columns = SqlColumns { kind: SqlKind::Table, columns: Vec::new(), push: true, resumed: false };
+        let columns = SqlColumns { kind: SqlKind::Table, columns: Vec::new(), push: true, resumed: false, live: false };
         for line in [
             HolderLine::Columns(&columns),
             HolderLine::CaughtUp,

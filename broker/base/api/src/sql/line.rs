@@ -29,6 +29,15 @@ pub enum SqlLine {
     },
     /// A push query has sent the current rows of its table. Changes follow.
     CaughtUp,
+    /// The rows and deletions before this line are one version of a live result.
+    #[serde(rename = "caught_up")]
+    Version(SqlVersion),
+    /// A live query still runs.
+    #[serde(rename = "progress")]
+    Age {
+        /// For how long the next version has been due; 0 if the last one is what the query gives now.
+        age_ms: u64,
+    },
     /// How far a query has come.
     Progress {
         /// Number of records that it has read.
@@ -89,6 +98,21 @@ pub struct SqlColumns {
     pub push: bool,
     /// Whether it continues at a cursor. If not, a client drops the rows of an earlier attempt.
     pub resumed: bool,
+    /// Whether the rows come in versions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub live: bool,
+}
+
+/// The end of a version of a live result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SqlVersion {
+    /// The value of `NOW()`, in milliseconds since 1970.
+    pub as_of: i64,
+    /// They replace those of the earlier version.
+    pub warnings: Vec<String>,
+    /// The keys of all rows, if the query has `ORDER BY` and they differ from those of the earlier version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub order: Option<Vec<String>>,
 }
 
 /// Whether a result is a stream of rows, or a table with one row for each key.
@@ -125,7 +149,7 @@ pub enum SqlLineType {
     Row,
     /// A table has no row with this key any more.
     Delete,
-    /// A push query has sent the current rows of its table.
+    /// A push query has sent the current rows of its table, or a live query a whole version.
     CaughtUp,
     /// How far a query has come.
     Progress,
@@ -168,6 +192,21 @@ pub struct SqlLineFields {
     /// `columns`: whether the query continues at a cursor. If not, drop the rows of an earlier attempt.
     #[schema(nullable = false)]
     resumed: Option<bool>,
+    /// `columns`: true for a live query. Show its rows only at each `caught_up`. A further `columns` line drops all rows.
+    #[schema(nullable = false)]
+    live: Option<bool>,
+    /// `caught_up` of a live query: the value of `NOW()` in this version, in milliseconds since 1970.
+    #[schema(nullable = false)]
+    as_of: Option<i64>,
+    /// `caught_up` of a live query: all warnings of this version.
+    #[schema(nullable = false)]
+    warnings: Option<Vec<String>>,
+    /// `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. It is absent if it has not changed.
+    #[schema(nullable = false)]
+    order: Option<Vec<String>>,
+    /// `progress` of a live query: for how long the next version has been due; 0 if the rows are what the query gives now.
+    #[schema(nullable = false)]
+    age_ms: Option<u64>,
     /// `row`, `delete`: the key, if the result is a table. A row replaces the one with the same key.
     #[schema(nullable = false)]
     key: Option<String>,
@@ -223,10 +262,15 @@ impl TryFrom<SqlLineFields> for SqlLine {
                 columns: line.columns.ok_or(MISSING)?,
                 push: line.push.ok_or(MISSING)?,
                 resumed: line.resumed.ok_or(MISSING)?,
+                live: line.live.unwrap_or(false),
             }),
             SqlLineType::Row => Self::Row { key: line.key, row: line.row.ok_or(MISSING)? },
             SqlLineType::Delete => Self::Delete { key: line.key.ok_or(MISSING)? },
+            SqlLineType::CaughtUp if let Some(as_of) = line.as_of => {
+                Self::Version(SqlVersion { as_of, warnings: line.warnings.ok_or(MISSING)?, order: line.order })
+            }
             SqlLineType::CaughtUp => Self::CaughtUp,
+            SqlLineType::Progress if let Some(age_ms) = line.age_ms => Self::Age { age_ms },
             // The holder of a ticket gets no counts of records.
             SqlLineType::Progress => {
                 Self::Progress { read: line.read.unwrap_or(0), lag: line.lag.unwrap_or(0), cursor: line.cursor }
@@ -251,8 +295,8 @@ impl SqlLine {
             Self::Columns(_) => SqlLineType::Columns,
             Self::Row { .. } => SqlLineType::Row,
             Self::Delete { .. } => SqlLineType::Delete,
-            Self::CaughtUp => SqlLineType::CaughtUp,
-            Self::Progress { .. } => SqlLineType::Progress,
+            Self::CaughtUp | Self::Version(_) => SqlLineType::CaughtUp,
+            Self::Progress { .. } | Self::Age { .. } => SqlLineType::Progress,
             Self::Warning { .. } => SqlLineType::Warning,
             Self::End { .. } => SqlLineType::End,
             Self::Problem { .. } => SqlLineType::Problem,

@@ -31,7 +31,7 @@ pub struct SqlRequest {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub wait_ms: Option<u64>,
-    /// A push query sends at most one change for each key in this time; 0 if it is absent.
+    /// A push query sends at most one change for each key in this time, and a live query pauses so long between versions; 0 if it is absent.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub interval_ms: Option<u64>,

@@ -1,4 +1,4 @@
-//! The list of the bounded and push queries that run.
+//! The list of the bounded, push and live queries that run.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -50,4 +50,37 @@ pub struct RunningQuery {
     /// Statements that give the same rows without a scan for each value of a parameter.
     #[schema(required = true)]
     pub advice: Option<String>,
+    /// Only a live query has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub live: Option<LiveCosts>,
+}
+
+/// What the versions of a live query cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LiveCosts {
+    /// How often the runs have computed the query.
+    pub computations: u64,
+    /// How many of these computations have given a new version.
+    pub versions: u64,
+    /// The mean time of one computation, in microseconds.
+    pub cpu_us: u64,
+    /// The mean number of records that one computation reads.
+    pub read: u64,
+    /// When the clock starts a computation.
+    pub clock: LiveClock,
+    /// Whether its aggregate can keep its groups, so that a computation reads only the new records.
+    pub keeps_groups: bool,
+}
+
+/// When the clock starts a computation of a live query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LiveClock {
+    /// Never, because the query does not read the clock.
+    None,
+    /// When a row enters or leaves a range of time, or a value such as `CURRENT_DATE` changes.
+    OnChange,
+    /// In each second.
+    EachSecond,
 }

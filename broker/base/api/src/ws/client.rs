@@ -40,7 +40,7 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
 }
 
 /// The names of all members of all frames.
-const NAMES: [&str; 37] = [
+const NAMES: [&str; 38] = [
     "assignor",
     "assignor_config",
     "session_timeout_ms",
@@ -70,6 +70,7 @@ const NAMES: [&str; 37] = [
     "idle_ms",
     "wait_ms",
     "interval_ms",
+    "versions",
     "queue",
     "lock_ms",
     "accept",
@@ -200,7 +201,8 @@ impl<'f> Members<'f> {
             interval_ms: self.take_whole("interval_ms")?,
             cursor: self.take("cursor")?,
         };
-        Ok(ClientFrame::Query(self.need("id")?, Box::new(request)))
+        let versions = self.take("versions")?.unwrap_or(false);
+        Ok(ClientFrame::Query { id: self.need("id")?, request: Box::new(request), versions })
     }
 
     fn named_query(&mut self, name: String) -> Result<ClientFrame, Problem> {
@@ -211,7 +213,8 @@ impl<'f> Members<'f> {
             interval_ms: self.take_whole("interval_ms")?,
             cursor: self.take("cursor")?,
         };
-        Ok(ClientFrame::NamedQuery(self.need("id")?, Box::new(request)))
+        let versions = self.take("versions")?.unwrap_or(false);
+        Ok(ClientFrame::NamedQuery { id: self.need("id")?, request: Box::new(request), versions })
     }
 
     fn queue(&mut self, queue: String) -> Result<ClientFrame, Problem> {

@@ -2,13 +2,14 @@
 
 use std::io;
 
-use levada_api::{SqlDone, SqlKind, SqlLine};
+use levada_api::{SqlDone, SqlKind, SqlLine, SqlVersion};
 use tokio::time::Instant;
 
 use super::grid::{Grid, Style};
+use super::live::LiveTable;
 use super::plan::print_stage;
 use super::progress::Progress;
-use crate::output::{Format, Output, Printer, counted, is_interactive, note, status};
+use crate::output::{Format, Output, Printer, counted, is_interactive, note, status, time_text};
 
 /// Prints one result after the other.
 pub(super) struct Results {
@@ -30,8 +31,10 @@ struct Current {
     progress: Progress,
     /// Whether its rows replace and delete earlier ones.
     has_changes: bool,
-    /// None for JSON, and for a plan.
+    /// None for JSON, for a plan, and for a live result.
     grid: Option<Grid>,
+    /// A live result, unless the output is JSON.
+    live: Option<LiveTable>,
 }
 
 impl Results {
@@ -80,19 +83,31 @@ impl Results {
             SqlLine::Columns(columns) => {
                 let has_changes = columns.push && columns.kind == SqlKind::Table;
                 let style = match self.output {
-                    Output::Csv => Some(Style::Csv { has_changes }),
+                    Output::Csv => Some(Style::Csv { has_changes: has_changes && !columns.live }),
                     _ if self.is_plan => None,
                     _ => self.is_table().then_some(Style::Table),
                 };
-                let grid = style.map(|style| Grid::new(style, columns.columns));
+                let (grid, live) = match style {
+                    Some(style) if columns.live => (None, Some(LiveTable::new(style, columns.columns))),
+                    Some(style) => (Some(Grid::new(style, columns.columns)), None),
+                    None if columns.live => {
+                        // It tells the reader to drop its rows.
+                        self.printer.item(&serde_json::to_string(&SqlLine::Columns(columns.clone()))?)?;
+                        (None, None)
+                    }
+                    None => (None, None),
+                };
                 let progress = Progress { started: self.started, is_push: columns.push, read: 0, lag: 0 };
-                self.current = Some(Current { progress, has_changes, grid });
+                self.current = Some(Current { progress, has_changes, grid, live });
                 if columns.push && !has_changes {
                     self.inform("waiting for records; Ctrl-C ends the query")?;
                 }
             }
             SqlLine::Row { .. } | SqlLine::Delete { .. } => self.print_change(&line)?,
             SqlLine::CaughtUp => self.inform("waiting for changes; Ctrl-C ends the query")?,
+            SqlLine::Version(version) => self.print_version(version)?,
+            SqlLine::Age { age_ms: 0 } => (),
+            SqlLine::Age { age_ms } => note(format!("warning: the next version has been due for {} s", age_ms / 1_000)),
             SqlLine::Progress { read, lag, cursor } => {
                 self.cursor = cursor;
                 if let Some(Current { progress, .. }) = &mut self.current {
@@ -152,12 +167,32 @@ impl Results {
         let Some(current) = &mut self.current else { return Err(io::Error::other("a row has come without columns")) };
         self.has_unwritten = true;
         match (&mut current.grid, line) {
+            (_, SqlLine::Row { key: Some(key), row }) if let Some(table) = &mut current.live => {
+                table.set_row(key.clone(), row.clone());
+                Ok(())
+            }
+            (_, SqlLine::Delete { key }) if let Some(table) = &mut current.live => {
+                table.delete_row(key);
+                Ok(())
+            }
             (Some(grid), SqlLine::Row { key, row }) => grid.add_row(key.as_deref(), row, &mut self.printer),
             (Some(grid), SqlLine::Delete { key }) => grid.add_deletion(key, &mut self.printer),
             (_, SqlLine::Row { row, .. }) if self.is_plan => print_stage(row, &mut self.printer),
             (_, SqlLine::Row { row, .. }) if !current.has_changes => self.printer.item(row.get()),
             _ => self.printer.item(&serde_json::to_string(line)?),
         }
+    }
+
+    fn print_version(&mut self, version: SqlVersion) -> io::Result<()> {
+        self.make_room_for_rows();
+        let Some(Current { live: Some(table), .. }) = &mut self.current else {
+            return self.print_change(&SqlLine::Version(version));
+        };
+        table.print(&version, &mut self.printer)?;
+        let rows = counted(table.row_count(), "row");
+        self.flush()?;
+        version.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
+        self.inform(&format!("{rows} as of {}; Ctrl-C ends the query", time_text(version.as_of)))
     }
 
     /// While rows go to a file, the line of progress stays.

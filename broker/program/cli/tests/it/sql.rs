@@ -41,6 +41,21 @@ fn statements_come_from_a_text_a_file_or_a_shell_and_print_in_each_format() {
     a_push_query_continues_at_its_cursor(&server);
     shell::a_user_types_statements(&server);
     a_plan_is_printed_as_lines(&server);
+    a_live_result_is_printed_whole(&server);
+}
+
+fn a_live_result_is_printed_whole(server: &Server) {
+    server.levada(&["sql", "CREATE STREAM scores (n INT); INSERT INTO scores VALUES (1)"]).ok();
+    let sql = "LIVE SELECT n FROM scores ORDER BY n DESC";
+    let [csv, ndjson] =
+        ["csv", "ndjson"].map(|format| Running::start(&mut server.command(&["sql", sql, "--output", format])));
+    assert_eq!([(); 3].map(|()| csv.line()), ["n", "1", ""]);
+    assert_eq!([(); 3].map(|()| json_line(&ndjson.line())["type"].clone()), ["columns", "row", "caught_up"]);
+    let mut terminal = shell::Shell::run(&mut server.command(&["sql", sql]));
+    terminal.see("(1 row as of ");
+    server.levada(&["sql", "INSERT INTO scores VALUES (2)"]).ok();
+    assert_eq!([(); 4].map(|()| csv.line()), ["n", "2", "1", ""]);
+    terminal.see("\x1b[H\x1b[Jn\r\n2\r\n1\r\n");
 }
 
 fn a_plan_is_printed_as_lines(server: &Server) {

@@ -1,6 +1,8 @@
 //! The groups of a query's `GROUP BY` without a window. Nothing is undone or stored, so their accumulators need no encoding, and
 //! a record costs one look-up in a hash table. Not here: the order of the rows (`group_queues`).
 
+mod kept;
+
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::hint::black_box;
 
@@ -10,6 +12,9 @@ use levada_extension::ModuleCallError;
 use levada_model::{Offset, Timestamp, limits};
 use levada_sql::{Faults, GroupState, SqlAggregator, Value};
 use levada_streams::{GroupKey, Outcome, Row};
+
+use kept::Expiry;
+pub use kept::KeptGroups;
 
 /// The groups of so many rows are looked up together.
 const ROWS_AHEAD: usize = 32;
@@ -25,6 +30,7 @@ pub(super) struct Groups {
     finished: usize,
     /// The memory outside the two tables.
     bytes: usize,
+    expiry: Expiry,
 }
 
 /// A row with the key of its group.
@@ -50,7 +56,10 @@ struct Group {
 
 impl Groups {
     pub(super) fn memory_bytes(&self) -> usize {
-        self.places.allocation_size() + self.groups.capacity() * size_of::<Group>() + self.bytes
+        self.places.allocation_size()
+            + self.groups.capacity() * size_of::<Group>()
+            + self.bytes
+            + self.expiry.memory_bytes()
     }
 
     pub(super) fn has_rows(&self) -> bool {
@@ -145,10 +154,7 @@ impl Groups {
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
         let group = &mut self.groups[place];
-        let added = match row.columns {
-            RowColumns::Values(row) => sql.add_values(&mut group.state, row, offset, scratch, faults),
-            RowColumns::Json(row) => sql.add(&mut group.state, row, offset, scratch, faults),
-        };
+        let added = row.add_to(&mut group.state, sql, offset, scratch, faults);
         let state_bytes = group.state.memory_bytes() - size_of::<GroupState>();
         self.bytes = self.bytes + state_bytes - group.state_bytes;
         group.state_bytes = state_bytes;
@@ -197,6 +203,23 @@ impl Groups {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(key);
         hasher.finish()
+    }
+}
+
+impl<'a> KeyedRow<'a> {
+    #[inline]
+    fn add_to(
+        &self,
+        state: &mut GroupState,
+        sql: &SqlAggregator,
+        offset: Offset,
+        scratch: &mut Vec<Value<'a>>,
+        faults: &mut Faults,
+    ) -> Result<(), ModuleCallError> {
+        match self.columns {
+            RowColumns::Values(row) => sql.add_values(state, row, offset, scratch, faults),
+            RowColumns::Json(row) => sql.add(state, row, offset, scratch, faults),
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) struct State {
     /// Each is boxed, because the map has room for eleven values from the start.
     operators: BTreeMap<PartitionIndex, Box<Operator>>,
     /// The groups that replace the operator of a query's `GROUP BY`.
-    groups: Option<Box<Groups>>,
+    pub(super) groups: Option<Box<Groups>>,
     pub(super) queues: InputQueues,
     merged: Merged,
     size: SliceSize,

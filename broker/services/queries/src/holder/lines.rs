@@ -19,7 +19,7 @@ pub struct HolderLines {
     query: Arc<TicketQuery>,
     secret: QuerySecret,
     cursors: HolderCursors,
-    /// Whether the rows have the columns of their key, so that the key is no secret.
+    /// Whether the keys are no secret: the rows have their columns, or a live query has made them.
     shows_keys: bool,
     has_warned: bool,
     /// When `progress` comes without other lines. The query's own lines would show when others write.
@@ -37,7 +37,11 @@ impl HolderLines {
     pub async fn next(&mut self) -> Option<Result<SqlChunk, HolderError>> {
         let mut shown = SqlChunk::default();
         while shown.is_empty() {
-            match timeout_at(self.progress_at, self.lines.next()).await {
+            // The `progress` lines of a live query have fixed times already.
+            let is_live = self.lines.is_live();
+            let next = self.lines.next();
+            let next = if is_live { Ok(next.await) } else { timeout_at(self.progress_at, next).await };
+            match next {
                 Ok(Some(Ok(chunk))) => self.rewrite(&chunk, &mut shown),
                 Ok(Some(Err(error))) => return Some(Err(HolderError::of_query(error, &self.query.sql))),
                 Ok(None) => return None,
@@ -69,6 +73,12 @@ impl HolderLines {
         self.lines.is_push()
     }
 
+    /// Whether the rows come in versions.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.lines.is_live()
+    }
+
     /// The topics that the query reads.
     #[must_use]
     pub fn topics(&self) -> &[TopicName] {
@@ -93,10 +103,12 @@ impl HolderLines {
         match line {
             SqlLine::Columns(columns) => {
                 // A column is a key only if the query selects all parts of the key.
-                self.shows_keys = columns.columns.iter().any(|column| column.key);
+                self.shows_keys = columns.live || columns.columns.iter().any(|column| column.key);
                 HolderLine::Columns(&columns).write(shown);
             }
             SqlLine::CaughtUp => HolderLine::CaughtUp.write(shown),
+            SqlLine::Version(version) => HolderLine::Version(&version).write(shown),
+            SqlLine::Age { age_ms } => HolderLine::Age { age_ms }.write(shown),
             SqlLine::Progress { cursor, .. } => {
                 self.cursors.position = cursor;
                 if !shown.is_empty() || self.progress_at <= Instant::now() {

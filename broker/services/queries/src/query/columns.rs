@@ -11,7 +11,7 @@ use crate::service::QueryService;
 use crate::versions;
 
 /// The columns, and the warnings about what the query expects and the last records do not have.
-pub(super) async fn describe(
+pub(crate) async fn describe(
     service: &QueryService,
     who: &Principal,
     plan: &QueryPlan,

@@ -1,5 +1,5 @@
 //! The values of the inner queries that select the customers of a ticket. Each of these runs before the query itself, which is then
-//! planned again with its values. Not here: which inner queries these are (`levada_sql`), and how they run (`start`).
+//! planned again with its values. Not here: which inner queries these are (`levada_sql`), and how they run (`start`, `live`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use crate::prepared::PreparedQuery;
 
 /// The memberships of a query that have run, in their order.
 #[derive(Default)]
-pub(super) struct Memberships(Vec<Membership>);
+pub(crate) struct Memberships(Vec<Membership>);
 
 /// An inner query with its result.
-pub(super) struct Membership {
-    pub(super) query: Arc<PreparedQuery>,
+pub(crate) struct Membership {
+    pub(crate) query: Arc<PreparedQuery>,
     /// As JSON.
     values: BTreeSet<String>,
     bytes: usize,
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Memberships {
     /// The next one that a plan with the known [`lists`](Self::lists) needs, without values. None if the plan has all.
-    pub(super) fn next(&mut self, prepared: &PreparedQuery) -> Option<Membership> {
+    pub(crate) fn next(&mut self, prepared: &PreparedQuery) -> Option<Membership> {
         // A view may have changed between two plans.
         let pairs = self.0.iter().zip(&prepared.memberships);
         let valid = pairs.take_while(|(known, query)| documents(&known.query) == documents(query)).count();
@@ -35,23 +35,23 @@ impl Memberships {
         Some(Membership { query, values: BTreeSet::new(), bytes: 0, warnings: Vec::new() })
     }
 
-    pub(super) fn push(&mut self, membership: Membership) {
+    pub(crate) fn push(&mut self, membership: Membership) {
         self.0.push(membership);
     }
 
     /// See [`Settings::members`](levada_sql::plan::Settings::members).
-    pub(super) fn lists(&self) -> Vec<Box<RawValue>> {
+    pub(crate) fn lists(&self) -> Vec<Box<RawValue>> {
         self.0.iter().map(Membership::list).collect()
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
         self.0.iter().flat_map(|membership| &membership.warnings)
     }
 }
 
 impl Membership {
     /// `row` is a JSON object with the one column.
-    pub(super) fn add(&mut self, row: &str) -> Result<(), QueryCause> {
+    pub(crate) fn add(&mut self, row: &str) -> Result<(), QueryCause> {
         for (_, value) in json::members(row) {
             if value != "null" && self.values.insert(value.to_owned()) {
                 self.bytes += value.len();

@@ -1,5 +1,6 @@
 //! Plans a `SELECT`, and computes the hashes by which equal requests and equal plans find each other. Not here: its run (`start`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::script::Script;
 use crate::service::QueryService;
 
 /// Equal requests that come together wait for one plan.
-pub(super) async fn prepare_once(
+pub(crate) async fn prepare_once(
     service: &QueryService,
     script: &Script,
     statement: &Arc<Statement>,
@@ -52,7 +53,7 @@ pub(crate) async fn prepare(
         prepared.modules.extend_from_slice(&inner.modules);
         prepared.memberships.push(Arc::new(inner));
     }
-    Ok(PreparedQuery { slips, ..prepared })
+    Ok(PreparedQuery { slips, used_names: planned.used_names, is_sampled: planned.is_sampled, ..prepared })
 }
 
 async fn prepare_plan(
@@ -65,7 +66,9 @@ async fn prepare_plan(
     let specs = specs_of(&plan)?;
     let request = &script.request;
     let costs = Costs::new(&plan, &specs, image, &service.feeds, &script.who);
-    let properties = costs.properties(request.interval_ms);
+    let mut properties = costs.properties(request.interval_ms);
+    properties.is_routed |= statement.is_live && costs.wakes_only_for_own_rows();
+    let keeps_groups = costs.keeps_groups();
     let Costs { documents, terms, .. } = costs;
     let mut prepared = PreparedQuery {
         sql: script.text_of(statement).chars().take(SQL_LISTED_TEXT_CHARS_MAX).collect::<String>().into(),
@@ -79,6 +82,10 @@ async fn prepare_plan(
         memberships: Vec::new(),
         description: OnceCell::new(),
         image: image.clone(),
+        used_names: BTreeSet::new(),
+        is_sampled: false,
+        is_live: statement.is_live,
+        keeps_groups,
         planned_at: Instant::now(),
         plan,
         specs,
@@ -100,7 +107,7 @@ fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {
     topics
 }
 
-pub(super) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
+pub(crate) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
     let request = serde_json::to_string(&*script.request).expect("plain data has a JSON form");
     service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&script.who), script.page_params).as_bytes())
 }

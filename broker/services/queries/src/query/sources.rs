@@ -5,6 +5,7 @@
 
 mod key_filter;
 mod look_ups;
+mod notes;
 mod rounds;
 mod start;
 mod subscriptions;
@@ -33,6 +34,8 @@ use crate::reader::batch_bytes;
 use crate::service::QueryService;
 
 pub(super) use key_filter::KeyFilter;
+pub(crate) use notes::SECOND_MS;
+pub(super) use notes::SourceNotes;
 pub(crate) use subscriptions::can_route;
 
 /// The cause of the warning that a writer is behind.
@@ -102,6 +105,8 @@ pub(super) struct Source {
     pub(super) subscription: Option<FeedSubscription>,
     /// For the records that the query reads itself.
     pub(super) key_filter: Option<Box<KeyFilter>>,
+    /// Only a live query has them.
+    pub(super) notes: Option<Box<SourceNotes>>,
     /// Whether it has got its first parts.
     pub(super) is_open: bool,
 }

@@ -1,5 +1,6 @@
 //! The stages of a query, connected in memory. The last stage pulls: a stage works only when a later one needs its records.
 
+mod kept;
 mod look_ups;
 
 use std::collections::VecDeque;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::RowKindWord;
-use levada_engine::{ColdReadError, FetchError, Topic};
+use levada_engine::Topic;
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{Backoff, PartitionIndex, Timestamp, TopicName, limits};
 use levada_processors::{
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::omissions::{Omissions, selectors};
 use super::once::OnceStage;
-use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceOptions, Sources, can_route};
+use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceNotes, SourceOptions, Sources, can_route};
 use super::table_scan::RowSelection;
 use crate::error::QueryCause;
 use crate::key_index::TimeSelection;
@@ -28,6 +29,7 @@ use crate::lines::Permissions;
 use crate::prepared::PreparedQuery;
 use crate::run::Progress;
 use crate::service::QueryService;
+pub(crate) use kept::KeptAggregate;
 use look_ups::LookUps;
 
 /// The waits before a read is tried again.
@@ -96,7 +98,8 @@ impl Stages {
     pub(super) async fn new(
         service: &Arc<QueryService>,
         permissions: &Arc<Permissions>,
-        PreparedQuery { plan, specs, terms, wait, .. }: &PreparedQuery,
+        PreparedQuery { plan, specs, terms, wait, is_live, .. }: &PreparedQuery,
+        now: Timestamp,
         memory_bytes: usize,
     ) -> Result<Self, QueryCause> {
         let engine = &service.engine;
@@ -107,7 +110,6 @@ impl Stages {
         if !permissions.modules.is_empty() {
             user.check_quota().map_err(ProcessorError::from)?;
         }
-        let now = plan.now;
         let updates_warning = specs.iter().find_map(|spec| service.processors.updates_warning(spec));
         let histories = history_topics(plan);
         for (stage, (planned, spec)) in plan.stages.iter().zip(specs).enumerate() {
@@ -167,6 +169,7 @@ impl Stages {
                         stage,
                         role,
                         topic: topic.clone(),
+                        notes: is_live.then(|| SourceNotes::new(engine, &topic, term.as_ref(), &plan.live, now)),
                         begin,
                         selection,
                         times,
@@ -195,7 +198,8 @@ impl Stages {
         let options = SourceOptions {
             kind: kind_of(plan),
             has_join: joins.count() > 0,
-            wait: *wait,
+            // A live run waits for the writers by itself.
+            wait: if *is_live { Duration::ZERO } else { *wait },
             delay: Duration::from_millis(delays.max().unwrap_or(0)),
         };
         let look_ups = plan.look_ups.iter().filter(|look_up| !stages[look_up.stage].gives_history);
@@ -295,7 +299,9 @@ impl Stages {
                         if !self.is_push && batch.as_ref().is_some_and(|batch| batch.sections.is_empty()) {
                             return Ok(Some(Vec::new()));
                         }
+                        let ends = self.sources.note_records(part, batch.as_ref()).await;
                         if let Run::Document(run) = &mut self.stages[stage].run {
+                            run.note_ends(input, ends);
                             run.push(input, batch);
                         }
                     }
@@ -419,15 +425,9 @@ impl Retry {
         Self { until, backoff: RETRY_BACKOFF }
     }
 
-    /// Returns the error, unless a leader or the store is missing, the memory for reads is full, or a module is busy.
+    /// Returns the error, unless it is temporary.
     async fn wait_after(&mut self, error: QueryCause) -> Result<(), QueryCause> {
-        let is_temporary = matches!(
-            error,
-            QueryCause::Fetch(
-                FetchError::Cluster(_) | FetchError::Overloaded | FetchError::Store(ColdReadError::Unavailable { .. })
-            ) | QueryCause::Processor(ProcessorError::Busy { .. })
-        );
-        if !is_temporary || self.until.is_some_and(|until| until <= Instant::now()) {
+        if !error.is_temporary() || self.until.is_some_and(|until| until <= Instant::now()) {
             return Err(error);
         }
         sleep_until(Instant::now() + self.backoff.next_wait()).await;

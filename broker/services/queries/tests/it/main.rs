@@ -10,6 +10,7 @@ mod indexes;
 mod key_index;
 mod key_index_files;
 mod limits;
+mod live;
 mod meanings;
 mod push;
 mod query_access;

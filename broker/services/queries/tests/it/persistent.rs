@@ -24,6 +24,7 @@ use levada_processors::ProcessorInfo;
 use levada_soak::soak;
 use serde_json::Value;
 
+pub(crate) use self::relations::QUERIES as RELATION_QUERIES;
 use crate::support::{Cluster, Node};
 
 /// A committed record of a topic.

@@ -1,5 +1,6 @@
 //! The named queries of tickets in a cluster, and in time. Not here: their routes and frames (the tests of `levada-http`).
 
+mod live;
 mod neighbours;
 mod selectors;
 

@@ -15,9 +15,23 @@ pub enum ClientFrame {
     /// Begins a subscription.
     Subscribe(Box<Subscribe>),
     /// Begins a subscription of a query.
-    Query(FrameId, Box<SqlRequest>),
+    Query {
+        /// The subscription.
+        id: FrameId,
+        /// The query.
+        request: Box<SqlRequest>,
+        /// Whether the client shows only whole versions, which a live query needs.
+        versions: bool,
+    },
     /// Begins a subscription of a query that the socket's ticket names.
-    NamedQuery(FrameId, Box<NamedQuery>),
+    NamedQuery {
+        /// The subscription.
+        id: FrameId,
+        /// The query.
+        request: Box<NamedQuery>,
+        /// Whether the client shows only whole versions, which a live query needs.
+        versions: bool,
+    },
     /// Begins a subscription of a queue.
     Queue(FrameId, StreamQueue),
     /// Acknowledges records of a subscription's queue.

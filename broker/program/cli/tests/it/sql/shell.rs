@@ -18,7 +18,7 @@ const CTRL_C: &str = "\x03";
 const CTRL_D: &str = "\x04";
 
 /// A running shell, as its user sees it.
-struct Shell {
+pub(super) struct Shell {
     child: Child,
     keyboard: File,
     screen: Receiver<Vec<u8>>,
@@ -32,7 +32,7 @@ impl Shell {
         shell
     }
 
-    fn run(command: &mut Command) -> Self {
+    pub(super) fn run(command: &mut Command) -> Self {
         let (keyboard, terminal) = terminal();
         let [input, output, errors] = [(); 3].map(|()| terminal.try_clone().expect("a copy"));
         command.env("TERM", "xterm");
@@ -52,7 +52,7 @@ impl Shell {
 
     /// Waits until the screen shows this text.
     #[track_caller]
-    fn see(&mut self, text: &str) {
+    pub(super) fn see(&mut self, text: &str) {
         loop {
             if let Some(at) = self.unread.windows(text.len()).position(|bytes| bytes == text.as_bytes()) {
                 self.unread.drain(..at + text.len());

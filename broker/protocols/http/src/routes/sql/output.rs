@@ -139,6 +139,13 @@ impl QueryLines {
         })
     }
 
+    pub(in crate::routes) fn is_live(&self) -> bool {
+        match self {
+            Self::Own(lines) => lines.is_live(),
+            Self::Named(lines) => lines.is_live(),
+        }
+    }
+
     fn topics(&self) -> &[TopicName] {
         match self {
             Self::Own(lines) => lines.topics(),

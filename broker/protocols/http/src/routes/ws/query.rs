@@ -15,6 +15,10 @@ use crate::problems::sql::FieldsIn;
 use crate::routes::sql::{QueryLines, QueryOutput, QueryRequest};
 use crate::state::AppState;
 
+/// A client that applies each line at once would show half of a version.
+const NEEDS_VERSIONS: &str = "a LIVE query needs a client that shows rows only at caught_up: update levada.js, or set \
+    versions to true in your own client";
+
 /// The frames that a query sends next.
 struct LineQueue {
     id: FrameId,
@@ -32,10 +36,11 @@ pub(super) async fn serve(
     who: Principal,
     client: String,
     request: Box<QueryRequest>,
+    knows_versions: bool,
     renewals: watch::Receiver<()>,
     mut channels: Channels,
 ) {
-    let last = run(&state, &who, client, request, renewals, &mut channels).await;
+    let last = run(&state, &who, client, request, knows_versions, renewals, &mut channels).await;
     channels.end(last).await;
 }
 
@@ -45,6 +50,7 @@ async fn run(
     who: &Principal,
     client: String,
     request: Box<QueryRequest>,
+    knows_versions: bool,
     mut renewals: watch::Receiver<()>,
     channels: &mut Channels,
 ) -> Option<Vec<Outgoing>> {
@@ -66,6 +72,9 @@ async fn run(
     };
     drop(starting);
     let mut output = match started {
+        Ok(lines) if lines.is_live() && !knows_versions => {
+            return Some(queue.fail(invalid_field("/versions", NEEDS_VERSIONS)));
+        }
         Ok(lines) => QueryOutput::new(lines, channels.throttle.clone()),
         Err(problem) => return Some(queue.fail(problem)),
     };

@@ -353,8 +353,12 @@ impl Session {
             }
             ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate),
             ClientFrame::Subscribe(subscribe) => return self.subscribe(*subscribe),
-            ClientFrame::Query(id, request) => return self.query(id, QueryRequest::Own(*request)),
-            ClientFrame::NamedQuery(id, request) => return self.query(id, QueryRequest::Named(*request)),
+            ClientFrame::Query { id, request, versions } => {
+                return self.query(id, QueryRequest::Own(*request), versions);
+            }
+            ClientFrame::NamedQuery { id, request, versions } => {
+                return self.query(id, QueryRequest::Named(*request), versions);
+            }
             ClientFrame::Queue(id, subscribe) => {
                 let channels = self.open_channels(id)?;
                 self.tasks.spawn(worker::serve(self.engine.clone(), self.who.clone(), subscribe, channels));
@@ -389,13 +393,14 @@ impl Session {
         Ok(())
     }
 
-    fn query(&mut self, id: FrameId, request: QueryRequest) -> Result<(), Box<BadFrame>> {
+    fn query(&mut self, id: FrameId, request: QueryRequest, knows_versions: bool) -> Result<(), Box<BadFrame>> {
         let channels = self.open_channels(id)?;
         self.tasks.spawn(query::serve(
             self.state.clone(),
             self.who.clone(),
             self.client.to_string(),
             Box::new(request),
+            knows_versions,
             self.login.renewals(),
             channels,
         ));

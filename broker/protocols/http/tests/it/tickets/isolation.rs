@@ -211,3 +211,30 @@ async fn no_frame_shows_the_records_of_another_customer() {
         "a row keeps its key: {table:?}"
     );
 }
+
+#[tokio::test]
+async fn no_version_of_a_live_query_shows_the_records_of_another_customer() {
+    let (shop, _) = prepare().await;
+    for (name, sql) in QUERIES {
+        let query = json!({ "sql": format!("LIVE {sql}"), "params": params_of(sql) });
+        let ticket = shop.ticket(json!({ "subject": "ana", "queries": { name: query } })).await;
+        let mut socket = open_socket(&shop.broker, &ticket).await;
+        socket.send(json!({ "type": "subscribe", "id": "s", "name": name, "versions": true })).await;
+        socket.credit(1_000).await;
+        if name == "failing" {
+            assert_reveals_nothing(name, &format!("{:?}", socket.until("error").await));
+            continue;
+        }
+        for n in [2, 1] {
+            let mut lines = Vec::<Value>::new();
+            while lines.last().is_none_or(|line| line["type"] != "caught_up") {
+                lines.extend(socket.expect("sql").await["lines"].as_array().expect("lines").clone());
+            }
+            assert_reveals_nothing(name, &json!(lines).to_string());
+            assert!(lines.iter().any(|line| line["type"] == "row"), "{name}: {lines:?}");
+            assert_eq!(lines[lines.len() - 1]["warnings"] != json!([]), name == "warned", "{name}: {lines:?}");
+            write_of_other(&shop).await;
+            write_own(&shop, if name == "warned" { 1 } else { n }).await;
+        }
+    }
+}

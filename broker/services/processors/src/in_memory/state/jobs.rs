@@ -84,6 +84,7 @@ impl State {
             && self.operator_plan.aggregator.aggregates().is_some()
             && !self.clock.is_history()
             && self.merged.before + self.merged.used as u64 == 0
+            && self.groups.as_deref().is_none_or(Groups::is_empty)
     }
 
     fn next_outcome(&mut self, calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
@@ -195,7 +196,11 @@ impl State {
         let waiting = &merged.origins[merged.used..];
         let first = Offset(merged.before + merged.used as u64);
         let count = self.size.0.min(waiting.len());
-        let mut failed = if self.clock.is_history() || count == 0 {
+        let mut failed = if groups.is_expiring() {
+            outcome.used = count;
+            let records = waiting.iter().map(|(record, _)| *record);
+            groups.add_expiring(sql, queues.take(&waiting[..count]).zip(records), first, &mut faults)
+        } else if self.clock.is_history() || count == 0 {
             outcome.used = count;
             groups.add(sql, queues.take(&waiting[..count]), first, &mut faults)
         } else {

@@ -20,7 +20,7 @@ const SOURCES: &str = "CREATE STREAM s (id INT, g STRING, n INT) WITH (PARTITION
 const ONE_PARTITION: &str = "CREATE STREAM s (g STRING, n INT)";
 
 /// Each with the kind of its result.
-const QUERIES: [(&str, &str); 14] = [
+pub(crate) const QUERIES: [(&str, &str); 14] = [
     ("TABLE", "SELECT DISTINCT g, n FROM s"),
     ("TABLE", "SELECT DISTINCT c FROM t"),
     ("STREAM", "SELECT g, n FROM s WHERE n < 3 UNION ALL SELECT g, -id FROM s"),

@@ -1,0 +1,198 @@
+//! The groups that a live query keeps from one bounded run to the next, so that the next run needs only the new records.
+//!
+//! Rows can leave with the clock. Then each row has an *end*, and a group also has one partial state for each end, to subtract later.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use levada_extension::ModuleCallError;
+use levada_model::{Offset, Timestamp};
+use levada_sql::{Faults, GroupState, SqlAggregator};
+
+use super::{Group, Groups, KeyedRow};
+use crate::in_memory::tally::Place;
+
+/// The groups of a bounded run, for the next run of the same document.
+pub struct KeptGroups(pub(in crate::in_memory) Box<Groups>);
+
+/// Whether the rows of some groups leave.
+#[derive(Default)]
+pub(super) enum Expiry {
+    #[default]
+    Never,
+    Tracked(Box<Partials>),
+    /// They do, but a row had no end, or the memory was short. The groups are right for this run only.
+    Unknown,
+}
+
+/// What leaves when.
+pub(super) struct Partials {
+    /// For each group, in the order of the ends.
+    of_groups: Vec<VecDeque<Partial>>,
+    /// For each input, the ends of its last records.
+    ends: BTreeMap<usize, Vec<(Offset, i64)>>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+/// The rows of one group with one end.
+struct Partial {
+    end: i64,
+    state: GroupState,
+    time: Timestamp,
+}
+
+impl KeptGroups {
+    /// No groups yet. Their rows never leave.
+    #[must_use]
+    pub fn lasting() -> Self {
+        Self(Box::default())
+    }
+
+    /// No groups yet. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may have so many bytes.
+    #[must_use]
+    pub fn expiring(bytes_max: usize) -> Self {
+        let partials = Partials { of_groups: Vec::new(), ends: BTreeMap::new(), bytes: 0, bytes_max };
+        Self(Box::new(Groups { expiry: Expiry::Tracked(Box::new(partials)), ..Groups::default() }))
+    }
+
+    /// The least end of a row.
+    #[must_use]
+    pub fn first_end(&self) -> Option<i64> {
+        let Expiry::Tracked(partials) = &self.0.expiry else { return None };
+        partials.of_groups.iter().filter_map(|of_group| Some(of_group.front()?.end)).min()
+    }
+
+    /// Subtracts the rows with ends up to this one, and removes the groups without rows.
+    pub fn expire(&mut self, end: i64) {
+        let groups = &mut *self.0;
+        let Expiry::Tracked(partials) = &mut groups.expiry else { return };
+        for (group, of_group) in groups.groups.iter_mut().zip(&mut partials.of_groups) {
+            levada_model::cancellation_point();
+            while let Some(old) = of_group.pop_front_if(|partial| partial.end <= end) {
+                partials.bytes = partials.bytes.saturating_sub(old.memory_bytes());
+                group.subtract(&old, of_group);
+            }
+        }
+        if partials.of_groups.iter().any(VecDeque::is_empty) {
+            let mut of_groups = partials.of_groups.iter();
+            groups.groups.retain(|_| of_groups.next().is_some_and(|of_group| !of_group.is_empty()));
+            partials.of_groups.retain(|of_group| !of_group.is_empty());
+            groups.index_again();
+        }
+    }
+
+    /// About their memory.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.0.memory_bytes()
+    }
+}
+
+impl Groups {
+    pub(in crate::in_memory) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    pub(in crate::in_memory) fn is_expiring(&self) -> bool {
+        matches!(self.expiry, Expiry::Tracked(_))
+    }
+
+    /// Replaces the ends of the input's earlier records, which are in their groups by now.
+    pub(in crate::in_memory) fn note_ends(&mut self, input: usize, ends: Vec<(Offset, i64)>) {
+        if let Expiry::Tracked(partials) = &mut self.expiry {
+            partials.ends.insert(input, ends);
+        }
+    }
+
+    /// As [`add`](Self::add), for rows that leave. Each comes with its record.
+    pub(in crate::in_memory) fn add_expiring<'a>(
+        &mut self,
+        sql: &SqlAggregator,
+        rows: impl Iterator<Item = (KeyedRow<'a>, Place)>,
+        first: Offset,
+        faults: &mut Faults,
+    ) -> Vec<(Offset, ModuleCallError)> {
+        let mut scratch = Vec::new();
+        let mut failed = Vec::new();
+        for ((row, record), offset) in rows.zip((first.0..).map(Offset)) {
+            let place = self.find_or_insert(sql, row.key);
+            if let Err(error) = self.add_to(place, sql, &row, offset, &mut scratch, faults) {
+                failed.push((offset, error));
+            }
+            let Expiry::Tracked(partials) = &mut self.expiry else { continue };
+            let is_added = partials.find_or_insert(sql, place, record).is_some_and(|partial| {
+                partial.time = partial.time.max(row.time);
+                row.add_to(&mut partial.state, sql, offset, &mut scratch, faults).is_ok()
+            });
+            if !is_added {
+                self.expiry = Expiry::Unknown;
+            }
+        }
+        failed
+    }
+
+    /// None if they are right for this run only.
+    pub(in crate::in_memory) fn into_kept(mut self: Box<Self>) -> Option<KeptGroups> {
+        match &mut self.expiry {
+            Expiry::Never => (),
+            Expiry::Tracked(partials) => partials.ends.clear(),
+            Expiry::Unknown => return None,
+        }
+        self.finished = 0;
+        self.groups.iter_mut().for_each(|group| group.has_row = false);
+        Some(KeptGroups(self))
+    }
+
+    fn index_again(&mut self) {
+        self.places.clear();
+        self.bytes = 0;
+        for (place, group) in self.groups.iter().enumerate() {
+            let key = group.key.as_bytes();
+            let hash = self.hash(key);
+            self.places.insert_unique(hash, (hash, place), |(hash, _)| *hash);
+            self.bytes += key.len() + group.state_bytes;
+        }
+    }
+}
+
+impl Group {
+    fn subtract(&mut self, old: &Partial, rest: &VecDeque<Partial>) {
+        self.state.subtract(&old.state, rest.iter().map(|partial| &partial.state));
+        if old.time == self.time {
+            self.time = rest.iter().map(|partial| partial.time).max().unwrap_or(Timestamp(0));
+        }
+    }
+}
+
+impl Expiry {
+    pub(super) fn memory_bytes(&self) -> usize {
+        let Self::Tracked(partials) = self else { return 0 };
+        partials.bytes + size_of_val(&partials.of_groups[..])
+    }
+}
+
+impl Partials {
+    /// For a row of the group at this place. None if its record has no end, or the memory is short.
+    fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: Place) -> Option<&mut Partial> {
+        let ends = self.ends.get(&record.input)?;
+        let (_, end) = ends[ends.binary_search_by_key(&record.offset, |(offset, _)| *offset).ok()?];
+        if place == self.of_groups.len() {
+            self.of_groups.push(VecDeque::with_capacity(1));
+        }
+        let of_group = &mut self.of_groups[place];
+        let index = of_group.binary_search_by_key(&end, |partial| partial.end).unwrap_or_else(|index| {
+            let partial = Partial { end, state: sql.new_state(), time: Timestamp(0) };
+            self.bytes += partial.memory_bytes();
+            of_group.insert(index, partial);
+            index
+        });
+        if self.bytes <= self.bytes_max { of_group.get_mut(index) } else { None }
+    }
+}
+
+impl Partial {
+    /// With the spare room of its list.
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.state.memory_bytes()
+    }
+}

@@ -1,0 +1,42 @@
+//! How the viewer of a live query gets its run: it joins that of an equal request, or it begins one.
+
+use std::sync::Arc;
+
+use levada_sql::syntax::Statement;
+use levada_threads::{boxed, spawn_task};
+use tokio::runtime::Handle;
+
+use super::LiveQuery;
+use crate::error::QueryCause;
+use crate::lines::{LiveViewer, SqlLines};
+use crate::query::{describe, permissions, prepare_once, request_hash};
+use crate::script::Script;
+use crate::service::QueryService;
+
+/// Plans a `LIVE SELECT`, checks the permissions, and finds its run.
+#[boxed]
+pub(crate) async fn start(
+    service: &Arc<QueryService>,
+    script: &mut Script,
+    statement: &Arc<Statement>,
+) -> Result<SqlLines, QueryCause> {
+    if script.request.cursor.is_some() {
+        let reason = "a LIVE query always begins with its present rows: leave it out".to_owned();
+        return Err(QueryCause::Field { field: "cursor", reason });
+    }
+    let permit = service.take_viewer_permit(&script.who)?;
+    service.engine.catch_up().await?;
+    let hash = request_hash(service, script);
+    let prepared = prepare_once(service, script, statement, &service.runs.plans.get(hash)).await?;
+    let permissions = permissions(service, &script.who, &prepared, script.is_partial);
+    permissions.check().map_err(|denied| service.engine.access().reject(denied))?;
+    let (columns, _) = prepared.description.get_or_try_init(|| describe(service, &script.who, &prepared.plan)).await?;
+    let member = service.live_runs.join(hash, &script.who, &prepared, service.engine.now());
+    if member.is_first() {
+        let query = LiveQuery::new(service, &member.run, script, statement);
+        let query = query.inspect_err(|cause| service.live_runs.fail(&member.run, cause.repeated()))?;
+        spawn_task(&Handle::current(), query.run_while_wanted());
+    }
+    let viewer = LiveViewer::new(permissions, member, columns.clone(), permit);
+    Ok(SqlLines::of_live_query(std::mem::take(&mut script.lines), viewer))
+}

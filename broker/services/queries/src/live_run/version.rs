@@ -1,0 +1,184 @@
+//! One version of a live result, and its differences from an earlier one.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::fmt;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use levada_api::SqlColumn;
+use levada_model::{Principal, Record};
+use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
+use levada_sql::plan::QueryPlan;
+use levada_threads::{CpuWork, run_for};
+
+use crate::error::QueryCause;
+use crate::memory::Share;
+
+/// A key has 12 hexadecimal digits.
+const KEY_BITS: u32 = 48;
+
+/// The result of a live query at one time.
+pub(crate) struct Version {
+    /// Counts the versions of a run.
+    pub(crate) number: u64,
+    pub(crate) columns: Vec<SqlColumn>,
+    pub(crate) rows: Arc<Rows>,
+    pub(crate) warnings: Vec<String>,
+    /// From the version before it, which most viewers have.
+    pub(crate) changes: Arc<Changes>,
+    /// Its memory counts for as long as a slow viewer keeps it.
+    pub(crate) share: Share,
+}
+
+/// The rows of a result, in their order.
+#[derive(Default)]
+pub(crate) struct Rows {
+    text: Vec<u8>,
+    /// The key of each row, and the end of its text.
+    ends: Vec<(RowKey, usize)>,
+    is_sorted: bool,
+}
+
+/// Tells a row from the others of its version. It is a hash with a secret of the run, so it reveals no hidden column.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct RowKey(u64);
+
+/// Collects the rows of a computation.
+pub(crate) struct RowsWriter {
+    rows: Rows,
+    secret: RandomState,
+    /// Whether the rows show their key, so that a changed row keeps its [`RowKey`]. Otherwise that is a hash of the whole row.
+    shows_key: bool,
+    /// For each key in use, how many further rows have had that hash.
+    repeats: HashMap<RowKey, u32>,
+    limit: u64,
+}
+
+/// What turns some rows into others.
+pub(crate) struct Changes {
+    /// The deletions come first.
+    pub(crate) list: Box<[Change]>,
+    /// Whether the viewer needs the order of all keys.
+    pub(crate) has_new_order: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Change {
+    Delete(RowKey),
+    /// The row with this index is new, or has changed.
+    Row(usize),
+}
+
+impl Rows {
+    pub(crate) fn get(&self, index: usize) -> (RowKey, &[u8]) {
+        let (key, end) = self.ends[index];
+        let start = index.checked_sub(1).map_or(0, |before| self.ends[before].1);
+        (key, &self.text[start..end])
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = RowKey> {
+        self.ends.iter().map(|(key, _)| *key)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.text.capacity() + size_of_val(&self.ends[..])
+    }
+
+    /// For a viewer that has the `old` rows, or no version yet.
+    pub(crate) async fn changes_from(self: &Arc<Self>, old: Option<Arc<Self>>, who: &Principal) -> Changes {
+        let bytes = self.memory_bytes() + old.as_deref().map_or(0, Self::memory_bytes);
+        let new = self.clone();
+        run_for(who, CpuWork::Parse, bytes, move || new.compare(old.as_deref())).await
+    }
+
+    fn compare(&self, old: Option<&Self>) -> Changes {
+        let mut known: HashMap<_, _> = old.iter().flat_map(|old| old.iter()).collect();
+        let changed = self.iter().enumerate().filter(|(_, (key, row))| known.remove(key) != Some(*row));
+        let changed: Vec<_> = changed.map(|(index, _)| Change::Row(index)).collect();
+        let deleted = old.iter().flat_map(|old| old.keys()).filter(|key| known.contains_key(key));
+        Changes {
+            list: deleted.map(Change::Delete).chain(changed).collect(),
+            has_new_order: self.is_sorted && old.is_none_or(|old| !old.is_sorted || old.keys().ne(self.keys())),
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (RowKey, &[u8])> {
+        (0..self.ends.len()).map(|index| self.get(index))
+    }
+}
+
+impl Changes {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.list.is_empty() && !self.has_new_order
+    }
+}
+
+impl RowsWriter {
+    /// All versions of a run need the same secret.
+    pub(crate) fn new(plan: &QueryPlan, secret: &RandomState) -> Self {
+        Self {
+            rows: Rows { is_sorted: plan.is_sorted, ..Rows::default() },
+            secret: secret.clone(),
+            shows_key: plan.is_table && plan.columns.iter().any(|column| column.is_key),
+            repeats: HashMap::new(),
+            limit: plan.limit.unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Whether `LIMIT` is reached.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.rows.ends.len() as u64 >= self.limit
+    }
+
+    pub(crate) fn add(&mut self, record: &Record) -> Result<(), QueryCause> {
+        let Some(row) = &record.value else { return Ok(()) };
+        if self.is_complete() {
+            return Ok(());
+        }
+        if self.rows.ends.len() == SQL_LIVE_ROWS_MAX || self.rows.text.len() + row.len() > SQL_LIVE_BYTES_MAX {
+            return Err(QueryCause::LiveResultTooLarge);
+        }
+        let key = self.unused_key(match &record.key {
+            Some(key) if self.shows_key => key,
+            _ => row,
+        });
+        self.rows.text.extend_from_slice(row);
+        self.rows.ends.push((key, self.rows.text.len()));
+        Ok(())
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.rows.memory_bytes()
+    }
+
+    pub(crate) fn finish(mut self) -> Rows {
+        self.rows.text.shrink_to_fit();
+        self.rows.ends.shrink_to_fit();
+        self.rows
+    }
+
+    /// The third of some equal rows has the same key in each version.
+    fn unused_key(&mut self, identity: &[u8]) -> RowKey {
+        let mut hash = self.secret.hash_one(identity);
+        loop {
+            let key = RowKey(hash >> (u64::BITS - KEY_BITS));
+            match self.repeats.entry(key) {
+                Entry::Vacant(unused) => {
+                    unused.insert(0);
+                    return key;
+                }
+                Entry::Occupied(mut repeats) => {
+                    *repeats.get_mut() += 1;
+                    hash = self.secret.hash_one((key, repeats.get()));
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Display for RowKey {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:012x}", self.0)
+    }
+}

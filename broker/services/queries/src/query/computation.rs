@@ -1,0 +1,90 @@
+//! One computation of a live query: the only round of its bounded plan. Not here: when it happens (`live`).
+
+use std::sync::Arc;
+
+use levada_model::Timestamp;
+use levada_sql::plan::{ClockUse, GroupEffect};
+use levada_threads::{CpuWork, run_for};
+
+use super::stages::{KeptAggregate, Stages};
+use crate::error::QueryCause;
+use crate::lines::Permissions;
+use crate::live_run::{Rows, RowsWriter};
+use crate::memory::Share;
+use crate::prepared::PreparedQuery;
+use crate::service::QueryService;
+use crate::watcher::SourceRead;
+
+/// What a query gives at one time, and what that depends on.
+pub(crate) struct Computation {
+    pub(crate) rows: Arc<Rows>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) sources: Vec<SourceRead>,
+    /// The number of records that it has read.
+    pub(crate) read: u64,
+    pub(crate) clock: Vec<ClockReading>,
+    /// For the next computation of the same plan.
+    pub(crate) kept: Option<Box<KeptAggregate>>,
+}
+
+/// One use of the clock in one computation.
+#[derive(Clone)]
+pub(crate) struct ClockReading {
+    pub(crate) clock_use: ClockUse,
+    pub(crate) as_of: Timestamp,
+    /// No row enters or leaves before its value has grown to this time. None if each change of the value counts.
+    pub(crate) next_ms: Option<i64>,
+}
+
+/// Runs a plan with this value of `NOW()`. It does not wait for the writers of the sources.
+pub(crate) async fn compute(
+    service: &Arc<QueryService>,
+    permissions: &Arc<Permissions>,
+    prepared: &PreparedQuery,
+    now: Timestamp,
+    earlier: Option<Box<KeptAggregate>>,
+    mut rows: RowsWriter,
+    mut share: Share,
+) -> Result<Computation, QueryCause> {
+    let mut stages = Stages::new(service, permissions, prepared, now, share.bytes_max()).await?;
+    stages.sources.open(None).await?;
+    stages.begin_round().await?;
+    let clock_uses = &prepared.plan.live.clock_uses;
+    let is_continued = earlier.is_some();
+    let log_starts = if is_continued || (prepared.keeps_groups && service.indexes.memory.is_half_free()) {
+        Some(stages.continue_groups(earlier, clock_uses, now, share.bytes_max()).await)
+    } else {
+        None
+    };
+    while !rows.is_complete()
+        && let Some(records) = stages.next_rows().await?
+    {
+        records.iter().try_for_each(|(.., record)| rows.add(record))?;
+        let bytes = stages.memory_bytes() + rows.memory_bytes();
+        share.set(bytes, ("the query", stages.memory_remedy()), &|| service.indexes.drop_oldest())?;
+    }
+    let mut causes = Vec::new();
+    let mut warnings = Vec::new();
+    for (cause, warning) in stages.warnings() {
+        if !causes.contains(&cause) {
+            causes.push(cause);
+            warnings.push(warning);
+        }
+    }
+    let kept = log_starts.and_then(|log_starts| stages.take_groups(log_starts, now));
+    let mut clock = Vec::new();
+    for (index, clock_use) in clock_uses.iter().enumerate() {
+        let next_ms = match (&kept, clock_use.effect) {
+            (Some(kept), GroupEffect::Expires { .. }) => Some(kept.groups.first_end().unwrap_or(i64::MAX)),
+            // The computation has seen only the new records.
+            _ if is_continued => None,
+            _ => stages.sources.next_time(index),
+        };
+        clock.push(ClockReading { clock_use: clock_use.clone(), as_of: now, next_ms });
+    }
+    let sources = stages.sources.take_reads();
+    let read = stages.sources.read;
+    // A large state takes long to free.
+    run_for(&permissions.who, CpuWork::Parse, share.bytes(), move || drop(stages)).await;
+    Ok(Computation { rows: Arc::new(rows.finish()), warnings, sources, read, clock, kept })
+}

@@ -1,0 +1,168 @@
+//! What the computation of a live query notes about each source, so that only a change of what it has read starts the next one.
+
+use levada_api::RowKindWord;
+use levada_engine::{EngineHandle, StartPosition, Topic};
+use levada_extension::CallBatch;
+use levada_model::{Offset, Principal, Timestamp};
+use levada_processors::RouteReader;
+use levada_sql::plan::{GroupEffect, LivePlan};
+use levada_sql::{Route, RoutingTerm};
+use levada_threads::run_schema_work;
+
+use super::{Begin, PartKind, Source, Sources};
+use crate::key_index::{KeyForm, KeyHash, KeyHasher};
+use crate::query::table_scan::RowSelection;
+use crate::reader::{Reader, batch_bytes};
+use crate::service::QueryService;
+use crate::watcher::{Selection, SourceRead};
+
+/// The step of `NOW()` in a live query.
+pub(crate) const SECOND_MS: i64 = 1_000;
+/// After so many rows of a table, each record of the topic counts as a change.
+const KEYS_MAX: usize = 100_000;
+
+/// The notes about one source.
+pub(in crate::query) struct SourceNotes {
+    selector: Option<RoutingTerm>,
+    /// Of the rows of a table, because the record that takes a row away has none of the selected values.
+    keys: Vec<KeyHash>,
+    form: KeyForm,
+    times: Vec<TimeNotes>,
+}
+
+/// The notes about a column that is compared with a value of the clock.
+struct TimeNotes {
+    /// The index of that use of the clock.
+    clock_use: usize,
+    reader: RouteReader,
+    is_exact: bool,
+    effect: GroupEffect,
+    value_ms: i64,
+    /// The least time of a record that is not before the value. It is the value itself if a time is unknown.
+    next_ms: i64,
+}
+
+impl SourceNotes {
+    /// `selector` is the first term of the source's `WHERE`.
+    pub(in crate::query) fn new(
+        engine: &EngineHandle,
+        topic: &Topic,
+        selector: Option<&RoutingTerm>,
+        plan: &LivePlan,
+        now: Timestamp,
+    ) -> Box<Self> {
+        let times = plan.clock_uses.iter().enumerate().filter_map(|(index, clock_use)| {
+            let compared = clock_use.compared.as_ref().filter(|compared| compared.topic == topic.name().as_str())?;
+            // A value that seldom changes is not worth a second parse of each record.
+            if !clock_use.changes_each_second(now) {
+                return None;
+            }
+            Some(TimeNotes {
+                clock_use: index,
+                reader: RouteReader::new(engine, topic.name(), &compared.column),
+                is_exact: compared.is_exact,
+                effect: clock_use.effect,
+                value_ms: clock_use.time_ms(now)?,
+                next_ms: i64::MAX,
+            })
+        });
+        let form = KeyForm::decoded(engine, topic);
+        Box::new(Self { selector: selector.cloned(), keys: Vec::new(), form, times: times.collect() })
+    }
+
+    async fn add_keys(&mut self, service: &QueryService, who: &Principal, batch: &CallBatch) {
+        let keys = if self.form.decodes() {
+            let bytes = batch_bytes(batch);
+            let batch = batch.clone();
+            let mut form = self.form.clone();
+            let indexes = service.indexes.clone();
+            run_schema_work(who, bytes, move || keys_of(&batch, &mut form, &indexes.hasher)).await
+        } else {
+            keys_of(batch, &mut self.form, &service.indexes.hasher)
+        };
+        self.keys.extend(keys);
+    }
+}
+
+impl TimeNotes {
+    /// Adds the ends of the records to `ends`, if they leave kept groups.
+    async fn add(&mut self, who: &Principal, batch: &CallBatch, ends: &mut Vec<(Offset, i64)>) {
+        let Ok(records) = self.reader.read(who, batch).await else { return self.next_ms = self.value_ms };
+        for record in records {
+            match record.route {
+                Route::Value(time) if time.time_ms() >= self.value_ms => {
+                    self.next_ms = self.next_ms.min(time.time_ms());
+                    ends.extend(self.end_of(time.time_ms()).map(|end| (record.offset, end)));
+                }
+                Route::All if !self.is_exact => self.next_ms = self.value_ms,
+                Route::Value(_) | Route::Nobody | Route::All => (),
+            }
+        }
+    }
+
+    /// The first start of the range at which a row with this time is outside. The start moves in whole seconds.
+    fn end_of(&self, time_ms: i64) -> Option<i64> {
+        let GroupEffect::Expires { is_strict } = self.effect else { return None };
+        let last_start = time_ms.checked_sub(i64::from(is_strict))?;
+        last_start.checked_add(SECOND_MS - last_start.checked_sub(self.value_ms)?.rem_euclid(SECOND_MS))
+    }
+}
+
+impl Sources {
+    /// Notes records that a part has given, if the query is live. Returns their [ends](levada_processors::MemoryRun::note_ends).
+    pub(in crate::query) async fn note_records(
+        &mut self,
+        part: usize,
+        batch: Option<&CallBatch>,
+    ) -> Vec<(Offset, i64)> {
+        let mut ends = Vec::new();
+        let Source { notes, selection, .. } = &mut self.sources[self.parts[part].source];
+        let Some((notes, batch)) = notes.as_mut().zip(batch) else { return ends };
+        let is_table = matches!(selection, RowSelection::Term(term) if term.column.row().kind == RowKindWord::Table);
+        if is_table && notes.keys.len() <= KEYS_MAX {
+            notes.add_keys(&self.service, &self.permissions.who, batch).await;
+        }
+        for times in &mut notes.times {
+            times.add(&self.permissions.who, batch, &mut ends).await;
+        }
+        ends
+    }
+
+    /// The next time of a record that the use of the clock with this index will reach. None if no time was noted.
+    pub(in crate::query) fn next_time(&self, clock_use: usize) -> Option<i64> {
+        let times = self.sources.iter().flat_map(|source| &source.notes).flat_map(|notes| &notes.times);
+        times.filter(|times| times.clock_use == clock_use).map(|times| times.next_ms).min()
+    }
+
+    /// What the round has read of each source.
+    pub(in crate::query) fn take_reads(&mut self) -> Vec<SourceRead> {
+        self.sources.iter_mut().filter_map(|source| source.take_read(&self.service.indexes.hasher)).collect()
+    }
+
+    /// One for each partition of each source.
+    pub(in crate::query) fn readers_mut(&mut self) -> impl Iterator<Item = &mut Reader> {
+        self.parts.iter_mut().filter_map(|part| match &mut part.kind {
+            PartKind::Partition(part) => Some(&mut part.reader),
+            _ => None,
+        })
+    }
+}
+
+impl Source {
+    fn take_read(&mut self, hasher: &KeyHasher) -> Option<SourceRead> {
+        let SourceNotes { selector, keys, .. } = *self.notes.take()?;
+        // Any record can move the start of a tail.
+        let is_tail = matches!(self.begin, Begin::Stream(StartPosition::Tail(_), ..));
+        let (selection, keys) = match &self.selection {
+            RowSelection::Keys(wanted) => (Selection::OnlyKeys, wanted.iter().map(|key| hasher.hash(key)).collect()),
+            RowSelection::Term(term) if !is_tail && keys.len() <= KEYS_MAX => (Selection::Term(term.clone()), keys),
+            RowSelection::Term(_) | RowSelection::All => (Selection::All, Vec::new()),
+        };
+        let is_current_rows = matches!(self.begin, Begin::CurrentRows | Begin::LookedUpRows);
+        Some(SourceRead { topic: self.topic.id(), selection, keys, selector, is_current_rows })
+    }
+}
+
+fn keys_of(batch: &CallBatch, form: &mut KeyForm, hasher: &KeyHasher) -> Vec<KeyHash> {
+    batch.records().flatten().filter_map(|record| Some(hasher.hash(&form.key_of(&record)?))).collect()
+}

@@ -1,0 +1,100 @@
+//! Lets the aggregate of a live query continue with the groups of its last computation, so that it reads only the new records. Not
+//! here: which plans can do that (`levada_sql::plan::LivePlan`), and the groups themselves (`levada_processors::KeptGroups`).
+
+use levada_model::{Offset, Timestamp};
+use levada_processors::{KeptGroups, MemoryRun};
+use levada_sql::plan::{ClockUse, GroupEffect};
+
+use super::{Run, Stages};
+use crate::query::sources::SECOND_MS;
+use crate::reader::Reader;
+
+/// The partial states take at most this part (1/N) of a query's memory.
+const PARTIALS_PART: usize = 4;
+
+/// The groups of a computation, and what they depend on.
+pub(crate) struct KeptAggregate {
+    pub(in crate::query) groups: KeptGroups,
+    as_of: Timestamp,
+    /// For each partition, the position after the records that the groups have.
+    readers: Vec<Reader>,
+    log_starts: Vec<Offset>,
+}
+
+impl Stages {
+    /// Gives the aggregate the earlier groups if they are still right, and else new ones. Call it when the round has begun. Returns
+    /// the starts of the partitions.
+    pub(in crate::query) async fn continue_groups(
+        &mut self,
+        earlier: Option<Box<KeptAggregate>>,
+        clock_uses: &[ClockUse],
+        now: Timestamp,
+        memory_bytes: usize,
+    ) -> Vec<Offset> {
+        let log_starts: Vec<_> = self.sources.readers_mut().map(|reader| reader.partition.log_start()).collect();
+        let range = clock_uses.iter().find(|clock_use| matches!(clock_use.effect, GroupEffect::Expires { .. }));
+        let mut groups = match earlier {
+            Some(earlier) if earlier.has_records_of(&log_starts) && earlier.follows_clock(clock_uses, now) => {
+                self.sources.readers_mut().zip(&earlier.readers).for_each(|(reader, kept)| reader.skip_to(kept.next));
+                earlier.groups
+            }
+            _ if range.is_some() => KeptGroups::expiring(memory_bytes / PARTIALS_PART),
+            _ => KeptGroups::lasting(),
+        };
+        if let Some(start) = range.and_then(|range| range.time_ms(now))
+            && groups.first_end().is_some_and(|end| end <= start)
+        {
+            let expire = move || {
+                groups.expire(start);
+                groups
+            };
+            groups = self.service.processors.slices(self.sources.principal()).run(expire).await;
+        }
+        self.aggregate().continue_groups(groups);
+        log_starts
+    }
+
+    /// None if the next computation must read all records. That is so after a warning, which it must count again.
+    pub(in crate::query) fn take_groups(
+        &mut self,
+        log_starts: Vec<Offset>,
+        now: Timestamp,
+    ) -> Option<Box<KeptAggregate>> {
+        if self.sources.warnings().next().is_some() || !self.aggregate().warnings().is_empty() {
+            return None;
+        }
+        let readers = self.sources.readers_mut().map(|reader| reader.clone()).collect();
+        Some(Box::new(KeptAggregate { groups: self.aggregate().take_groups()?, as_of: now, readers, log_starts }))
+    }
+
+    /// The stage that reads the only source.
+    fn aggregate(&mut self) -> &mut MemoryRun {
+        match &mut self.stages[self.sources.source_of(0).stage].run {
+            Run::Document(run) => run,
+            Run::Once(_) => unreachable!("only a document reads a topic"),
+        }
+    }
+}
+
+impl KeptAggregate {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.groups.memory_bytes() + size_of_val(&self.readers[..])
+    }
+
+    /// Whether the topic has the same partitions, and all records that the groups have.
+    fn has_records_of(&self, log_starts: &[Offset]) -> bool {
+        self.log_starts == log_starts && self.readers.iter().all(|it| it.is_in(&it.topic.state()) && !it.is_unclean())
+    }
+
+    /// Whether the clock has done nothing to the groups but end whole seconds of their rows.
+    fn follows_clock(&self, clock_uses: &[ClockUse], now: Timestamp) -> bool {
+        clock_uses.iter().all(|clock_use| match clock_use.effect {
+            GroupEffect::None => true,
+            GroupEffect::Discards => !clock_use.differs(self.as_of, now),
+            GroupEffect::Expires { .. } => {
+                let starts = clock_use.time_ms(self.as_of).zip(clock_use.time_ms(now));
+                starts.and_then(|(old, new)| new.checked_sub(old)).is_some_and(|ms| ms >= 0 && ms % SECOND_MS == 0)
+            }
+        })
+    }
+}

@@ -1,0 +1,314 @@
+//! Live queries: their versions, what starts a computation, and their limits. Not here: random ones (`seeded`), and those of
+//! tickets (`tickets::live`).
+
+mod savings;
+mod seeded;
+
+use std::time::Duration;
+
+use levada_access::{AccessChange, Grant, Pattern, Subject};
+use levada_api::{LiveClock, LiveCosts, SqlRequest};
+use levada_harness::{me, pass, produce, simulate};
+use levada_model::{Login, Operation, Principal, RequestSource, ResourceKind};
+use levada_queries::QueryCause;
+use levada_sql::limits::{SQL_LIVE_ROWS_MAX, SQL_QUERIES_MAX};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::support::{Cluster, Node, Subscription, on_one_node, record_at, rows_of, sql_request};
+
+const TABLE: &str = "CREATE TABLE t (id STRING PRIMARY KEY, shop INT, n INT)";
+
+/// A client of a live query.
+struct Page {
+    lines: Subscription,
+    /// Each with its key.
+    rows: Vec<(Value, Value)>,
+    warnings: Value,
+}
+
+impl Page {
+    /// Returns with the first version.
+    async fn open(node: &Node, sql: &str) -> Self {
+        Self::open_as(node, &me(), sql_request(sql)).await
+    }
+
+    async fn open_as(node: &Node, who: &Principal, request: SqlRequest) -> Self {
+        let mut page = Self { lines: node.subscribe(who, request).await, rows: Vec::new(), warnings: Value::Null };
+        loop {
+            let line = page.lines.line().await;
+            page.apply(&line);
+            if line["type"] == "caught_up" {
+                return page;
+            }
+        }
+    }
+
+    /// Takes the lines of some time, and returns their types.
+    async fn follow(&mut self, ms: u64) -> String {
+        let lines = self.lines.lines_within(ms).await;
+        lines.iter().for_each(|line| self.apply(line));
+        lines.iter().filter_map(|line| line["type"].as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    fn apply(&mut self, line: &Value) {
+        let known = self.rows.iter().position(|(key, _)| *key == line["key"]);
+        match (line["type"].as_str().expect("a type"), known) {
+            ("columns", _) if line["live"] == true => self.rows.clear(),
+            ("row", Some(index)) => self.rows[index].1 = line["row"].clone(),
+            ("row", None) => self.rows.push((line["key"].clone(), line["row"].clone())),
+            ("delete", Some(index)) => drop(self.rows.remove(index)),
+            ("caught_up", _) => {
+                assert_eq!(line["as_of"].as_i64().map(|ms| ms % 1_000), Some(0), "{line}");
+                self.warnings = line["warnings"].clone();
+                if let Some(order) = line["order"].as_array() {
+                    assert_eq!(order.len(), self.rows.len(), "{line}");
+                    self.rows.sort_by_cached_key(|(key, _)| order.iter().position(|it| it == key).expect("a key"));
+                }
+            }
+            _ => panic!("unexpected {line}"),
+        }
+    }
+
+    fn column(&self, name: &str) -> Value {
+        self.rows.iter().map(|(_, row)| row[name].clone()).collect()
+    }
+}
+
+/// Those of the only query that runs.
+async fn costs(node: &Node) -> LiveCosts {
+    let (queries, _) = node.queries.running(&me()).await;
+    assert_eq!(queries.len(), 1, "{queries:?}");
+    queries[0].live.expect("it is live")
+}
+
+fn now_ms(node: &Node) -> i64 {
+    node.processors.engine().now().0
+}
+
+#[test]
+fn a_top_has_its_order_for_each_viewer_and_only_changed_rows_are_sent() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 7, 30), ('b', 7, 20), ('c', 7, 10)")).await;
+        let top = "LIVE SELECT id, n FROM t WHERE shop = 7 ORDER BY n DESC LIMIT 3";
+        let mut first = Page::open(&node, top).await;
+        for (change, lines, rows) in [
+            ("INSERT INTO t VALUES ('a', 7, 31)", "row caught_up", json!([31, 20, 10])),
+            ("INSERT INTO t VALUES ('c', 7, 40)", "row caught_up", json!([40, 31, 20])),
+            ("INSERT INTO t VALUES ('d', 7, 5)", "", json!([40, 31, 20])),
+            ("INSERT INTO t VALUES ('a', 8, 31)", "delete row caught_up", json!([40, 20, 5])),
+            ("DELETE FROM t WHERE id = 'c'", "delete caught_up", json!([20, 5])),
+        ] {
+            node.sql(change).await;
+            let second = Page::open(&node, top).await;
+            assert_eq!(first.follow(100).await, lines, "{change}");
+            assert_eq!([first.column("n"), second.column("n")], [rows.clone(), rows], "{change}");
+            assert_eq!((node.queries.stats().running, node.queries.stats().viewers), (1, 2));
+        }
+        drop(first);
+        pass(Duration::from_millis(10)).await;
+        assert_eq!(node.queries.stats().running, 0);
+    });
+}
+
+#[test]
+fn zero_the_null_group_and_equal_rows_are_rows() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM live (live STRING)").await;
+        let count = Page::open(&node, "LIVE SELECT COUNT(*) AS n FROM live").await;
+        assert_eq!(count.column("n"), json!([0]));
+        node.sql("INSERT INTO live VALUES ('a'), ('a'), (NULL)").await;
+        let groups = Page::open(&node, "live SELECT live, COUNT(*) AS n FROM live GROUP BY live ORDER BY n").await;
+        assert_eq!(groups.column("live"), json!([null, "a"]));
+        let mut equal = Page::open(&node, "LIVE SELECT live FROM live WHERE live = 'a'").await;
+        node.sql("INSERT INTO live VALUES ('a')").await;
+        assert_eq!(equal.follow(100).await, "row caught_up");
+        assert_eq!(equal.column("live"), json!(["a", "a", "a"]));
+    });
+}
+
+#[test]
+fn foreign_records_further_viewers_and_other_definitions_start_no_computation() {
+    for condition in ["shop = 7", "id IN ('a', 'missing')"] {
+        on_one_node(async |node| {
+            node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 7, 1)")).await;
+            let sql = format!("LIVE SELECT SUM(n) AS n FROM t WHERE {condition}");
+            let mut page = Page::open(&node, &sql).await;
+            node.sql("INSERT INTO t VALUES ('b', 8, 2); DELETE FROM t WHERE id = 'b'; CREATE STREAM s (n INT)").await;
+            node.compact("t").await;
+            Page::open(&node, &sql).await;
+            assert_eq!(page.follow(20_000).await, "");
+            assert_eq!(costs(&node).await.computations, 1, "{condition}");
+            node.sql("INSERT INTO t VALUES ('missing', 7, 4)").await;
+            page.follow(100).await;
+            assert_eq!((page.column("n"), costs(&node).await.computations), (json!([5]), 2), "{condition}");
+        });
+    }
+}
+
+#[test]
+fn a_value_of_the_clock_starts_a_computation_when_it_changes() {
+    for (value, clock, changes) in
+        [("DATE_TRUNC('minute', NOW())", LiveClock::OnChange, 2), ("CURRENT_TIMESTAMP", LiveClock::EachSecond, 120)]
+    {
+        on_one_node(async |node| {
+            pass(Duration::from_millis(1_500 - now_ms(&node) as u64 % 1_000)).await;
+            let mut page = Page::open(&node, &format!("LIVE SELECT {value} AS at")).await;
+            assert_eq!(page.follow(120_000).await.matches("caught_up").count(), changes, "{value}");
+            let costs = costs(&node).await;
+            assert_eq!((costs.computations, costs.clock), (changes as u64 + 1, clock), "{value}");
+        });
+    }
+}
+
+#[test]
+fn an_interval_and_a_slow_viewer_skip_versions() {
+    on_one_node(async |node| {
+        node.sql(TABLE).await;
+        let sql = "LIVE SELECT id, n FROM t";
+        let mut slow = Page::open(&node, sql).await;
+        let mut paced = Page::open_as(&node, &me(), SqlRequest { interval_ms: Some(5_000), ..sql_request(sql) }).await;
+        for n in 1..=3 {
+            node.sql(&format!("INSERT INTO t VALUES ('a', 7, {n})")).await;
+            assert_eq!(paced.follow(1_000).await, "");
+        }
+        for page in [&mut paced, &mut slow] {
+            assert_eq!(page.follow(3_000).await, "row caught_up");
+            assert_eq!(page.column("n"), json!([3]));
+        }
+    });
+}
+
+#[test]
+fn a_warning_ends_with_its_cause() {
+    on_one_node(async |node| {
+        node.sql(TABLE).await;
+        let mut page = Page::open(&node, "LIVE SELECT SUM(n) AS n FROM t WHERE shop = 7").await;
+        for (value, is_warned) in [(r#"{"shop":7,"n":"text"}"#, true), ("", false)] {
+            node.write("t", &[("a", value, now_ms(&node))]).await;
+            assert_eq!(page.follow(100).await, "caught_up");
+            assert_eq!(page.warnings.to_string().contains("text"), is_warned, "{}", page.warnings);
+        }
+    });
+}
+
+#[test]
+fn a_replaced_view_gives_other_columns_and_needs_the_permissions_for_its_new_topics() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 7, 1); CREATE STREAM secret (n INT)")).await;
+        node.sql("CREATE VIEW top AS SELECT n FROM t").await;
+        let grant = Grant::new(ResourceKind::Topic, Pattern::Prefix, "t", &Operation::ALL);
+        let change = AccessChange::Grant(Subject::new("ann").unwrap(), grant);
+        node.change_access(&Principal::operator(), vec![change]).await.unwrap();
+        let ann = Principal::new("ann", Login::default(), RequestSource::default());
+        let mut page = Page::open_as(&node, &ann, sql_request("LIVE SELECT * FROM top")).await;
+        let operator = Principal::operator();
+        node.try_sql(&operator, sql_request("CREATE OR REPLACE VIEW top AS SELECT shop FROM t")).await.unwrap();
+        assert_eq!(page.follow(100).await, "columns row caught_up");
+        assert_eq!(page.column("shop"), json!([7]));
+        node.try_sql(&operator, sql_request("CREATE OR REPLACE VIEW top AS SELECT n FROM secret")).await.unwrap();
+        let next = page.lines.next().await.expect("an error");
+        assert!(matches!(&next, Err(error) if matches!(error.cause, QueryCause::Denied(_))), "{next:?}");
+    });
+}
+
+#[test]
+fn compaction_takes_records_out_of_a_stream_and_a_deleted_topic_ends_the_query() {
+    on_one_node(async |node| {
+        node.create_table("s", 1).await;
+        node.sql("CREATE STREAM s (n INT)").await;
+        node.write("s", &[("a", r#"{"n":1}"#, 1), ("a", r#"{"n":2}"#, 2)]).await;
+        let mut page = Page::open(&node, "LIVE SELECT SUM(n) AS n FROM s").await;
+        assert_eq!(page.column("n"), json!([3]));
+        node.compact("s").await;
+        page.follow(2_000).await;
+        assert_eq!(page.column("n"), json!([2]));
+        node.sql("DROP STREAM s DELETE TOPIC").await;
+        let cause = page.lines.error().await.cause;
+        assert!(matches!(cause, QueryCause::Sql(_) | QueryCause::Fetch(_)), "{cause:?}");
+    });
+}
+
+#[test]
+fn a_request_that_cannot_be_live_gets_an_error_with_the_remedy() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql("CREATE STREAM s (n INT)").await;
+        for (sql, remedy) in [
+            ("LIVE SELECT n FROM s EMIT CHANGES", "remove one of them"),
+            ("LIVE SHOW TOPICS", "expected SELECT or WITH"),
+            ("SELECT n FROM s ORDER BY n EMIT CHANGES", "LIVE"),
+            ("SELECT n, SUM(COUNT(*)) OVER (ORDER BY n) FROM s GROUP BY n EMIT CHANGES", "LIVE"),
+            ("CREATE MATERIALIZED VIEW v AS SELECT n FROM s", "CREATE VIEW and read it with LIVE"),
+        ] {
+            let error = node.error(sql).await.to_string();
+            assert!(error.contains(remedy), "{sql}: {error}");
+        }
+        assert!(!node.error("SELECT m FROM s EMIT CHANGES").await.to_string().contains("LIVE"));
+        let request = sql_request("LIVE SELECT n FROM s");
+        let error = node.try_sql(&me(), SqlRequest { cursor: Some("x".to_owned()), ..request.clone() }).await;
+        assert!(matches!(error.unwrap_err().cause, QueryCause::Field { field: "cursor", .. }));
+
+        produce(&node, "s", (0..SQL_LIVE_ROWS_MAX).map(|_| record_at("", "{}", 1)).collect()).await;
+        let mut lines = node.subscribe(&me(), request).await;
+        assert_eq!(rows_of(&lines.until("caught_up").await).len(), SQL_LIVE_ROWS_MAX);
+        node.write("s", &[("", "{}", 1)]).await;
+        let error = lines.error().await.to_string();
+        assert!(error.contains("add LIMIT") && error.contains("EMIT CHANGES"), "{error}");
+    });
+}
+
+#[test]
+fn a_push_query_that_reads_the_clock_is_advised_to_be_live() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (ts TIMESTAMP)").await;
+        let count = "SELECT COUNT(*) FROM s WHERE ts > NOW() - INTERVAL '1' MINUTE";
+        let mut push = node.subscribe(&me(), sql_request(&format!("{count} EMIT CHANGES"))).await;
+        let lines = json!(push.lines_within(100).await).to_string();
+        assert!(lines.contains("write LIVE"), "{lines}");
+        assert_eq!(node.queries.running(&me()).await.0[0].advice, Some(format!("LIVE {count};")));
+    });
+}
+
+#[test]
+fn only_memory_limits_the_number_of_runs() {
+    on_one_node(async |node| {
+        let node = node.with_sql_memory(48 << 20);
+        node.sql(TABLE).await;
+        let mut viewers = Vec::new();
+        let error = loop {
+            let sql = format!("LIVE SELECT COUNT(*) FROM t WHERE shop = {}", viewers.len());
+            match node.queries.run(&me(), sql_request(&sql)).await {
+                Ok(lines) => viewers.push(lines),
+                Err(error) => break error,
+            }
+            assert!(viewers.len() < 4 * SQL_QUERIES_MAX, "the memory has no limit");
+        };
+        assert!(error.to_string().contains("memory") && viewers.len() > SQL_QUERIES_MAX, "{error}");
+        assert_eq!(node.queries.stats().limited, 0);
+    });
+}
+
+#[test]
+fn progress_says_how_old_the_version_is_while_a_leader_is_missing() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        cluster.node(1).sql("CREATE STREAM s (n INT) WITH (PARTITIONS=1, REPLICAS=1); INSERT INTO s VALUES (1)").await;
+        let leader = cluster.leader("s", 0).await;
+        let node = cluster.node(cluster.other_than(&[leader]));
+        let mut page = Page::open(&node, "LIVE SELECT COUNT(*) AS n FROM s").await;
+        let fresh = json!({"type": "progress", "age_ms": 0});
+        assert_eq!(page.lines.next().await.unwrap().unwrap(), fresh);
+        cluster.kill(leader);
+        let killed = Instant::now();
+        while page.lines.next().await.unwrap().unwrap()["age_ms"].as_u64() < Some(20_000) {
+            assert!(killed.elapsed() < Duration::from_secs(60), "the version still counts as fresh");
+        }
+        cluster.restart(leader).await;
+        cluster.in_sync().await;
+        node.sql("INSERT INTO s VALUES (2)").await;
+        page.follow(5_000).await;
+        assert_eq!(page.column("n"), json!([2]));
+        assert_eq!(page.lines.next().await.unwrap().unwrap(), fresh);
+    });
+}
