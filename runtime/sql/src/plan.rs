@@ -62,10 +62,12 @@ pub use types::{
     Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
 };
 
+use levada_api::EmitWord;
+
 use self::views::Expansion;
 use crate::error::SqlError;
 pub use crate::syntax::{ControlAction, IfExists, ObjectKind, ShowKind};
-use crate::syntax::{Statement, StatementKind};
+use crate::syntax::{Query, Statement, StatementKind};
 
 /// Plans one statement. It sees the effect of an earlier one only if the catalog has it.
 pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
@@ -91,7 +93,7 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
     Ok(match &statement.kind {
         StatementKind::Select(query) => {
             let plan = memberships::plan(query, catalog, settings);
-            let mut plan = plan.map_err(|error| queries::suggest_live(error, query, catalog, settings))?;
+            let mut plan = plan.map_err(|error| suggest_live(error, query, catalog, settings))?;
             // The query of a ticket has its terms in order already, and no value of the page may come first.
             if settings.page_params.is_none() {
                 plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
@@ -127,6 +129,15 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
         StatementKind::Control { action, name } => Plan::Control { action: *action, name: name.clone() },
         StatementKind::Set { start } => Plan::Set { start: start.clone() },
     })
+}
+
+/// Adds `LIVE` as a remedy to the error of a push query, if the query can run once.
+fn suggest_live(mut error: SqlError, query: &Query, catalog: &dyn Catalog, settings: &Settings<'_>) -> SqlError {
+    let emits_changes = matches!(query.emit, Some((EmitWord::Changes, _)));
+    if emits_changes && memberships::plan(&Query { emit: None, ..query.clone() }, catalog, settings).is_ok() {
+        error.detail.push_str(advice::OR_LIVE);
+    }
+    error
 }
 
 fn explain(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Vec<Stage>, SqlError> {

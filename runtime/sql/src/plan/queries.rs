@@ -1,11 +1,8 @@
 //! The kinds of query: where they begin, where they write, and what `WITH` adds to their stages.
 
-use levada_api::{
-    EmitWord, KeyFormatWord, LateRecords, ProcessorDocument, ProcessorRow, RowKindWord, SinkRow, ValueFormatWord,
-};
+use levada_api::{KeyFormatWord, LateRecords, ProcessorDocument, ProcessorRow, RowKindWord, SinkRow, ValueFormatWord};
 use levada_model::{ProcessorName, Timestamp};
 
-use super::advice::OR_LIVE;
 use super::catalog::{self, Catalog, Column, Declaration, in_key_order};
 use super::clock_uses::LivePlan;
 use super::planner::{Mode, Planner, Tree, Wish};
@@ -49,20 +46,6 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
         views,
         warnings,
     })
-}
-
-/// Adds `LIVE` as a remedy to the error of a push query, if the query can run once.
-pub(super) fn suggest_live(
-    mut error: SqlError,
-    query: &Query,
-    catalog: &dyn Catalog,
-    settings: &Settings<'_>,
-) -> SqlError {
-    let emits_changes = matches!(query.emit, Some((EmitWord::Changes, _)));
-    if emits_changes && transient(&Query { emit: None, ..query.clone() }, catalog, settings).is_ok() {
-        error.detail.push_str(OR_LIVE);
-    }
-    error
 }
 
 /// `INSERT INTO … SELECT`.

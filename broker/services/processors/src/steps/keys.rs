@@ -166,7 +166,7 @@ pub(crate) fn key_of<'a>(group: &'a str, buffer: &'a mut Vec<u8>) -> Option<&'a 
 
 fn skip_null_group(offset: Offset, judged: &mut BatchOutcome) {
     let cause = "skipped, because a column of GROUP BY is NULL";
-    judged.skip(FlawKind::NoGroup, offset, || Flaw::new(cause.to_owned(), "use COALESCE to keep such rows"));
+    judged.skip(FlawKind::NoGroup, offset, || Flaw::new(cause.to_owned(), "use COALESCE or LIVE to keep such rows"));
 }
 
 fn group_of(key: Bytes) -> Bytes {

@@ -117,7 +117,7 @@ impl LiveQuery {
             self.watch_topics().await?;
             let _permit = self.service.live_permits.take(&self.script.who).await;
             let as_of = whole_second(self.service.engine.now());
-            let Some(computation) = self.compute(&permissions, as_of).await? else { continue };
+            let Some(computation) = self.compute(as_of).await? else { continue };
             // This computation has found the holder's rows after the earlier one had read their partners.
             let is_confirmed =
                 withheld.is_some() && computation.rows.changes_from(withheld, &self.script.who).await.list.is_empty();
@@ -155,22 +155,18 @@ impl LiveQuery {
     }
 
     /// Runs the query once, and then waits for the changes of what it has read. None if a membership has changed.
-    async fn compute(
-        &mut self,
-        permissions: &Arc<Permissions>,
-        as_of: Timestamp,
-    ) -> Result<Option<Computation>, QueryCause> {
+    async fn compute(&mut self, as_of: Timestamp) -> Result<Option<Computation>, QueryCause> {
         self.alarm.clear();
         self.watches.iter_mut().for_each(Watch::begin_computation);
         // The first plan has no values yet.
         if self.script.members.len() < self.prepared.memberships.len() {
-            self.check_memberships(permissions, as_of).await?;
+            self.check_memberships(as_of).await?;
             return Ok(None);
         }
         let kept = self.kept.take();
-        let mut computation = self.run_plan(&self.prepared, permissions, as_of, kept).await?;
+        let mut computation = self.run_plan(&self.prepared, as_of, kept).await?;
         // After the query, so that it has read no row that was written after the holder's removal.
-        let Some(of_members) = self.check_memberships(permissions, as_of).await? else { return Ok(None) };
+        let Some(of_members) = self.check_memberships(as_of).await? else { return Ok(None) };
         for inner in of_members {
             computation.warnings.extend(inner.warnings);
             computation.sources.extend(inner.sources);
@@ -187,15 +183,11 @@ impl LiveQuery {
     }
 
     /// Runs the inner queries that select the customers of a ticket. If the plan has other values, it plans again and returns none.
-    async fn check_memberships(
-        &mut self,
-        permissions: &Arc<Permissions>,
-        as_of: Timestamp,
-    ) -> Result<Option<Vec<Computation>>, QueryCause> {
+    async fn check_memberships(&mut self, as_of: Timestamp) -> Result<Option<Vec<Computation>>, QueryCause> {
         let mut computations = Vec::new();
         let mut memberships = Memberships::default();
         while let Some(mut membership) = memberships.next(&self.prepared) {
-            let computation = self.run_plan(&membership.query, permissions, as_of, None).await?;
+            let computation = self.run_plan(&membership.query, as_of, None).await?;
             computation.rows.iter().try_for_each(|(_, row)| membership.add(&String::from_utf8_lossy(row)))?;
             computations.push(computation);
             memberships.push(membership);
@@ -212,12 +204,12 @@ impl LiveQuery {
     async fn run_plan(
         &self,
         prepared: &PreparedQuery,
-        permissions: &Arc<Permissions>,
         as_of: Timestamp,
         kept: Option<Box<KeptAggregate>>,
     ) -> Result<Computation, QueryCause> {
         let rows = RowsWriter::new(&prepared.plan, &self.secret);
-        compute(&self.service, permissions, prepared, as_of, kept, rows, self.new_share()).await
+        let permissions = permissions(&self.service, &self.script.who, prepared, false);
+        compute(&self.service, &permissions, prepared, as_of, kept, rows, self.new_share()).await
     }
 
     /// Sources share no snapshot. So a row that has moved to another customer during a computation may have got that customer's new

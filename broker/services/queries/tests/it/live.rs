@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_api::{LiveClock, LiveCosts, SqlRequest};
+use levada_fake_host::module;
 use levada_harness::{me, pass, produce, simulate};
-use levada_model::{Login, Operation, Principal, RequestSource, ResourceKind};
+use levada_model::{Login, ModuleName, Operation, Principal, RequestSource, ResourceKind};
 use levada_queries::QueryCause;
-use levada_sql::limits::{SQL_LIVE_ROWS_MAX, SQL_QUERIES_MAX};
+use levada_sql::limits::SQL_LIVE_ROWS_MAX;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -193,6 +194,41 @@ fn a_warning_ends_with_its_cause() {
 }
 
 #[test]
+fn a_paused_writer_is_a_warning_while_records_wait_for_it() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (k STRING); CREATE TABLE counts AS SELECT k, COUNT(*) AS n FROM s GROUP BY k").await;
+        node.sql("INSERT INTO s VALUES ('a')").await;
+        let mut page = Page::open(&node, "LIVE SELECT n FROM counts WHERE k = 'a'").await;
+        assert_eq!(page.column("n"), json!([1]));
+        node.sql("PAUSE counts; INSERT INTO s VALUES ('b')").await;
+        page.follow(3_000).await;
+        assert!(page.warnings.to_string().contains("counts is paused"), "{}", page.warnings);
+        node.sql("RESUME counts").await;
+        page.follow(10_000).await;
+        assert_eq!(page.warnings, json!([]));
+    });
+}
+
+#[test]
+fn a_version_follows_rows_with_schemas_and_a_new_module() {
+    on_one_node(async |node| {
+        let name = ModuleName::new("m").unwrap();
+        node.put_module(&me(), &name, module(&["transform"], json!({})), true).await.unwrap();
+        node.sql(&format!("{TABLE} WITH (KEY_FORMAT='AVRO', VALUE_FORMAT='AVRO')")).await;
+        node.sql("CREATE FUNCTION f(STRING) RETURNS STRING AS MODULE 'm'").await;
+        let mut page = Page::open(&node, "LIVE SELECT f(id) AS name FROM t WHERE shop = 7 ORDER BY name").await;
+        for (rows, names) in [("('a', 7, 1), ('b', 7, 1)", json!(["a", "b"])), ("('b', 8, 1)", json!(["a"]))] {
+            node.sql(&format!("INSERT INTO t VALUES {rows}")).await;
+            page.follow(500).await;
+            assert_eq!(page.column("name"), names);
+        }
+        node.put_module(&me(), &name, module(&["transform"], json!({"upper": true})), true).await.unwrap();
+        page.follow(500).await;
+        assert_eq!(page.column("name"), json!(["A"]));
+    });
+}
+
+#[test]
 fn a_replaced_view_gives_other_columns_and_needs_the_permissions_for_its_new_topics() {
     on_one_node(async |node| {
         node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 7, 1); CREATE STREAM secret (n INT)")).await;
@@ -273,7 +309,7 @@ fn a_push_query_that_reads_the_clock_is_advised_to_be_live() {
 #[test]
 fn only_memory_limits_the_number_of_runs() {
     on_one_node(async |node| {
-        let node = node.with_sql_memory(48 << 20);
+        let node = node.with_sql_memory(1 << 20);
         node.sql(TABLE).await;
         let mut viewers = Vec::new();
         let error = loop {
@@ -282,9 +318,9 @@ fn only_memory_limits_the_number_of_runs() {
                 Ok(lines) => viewers.push(lines),
                 Err(error) => break error,
             }
-            assert!(viewers.len() < 4 * SQL_QUERIES_MAX, "the memory has no limit");
+            assert!(viewers.len() < 100, "the memory has no limit");
         };
-        assert!(error.to_string().contains("memory") && viewers.len() > SQL_QUERIES_MAX, "{error}");
+        assert!(error.to_string().contains("memory") && viewers.len() > 20, "{error}");
         assert_eq!(node.queries.stats().limited, 0);
     });
 }

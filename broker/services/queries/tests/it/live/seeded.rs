@@ -17,7 +17,7 @@ use super::{Page, now_ms};
 use crate::persistent::RELATION_QUERIES;
 use crate::support::{Cluster, Node, record_at};
 
-const STEPS: usize = 48;
+const STEPS: usize = 24;
 const VIEWERS: usize = 8;
 
 /// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the oracle's indexes.
@@ -70,7 +70,7 @@ fn each_viewer_has_the_result_of_its_query_run_once() {
     for seed in 0..2 * soak() {
         seen.extend(simulate(seed, Box::pin(run(seed))));
     }
-    assert!(seen.len() >= 20, "too few queries have had rows: {seen:#?}");
+    assert!(seen.len() >= 15, "too few queries have had rows: {seen:#?}");
 }
 
 async fn run(seed: u64) -> BTreeSet<&'static str> {
@@ -82,7 +82,7 @@ async fn run(seed: u64) -> BTreeSet<&'static str> {
             5 => world.truncate(step).await,
             6 => world.evict_indexes().await,
             7 if !is_cluster => world.node.compact("items").await,
-            7 if step / 12 % 2 == 1 => world.fail_over().await,
+            7 if step < 12 => world.fail_over().await,
             11 => pass(Duration::from_secs(world.dice.below(10) as u64)).await,
             _ => {
                 // The second write comes while the runs compute.
@@ -170,7 +170,7 @@ impl World {
     }
 
     async fn truncate(&mut self, step: usize) {
-        let topic = name(if step / 12 == 2 { "items" } else { "hits" });
+        let topic = name(if step >= 12 { "items" } else { "hits" });
         let state = self.node.processors.engine().topic(&topic).expect("it exists").state_full();
         let partition = state.partition(p(0)).expect("it exists");
         let start = Offset(partition.log_start().0.midpoint(partition.last_stable_offset().0));

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use levada_api::HOLDER_WARNING;
+use levada_api::{HOLDER_WARNING, NamedQuery};
 use levada_harness::{pass, simulate};
+use levada_model::TicketQuery;
 use levada_queries::HolderLines;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
-use super::{follow, next_lines};
+use super::{follow, next_lines, query_of, run_as};
 use crate::support::{Cluster, on_one_node, rows_of};
 
 /// The lines up to the end of the next version.
@@ -78,8 +79,10 @@ fn rows_come_and_leave_with_a_membership_also_when_it_expires() {
     on_one_node(async |node| {
         node.sql("CREATE TABLE members (id STRING PRIMARY KEY, member STRING, shop INT, ends TIMESTAMP)").await;
         node.sql("CREATE STREAM s (shop INT, n INT); INSERT INTO s VALUES (7, 1), (8, 10)").await;
-        let shops = "SELECT shop FROM members WHERE member = 'ana' AND ends > NOW()";
-        let mut lines = follow(&node, &format!("LIVE SELECT SUM(n) AS n FROM s WHERE shop IN ({shops})"), None).await;
+        let shops = "SELECT shop FROM members WHERE member = ? AND ends > NOW()";
+        let sql = format!("LIVE SELECT SUM(n) AS n FROM s WHERE shop IN ({shops})");
+        let query = TicketQuery { params: vec![Some(json!("ana").to_string())], ..query_of(&sql) };
+        let mut lines = run_as(&node, "ana", query, NamedQuery::default()).await.expect("the query starts");
         for (change, sum) in [
             ("INSERT INTO members VALUES ('x', 'bob', 8, NOW() + INTERVAL '1' DAY)", None),
             ("INSERT INTO members VALUES ('a', 'ana', 7, NOW() + INTERVAL '1' DAY)", Some(1)),
