@@ -32,7 +32,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     ),
     (
         "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",
-        "processor_omissions topic_omissions updates_warning restore_warning schema_notes",
+        "processor_omissions topic_omissions selected_omissions updates_warning restore_warning schema_notes",
     ),
     ("only tests call it", "produce_unchecked local_replicas with_standbys_from"),
     ("the transport accepts it only from nodes", "serve_peer"),
