@@ -52,7 +52,7 @@ pub const SQL_REGEX_BYTES_MAX: usize = 4 << 10;
 pub const SQL_TIME_PATTERN_BYTES_MAX: usize = 256;
 /// Most bytes of the accumulators or rows that one call of a query's aggregates returns, and of the top of a rank. A processor then halves the batch.
 pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
-/// Most runs of queries on a node that scan stored records or keep state. The viewers of a shared run count once.
+/// Most runs of queries on a node that scan stored records, or keep a state without selecting their rows by `=` or `IN`. The viewers of a shared run count once.
 pub const SQL_QUERIES_MAX: usize = 1_000;
 /// Most clients that get the rows of a query on a node. Each viewer of a shared run counts.
 pub const SQL_VIEWERS_MAX: usize = 200_000;

@@ -54,7 +54,7 @@ pub(crate) struct SqlCommand {
     /// [default: earliest; for a push query whose result is a stream latest]
     #[arg(long, value_parser = position)]
     from: Option<String>,
-    /// Continue a push query where it was stopped. It prints its cursor if it only filters and projects a stream.
+    /// Continue a push query where it was stopped. It prints its cursor if it has one.
     #[arg(long, conflicts_with = "from", allow_hyphen_values = true)]
     cursor: Option<String>,
     /// How long a query waits for the processors that write its sources. [default: 5000]

@@ -27,12 +27,12 @@ const INTERVALS_MS: [u64; 10] = [0, 100, 200, 500, 1_000, 5_000, 15_000, 60_000,
 
 impl QueryService {
     /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it, and that the
-    /// holder learns nothing of the rows that it excludes.
+    /// holder learns nothing of the rows that it excludes. Returns what is probably a mistake in the query.
     ///
     /// # Errors
     /// See [`QueryCause`].
     #[boxed]
-    pub async fn check_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<(), QueryError> {
+    pub async fn check_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<String>, QueryError> {
         self.plan_ticket_query(who, query).await.map_err(|cause| QueryError::in_text(cause, &query.sql, false))
     }
 
@@ -66,7 +66,7 @@ impl QueryService {
         Ok(HolderLines::new(lines, name, query, secret))
     }
 
-    async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<(), QueryCause> {
+    async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<String>, QueryCause> {
         let script = script_of(who, query, request_of(query, Vec::new()));
         let mut statements = parse_statements(&query.sql)?;
         if statements.len() != 1 || !statements[0].is_query() {

@@ -125,7 +125,7 @@ impl PlanJob {
         if set.is_some() && !is_bounded {
             planned = catalog::plan(&engine, &who, &statement, &Settings { start: set, ..settings })?;
         }
-        // The holder of a ticket would take a warning about the text for missing records.
+        // The holder of a ticket would take a warning about the text for missing records. Its maker has got these warnings.
         if who.acts_for_ticket() {
             return Ok((planned, Vec::new()));
         }

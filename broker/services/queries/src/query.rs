@@ -32,12 +32,12 @@ use crate::error::QueryCause;
 use crate::lines::{LineSender, Permissions};
 use crate::memory::Share;
 use crate::prepared::PreparedQuery;
-use crate::run::{Run, STREAM_LAG_MAX};
+use crate::run::{Run, RunProperties, STREAM_LAG_MAX};
 use crate::service::QueryService;
 pub(crate) use columns::describe;
 pub(crate) use computation::{ClockReading, Computation, compute};
 pub(crate) use costs::explain;
-pub(crate) use cursor::Cursor;
+pub(crate) use cursor::{Cursor, StreamPosition};
 pub(crate) use members::Memberships;
 pub(crate) use preparation::{prepare, prepare_once, request_hash};
 use results::Results;
@@ -50,6 +50,8 @@ pub(crate) use start::{check, common_principal, permissions, start};
 const BACKLOG_PART: usize = 8;
 /// A run that has scanned keeps so many bytes of current rows even when memory is short.
 const SMALL_ROWS_BYTES_MAX: usize = 64 << 10;
+/// About the memory of the plan, the compiled steps and the empty operators of a run with state.
+const STATEFUL_RUN_BYTES: usize = 40 << 10;
 
 /// What the task of a run works with.
 struct Query {
@@ -63,7 +65,9 @@ struct Query {
     /// The causes for which the run has sent a warning.
     warned: Vec<String>,
     share: Share,
-    /// The run has a permit while it scans or keeps state.
+    /// The memory of the run without any record, unless the limit of queries or of viewers is enough to bound that.
+    fixed_bytes: usize,
+    /// The run has a permit while it scans, and while it keeps a state that [the memory does not bound](Self::release_permit).
     permit: Option<Permit>,
 }
 
@@ -84,13 +88,14 @@ impl Query {
         let mut stages = Stages::new(service, &permissions, prepared, plan.now, share.bytes_max()).await?;
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
-        if cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
+        if permit.is_none() && cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
             permit = Some(service.take_permit(who).await?);
         }
         if permit.is_none() {
             share.give_up_free_bytes();
         }
         let backlog_bytes_max = SQL_BACKLOG_BYTES_MAX.min(share.bytes_max() / BACKLOG_PART);
+        let is_bound_by_memory = properties.is_push && properties.has_state && properties.is_selective;
         Ok(Box::new(Self {
             service: service.clone(),
             run: run.clone(),
@@ -100,6 +105,7 @@ impl Query {
             results: Results::new(plan, *interval_ms),
             warned: Vec::new(),
             share,
+            fixed_bytes: if is_bound_by_memory { STATEFUL_RUN_BYTES } else { 0 },
             permit,
         }))
     }
@@ -141,14 +147,15 @@ impl Query {
             if self.stages.sources.take_missed_rows() {
                 continue;
             }
-            if !self.run.facts.properties.has_state {
-                self.permit = None;
-                self.share.give_up_free_bytes();
+            // A run without records has not counted its memory yet.
+            if self.permit.is_some() && self.fixed_bytes > 0 {
+                Box::pin(self.count_memory()).await?;
             }
+            self.release_permit();
             self.results.catch_up(&mut self.lines);
             self.results.write(&mut self.lines);
             self.warn();
-            self.lines.progress = self.stages.progress();
+            self.lines.set_progress(self.stages.progress());
             if self.results.is_complete() {
                 break;
             }
@@ -176,7 +183,11 @@ impl Query {
             if self.results.is_complete() {
                 break;
             }
-            self.lines.progress = self.stages.progress();
+            if self.lines.progress.cursor.is_none() || self.stages.is_between_records() {
+                self.lines.set_progress(self.stages.progress());
+            } else {
+                self.lines.keep_cursor();
+            }
             self.lines.flush().await;
         }
         Ok(())
@@ -198,9 +209,19 @@ impl Query {
             // The cursor of a routed query follows the topic, although the records of others do not wake that query.
             if self.lines.progress.cursor.is_some() && !self.run.is_held() {
                 self.stages.sources.follow_subscriptions();
-                self.lines.progress = self.stages.progress();
+                self.lines.set_progress(self.stages.progress());
             }
             self.lines.report_progress().await;
+        }
+    }
+
+    /// After the stored records, the limit of queries does not count a run without state. Nor does it count a selective run, of which
+    /// each customer has several, unless the memory is full: then only that limit bounds the bytes that each run may always have.
+    fn release_permit(&mut self) {
+        let RunProperties { has_state, is_selective, .. } = self.run.facts.properties;
+        if !has_state || (is_selective && !self.share.is_exceeded()) {
+            self.permit = None;
+            self.share.give_up_free_bytes();
         }
     }
 
@@ -210,7 +231,7 @@ impl Query {
         if self.run.has_had_several_subjects() {
             self.share.leave_subject();
         }
-        let needed = self.stages.memory_bytes() + self.results.memory_bytes();
+        let needed = self.stages.memory_bytes() + self.results.memory_bytes() + self.fixed_bytes;
         if !self.may_keep_rows(needed) {
             self.drop_rows().await;
         }
@@ -219,6 +240,13 @@ impl Query {
             return counted;
         }
         while self.share.is_exceeded() && self.service.runs.end_idle_state().await {}
+        // Otherwise one large query would end the small ones of all customers.
+        if self.share.is_exceeded() && self.permit.is_none() && self.run.facts.properties.has_state {
+            self.permit = Some(self.service.take_permit(&self.permissions.who).await?);
+            if self.share.regain_free_bytes() {
+                return Ok(());
+            }
+        }
         if self.share.is_exceeded() {
             self.drop_rows().await;
             self.set_share(needed)?;
@@ -252,11 +280,24 @@ impl Query {
     /// Adds one warning for each new cause.
     fn warn(&mut self) {
         for (cause, detail) in self.stages.warnings() {
-            if !self.warned.contains(&cause) {
-                // A later viewer waits for the writers by itself.
-                self.lines.warn(detail, cause != sources::WRITER_CAUSE);
-                self.warned.push(cause);
+            if self.warned.contains(&cause) {
+                continue;
             }
+            if cause == sources::WRITER_CAUSE {
+                self.stages.omissions.note_writer_warning(Some(detail));
+                self.warn_of_writer();
+            } else {
+                self.lines.warn(detail, true);
+            }
+            self.warned.push(cause);
+        }
+        self.warn_of_writer();
+    }
+
+    /// A later viewer does not get this warning, because it waits for the writers by itself.
+    fn warn_of_writer(&mut self) {
+        if let Some(detail) = self.stages.omissions.take_writer_warning() {
+            self.lines.warn(detail, false);
         }
     }
 }

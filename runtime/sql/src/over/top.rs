@@ -73,7 +73,9 @@ pub(super) fn apply(
     if changes_top {
         let new = Leaders::read(call.entries, set, top)?;
         let now = call.changes.last().map_or(Timestamp(0), |change| change.time);
-        for position in 0..old.positions.len().max(new.positions.len()) {
+        // The last position goes first, so that a reader never has a gap, and gets new positions in their order.
+        let removed = new.positions.len()..old.positions.len();
+        for position in (0..new.positions.len()).chain(removed.rev()) {
             let before = old.at(position);
             let after = new.at(position);
             if shown(before) == shown(after) {

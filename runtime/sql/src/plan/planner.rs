@@ -171,9 +171,9 @@ impl<'a> Planner<'a> {
 }
 
 impl Tree {
-    /// Whether it only filters and projects one stream or table.
-    pub(super) fn reads_one_source(&self) -> bool {
-        self.relation.keeps_keys()
+    /// Whether a run can continue at any offsets of its streams.
+    pub(super) fn allows_cursor(&self) -> bool {
+        !self.is_table && self.relation.follows_single_records()
     }
 
     pub(super) fn live_plan(&self, now: Timestamp) -> LivePlan {

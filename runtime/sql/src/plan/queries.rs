@@ -24,7 +24,7 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
     let mut stages = tree.stages("query", starts.map(|start| settings.start.as_deref().unwrap_or(start)))?;
     apply(Properties::default(), settings.idle_ms.filter(|_| is_push), &mut stages)?;
     check(&stages, query.span)?;
-    let allows_cursor = is_push && !tree.is_table && tree.reads_one_source();
+    let allows_cursor = is_push && tree.allows_cursor();
     let live = if settings.is_live { tree.live_plan(Timestamp(settings.now_ms)) } else { LivePlan::default() };
     let is_sorted = tree.is_sorted();
     let Tree { sources, columns, open_fields, is_table, limit, views, warnings, .. } = tree;

@@ -219,6 +219,18 @@ impl Relation {
         }
     }
 
+    /// Whether each row comes from one record of a stream, whatever the other records of that stream are.
+    pub(super) fn follows_single_records(&self) -> bool {
+        match &self.operation {
+            Operation::Scan(scan) => !scan.read.is_table,
+            Operation::Filter(_) | Operation::Project(_) | Operation::Call(_) | Operation::Union { .. } => {
+                self.inputs.iter().all(Self::follows_single_records)
+            }
+            Operation::Join(join) => join.reads_table == [false, true] && self.inputs[0].follows_single_records(),
+            _ => false,
+        }
+    }
+
     /// The scan of the source that the text names first. None without `FROM`.
     pub(super) fn first_scan(&self) -> Option<&Scan> {
         self.inputs_first().into_iter().find_map(|relation| match &relation.operation {

@@ -268,7 +268,7 @@ pub struct QueryPlan {
     pub is_push: bool,
     /// `LIMIT`.
     pub limit: Option<u64>,
-    /// Whether it is a push query that only filters and projects one stream.
+    /// Whether it is a push query that only filters, projects and unites streams, and looks rows up in tables.
     pub allows_cursor: bool,
     /// The inner queries that select the customers of a ticket, each with one column. They run first, in this order. After each one,
     /// the statement needs a new plan, with its values in [`Settings::members`].

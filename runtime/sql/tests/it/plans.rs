@@ -197,7 +197,7 @@ fn a_push_query_begins_at_the_end_only_if_its_result_is_a_stream() {
         ("SELECT * FROM quakes", None, "earliest", false),
         ("SELECT COUNT(*) FROM quakes EMIT CHANGES", None, "earliest", false),
         ("SELECT * FROM customers EMIT CHANGES", Some("latest"), "earliest", false),
-        (joined, None, "latest earliest", false),
+        (joined, None, "latest earliest", true),
     ] {
         let settings = Settings { start: start.map(str::to_owned), ..Settings::default() };
         let Plan::Query(query) = plan_with(text, &settings) else { panic!("{text}") };

@@ -35,7 +35,7 @@ pub struct SqlRequest {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub interval_ms: Option<u64>,
-    /// The `cursor` of a `progress` line. It continues a push query that only filters and projects a stream. Not with `from`.
+    /// The `cursor` of a `progress` line. It continues a push query that only filters, projects and unites streams, and looks rows up in tables. Not with `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cursor: Option<String>,

@@ -82,6 +82,13 @@ impl ProcessorService {
         self.processors.wait_for_writers(topics, wait).await
     }
 
+    /// A processor that is paused or has failed while it has records to process, and whose results reach these topics. It waits for no
+    /// processor, and checks no permission.
+    #[boxed]
+    pub async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
+        self.processors.find_stopped_writer(topics).await
+    }
+
     /// What the result in a topic lacks: the records that its writers and the processors before them have not used. The caller has
     /// checked that `who` may see the topic. The details of a cause need the permission to read the sources of its processor.
     #[boxed]

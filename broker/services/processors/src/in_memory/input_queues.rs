@@ -72,6 +72,12 @@ impl InputQueues {
         }
     }
 
+    /// The record of the first output of an input that is not merged. A run with groups does not know it.
+    pub(super) fn first_offset(&self, input: usize) -> Option<Offset> {
+        let queue = &self.queues[input];
+        queue.outputs.get(queue.next).map(|output| output.offset)
+    }
+
     /// Whether any input has outputs that are not merged.
     pub(super) fn has_outputs(&self) -> bool {
         (0..self.queues.len()).any(|input| !self.is_empty(input))

@@ -20,10 +20,17 @@ impl MemoryRun {
         self.operator.as_ref()?.state.lock().due_at(self.engine.now())
     }
 
-    /// The first offset of an input that was pushed, and has not passed the steps.
+    /// The first offset of an input that was pushed, and still waits for the steps or for the merge.
     #[must_use]
     pub fn first_unused(&self, input: usize) -> Option<Offset> {
-        Some(self.inputs.get(input)?.batches.front()?.records().next()?.ok()?.offset)
+        let queued = self.operator.as_ref().and_then(|operator| operator.state.lock().queues.first_offset(input));
+        queued.or_else(|| Some(self.inputs[input].batches.front()?.records().next()?.ok()?.offset))
+    }
+
+    /// Whether records that have passed the merge may still give results in this round.
+    #[must_use]
+    pub fn owes_results(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| !operator.results.is_empty() || operator.state.lock().has_work())
     }
 
     /// About the memory of the state, and of the records that wait.

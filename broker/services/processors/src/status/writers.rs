@@ -78,11 +78,28 @@ impl Processors {
         });
         if waited.await == Ok(true) { Ok(wait.pending) } else { Err(lag) }
     }
+
+    /// The first writer of topics that is stopped and has records to process.
+    pub(crate) async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
+        for name in WriterWait::new(&self.engine.image(), topics.iter()).writers.into_iter().rev() {
+            if let Ok(writer) = self.definition(&name)
+                && self.gather(&writer).await.state != ProcessorState::Running
+                && let Some(lag) = WriterWait::of(vec![name]).check(self).await
+                && lag.is_stopped
+            {
+                return Some(lag);
+            }
+        }
+        None
+    }
 }
 
 impl WriterWait {
     pub(crate) fn new<'a>(image: &Image, topics: impl Iterator<Item = &'a TopicName>) -> Self {
-        let writers = with_earlier(image, topics.flat_map(|topic| image.writers_of(topic)));
+        Self::of(with_earlier(image, topics.flat_map(|topic| image.writers_of(topic))))
+    }
+
+    fn of(writers: Vec<ProcessorName>) -> Self {
         Self { writers, phase: Phase::Sources, ends: BTreeMap::new(), pending: PendingRows::default() }
     }
 

@@ -1,12 +1,16 @@
 //! The cursor that the holder of a ticket gets: the query's own cursor with numbers of a fixed width, encrypted. So neither its text
 //! nor its length says how many records others have written.
 
+use bytes::Buf;
 use levada_access::QuerySecret;
 use levada_engine::random;
 use levada_model::limits::CURSOR_CHARS_MAX;
 use levada_model::{Offset, PartitionIndex};
 
-use crate::query::Cursor;
+use crate::query::{Cursor, StreamPosition};
+
+/// In the place of a partition: the next stream begins.
+const NEXT_STREAM: u32 = u32::MAX;
 
 /// Encrypts the cursors of one viewer.
 pub(super) struct HolderCursors {
@@ -23,11 +27,16 @@ impl HolderCursors {
 
     /// None if the query has no cursor, or if it would be too long for a request.
     pub(super) fn seal(&mut self, secret: &QuerySecret) -> Option<String> {
-        let Cursor { topic, positions } = Cursor::parse(self.position.as_ref()?)?;
-        let mut bytes = topic.to_be_bytes().to_vec();
-        for (partition, next) in positions {
-            bytes.extend(partition.0.to_be_bytes());
-            bytes.extend(next.0.to_be_bytes());
+        let mut bytes = Vec::new();
+        for StreamPosition { topic, offsets } in Cursor::parse(self.position.as_ref()?)?.0 {
+            if !bytes.is_empty() {
+                bytes.extend(NEXT_STREAM.to_be_bytes());
+            }
+            bytes.extend(topic.to_be_bytes());
+            for (partition, next) in offsets {
+                bytes.extend(partition.0.to_be_bytes());
+                bytes.extend(next.0.to_be_bytes());
+            }
         }
         self.nonce = self.nonce.wrapping_add(1);
         let [nonce @ .., _, _, _, _] = self.nonce.to_le_bytes();
@@ -42,9 +51,16 @@ pub(super) fn open(secret: &QuerySecret, text: &str) -> Option<String> {
         return None;
     }
     let bytes = secret.open_cursor(text)?;
-    let (topic, positions) = bytes.split_first_chunk()?;
-    let positions = positions.as_chunks::<12>().0.iter().map(|&[a, b, c, d, next @ ..]| {
-        (PartitionIndex(u32::from_be_bytes([a, b, c, d])), Offset(u64::from_be_bytes(next)))
-    });
-    Some(Cursor { topic: u128::from_be_bytes(*topic), positions: positions.collect() }.to_string())
+    let mut rest = &bytes[..];
+    let mut streams = Vec::new();
+    while let Ok(topic) = rest.try_get_u128() {
+        let mut offsets = Vec::new();
+        while let Ok(partition) = rest.try_get_u32()
+            && partition != NEXT_STREAM
+        {
+            offsets.push((PartitionIndex(partition), Offset(rest.try_get_u64().ok()?)));
+        }
+        streams.push(StreamPosition { topic, offsets });
+    }
+    Some(Cursor(streams).to_string())
 }

@@ -22,6 +22,8 @@ pub struct HolderLines {
     /// Whether the keys are no secret: the rows have their columns, or a live query has made them.
     shows_keys: bool,
     has_warned: bool,
+    /// Whether rows have come after the last cursor. With that cursor after them, a client would get these rows twice.
+    is_ahead_of_cursor: bool,
     /// When `progress` comes without other lines. The query's own lines would show when others write.
     progress_at: Instant,
 }
@@ -30,7 +32,17 @@ impl HolderLines {
     pub(super) fn new(lines: SqlLines, name: String, query: Arc<TicketQuery>, secret: QuerySecret) -> Self {
         let cursors = HolderCursors::new();
         let progress_at = Instant::now() + SILENCE_MAX;
-        Self { lines, name, query, secret, cursors, shows_keys: false, has_warned: false, progress_at }
+        Self {
+            lines,
+            name,
+            query,
+            secret,
+            cursors,
+            shows_keys: false,
+            has_warned: false,
+            is_ahead_of_cursor: false,
+            progress_at,
+        }
     }
 
     /// As [`SqlLines::next`].
@@ -45,6 +57,7 @@ impl HolderLines {
                 Ok(Some(Ok(chunk))) => self.rewrite(&chunk, &mut shown),
                 Ok(Some(Err(error))) => return Some(Err(HolderError::of_query(error, &self.query.sql))),
                 Ok(None) => return None,
+                Err(_) if self.is_ahead_of_cursor => self.progress_at += SILENCE_MAX,
                 Err(_) => self.write_progress(&mut shown),
             }
         }
@@ -88,6 +101,7 @@ impl HolderLines {
     fn rewrite(&mut self, chunk: &SqlChunk, shown: &mut SqlChunk) {
         let mut hasher = None;
         for (line_type, line) in chunk.iter() {
+            self.is_ahead_of_cursor |= line_type == SqlLineType::Row && self.cursors.position.is_some();
             if !matches!(line_type, SqlLineType::Row | SqlLineType::Delete) {
                 self.rewrite_other(serde_json::from_slice(line).expect("a chunk has only valid lines"), shown);
             } else if self.shows_keys {
@@ -111,7 +125,10 @@ impl HolderLines {
             SqlLine::Age { age_ms } => HolderLine::Age { age_ms }.write(shown),
             SqlLine::Progress { cursor, .. } => {
                 self.cursors.position = cursor;
-                if !shown.is_empty() || self.progress_at <= Instant::now() {
+                if std::mem::take(&mut self.is_ahead_of_cursor)
+                    || !shown.is_empty()
+                    || self.progress_at <= Instant::now()
+                {
                     self.write_progress(shown);
                 }
             }

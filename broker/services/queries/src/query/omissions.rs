@@ -10,6 +10,7 @@ use levada_sql::RoutingTerm;
 use tokio::sync::watch;
 
 use crate::lines::Permissions;
+use crate::omission_watches::OmissionWatches;
 use crate::service::QueryService;
 
 /// For each of a query's topics, the term that selects the rows of a ticket's holder.
@@ -24,6 +25,10 @@ pub(super) struct Omissions {
     pub(super) found: Vec<Omission>,
     /// Changes when there may be a new cause. None for a bounded query.
     causes: Option<watch::Receiver<()>>,
+    watches: OmissionWatches,
+    /// The last warning about a writer, until that writer continues.
+    writer_warning: Option<String>,
+    is_writer_warning_new: bool,
     has_checked: bool,
     /// Whether the causes have changed since the last check that was completed.
     is_outdated: bool,
@@ -38,13 +43,24 @@ impl Omissions {
     ) -> Self {
         let processors = service.processors.clone();
         let causes = is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
-        Self { processors, permissions, selectors, found: Vec::new(), causes, has_checked: false, is_outdated: true }
+        Self {
+            processors,
+            permissions,
+            selectors,
+            found: Vec::new(),
+            causes,
+            watches: service.omission_watches.clone(),
+            writer_warning: None,
+            is_writer_warning_new: false,
+            has_checked: false,
+            is_outdated: true,
+        }
     }
 
     /// Asks for the omissions, unless no cause is new. The future may be dropped.
     pub(super) async fn check(&mut self) {
-        if let Some(causes) = &mut self.causes {
-            self.is_outdated |= causes.borrow_and_update().has_changed();
+        if self.causes.as_mut().is_some_and(|causes| causes.borrow_and_update().has_changed()) {
+            self.note_change();
         }
         if !self.is_outdated {
             return;
@@ -70,15 +86,34 @@ impl Omissions {
     /// Returns when it has found a new cause. The future may be dropped.
     pub(super) async fn wait_for_more(&mut self) {
         let known = self.found.len();
-        while self.found.len() == known {
+        while self.found.len() == known && !self.is_writer_warning_new {
             let Some(causes) = self.causes.as_mut() else { return pending().await };
-            if !self.is_outdated && causes.changed().await.is_err() {
-                return pending().await;
+            if !self.is_outdated {
+                let Ok(()) = causes.changed().await else { return pending().await };
+                self.note_change();
             }
-            self.is_outdated = true;
             // The future of a check is large, and a query keeps this one while it waits.
             Box::pin(self.check()).await;
         }
+    }
+
+    /// Notes which writer is behind, if any. The watch and a round's own wait can both find the same one.
+    pub(super) fn note_writer_warning(&mut self, warning: Option<String>) {
+        if warning != self.writer_warning {
+            self.is_writer_warning_new = warning.is_some();
+            self.writer_warning = warning;
+        }
+    }
+
+    /// The warning about a writer, if the viewers do not have it yet.
+    pub(super) fn take_writer_warning(&mut self) -> Option<String> {
+        if std::mem::take(&mut self.is_writer_warning_new) { self.writer_warning.clone() } else { None }
+    }
+
+    fn note_change(&mut self) {
+        self.is_outdated = true;
+        let stopped = self.watches.stopped_writer(&self.permissions.topics);
+        self.note_writer_warning(stopped.map(|lag| self.permissions.writer_warning(&lag)));
     }
 }
 

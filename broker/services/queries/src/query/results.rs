@@ -1,7 +1,7 @@
 //! From the records of the last stage to `row` and `delete` lines: `LIMIT`, `caught_up` and `interval_ms`.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::mem;
 use std::time::Duration;
 
@@ -38,11 +38,11 @@ enum Phase {
     Changes,
 }
 
-/// The last record of each key, in the order in which the keys came.
+/// The last record of each key, in the order in which the rows came and went. So the new positions of a top stay in their order.
 #[derive(Default)]
 struct LastRecords {
-    places: HashMap<Bytes, usize>,
-    records: Vec<Record>,
+    numbers: HashMap<Bytes, u64>,
+    records: BTreeMap<u64, Record>,
     bytes: usize,
 }
 
@@ -96,7 +96,8 @@ impl Results {
     /// Notes that a push query has read all that is stored. The first time, it completes the current rows of a table.
     pub(super) fn catch_up(&mut self, lines: &mut LineSender) {
         if matches!(self.phase, Phase::CurrentRows | Phase::History) {
-            self.ready.extend(mem::take(&mut self.waiting).records.into_iter().filter(|record| record.value.is_some()));
+            self.ready
+                .extend(mem::take(&mut self.waiting).records.into_values().filter(|record| record.value.is_some()));
             self.write(lines);
             self.phase = Phase::Changes;
             if !self.is_complete() {
@@ -108,7 +109,7 @@ impl Results {
     /// The lines of the changes that wait for the interval.
     pub(super) fn waiting_lines(&self) -> SqlChunk {
         let mut chunk = SqlChunk::default();
-        for record in &self.waiting.records {
+        for record in self.waiting.records.values() {
             self.push_line(record, &mut chunk);
         }
         chunk
@@ -118,7 +119,7 @@ impl Results {
     pub(super) fn write(&mut self, lines: &mut LineSender) {
         let is_due = self.due_at().is_some_and(|due_at| due_at <= Instant::now());
         if is_due {
-            self.ready = mem::take(&mut self.waiting).records;
+            self.ready = mem::take(&mut self.waiting).records.into_values().collect();
         }
         for record in mem::take(&mut self.ready) {
             if self.is_complete() {
@@ -146,14 +147,22 @@ impl LastRecords {
     /// It copies the record, which shares its memory with all others of its batch.
     fn add(&mut self, record: &Record) {
         let key = record.key.as_deref().unwrap_or_default();
-        let place = self.places.get(key).copied().unwrap_or_else(|| {
+        let next = self.records.last_key_value().map_or(0, |(last, _)| last + 1);
+        let value = record.value.as_deref().map(Bytes::copy_from_slice);
+        let old = if let Some(number) = self.numbers.get_mut(key) {
+            let kept = self.records.remove(number).expect("each key has a record");
+            if kept.value.is_some() != value.is_some() {
+                *number = next;
+            }
+            self.records.insert(*number, Record { value, ..kept });
+            kept.value
+        } else {
             let key = Bytes::copy_from_slice(key);
-            self.bytes += size_of::<(Bytes, usize, Record)>() + key.len();
-            self.places.insert(key.clone(), self.records.len());
-            self.records.push(Record { key: Some(key), value: None, headers: Vec::new() });
-            self.records.len() - 1
-        });
-        let old = mem::replace(&mut self.records[place].value, record.value.as_deref().map(Bytes::copy_from_slice));
+            self.bytes += size_of::<(Bytes, u64, u64, Record)>() + key.len();
+            self.numbers.insert(key.clone(), next);
+            self.records.insert(next, Record { key: Some(key), value, headers: Vec::new() });
+            None
+        };
         self.bytes = self.bytes + record.value.as_ref().map_or(0, Bytes::len) - old.map_or(0, |old| old.len());
     }
 }

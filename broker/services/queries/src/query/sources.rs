@@ -9,6 +9,7 @@ mod notes;
 mod rounds;
 mod start;
 mod subscriptions;
+mod tail;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,12 +19,13 @@ use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
 use levada_model::{Offset, Principal, Timestamp};
 use levada_processors::{InputRole, ReadSize, WriterLag};
+use levada_sql::RoutingTerm;
 use levada_sql::plan::LookUp;
 use levada_streams::RoundClock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::cursor;
+use super::cursor::{Cursor, StreamPosition};
 use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
@@ -84,7 +86,7 @@ pub(super) enum QueryKind {
     Bounded,
     /// It continues with new records.
     Push,
-    /// A push query that only filters and projects one stream, so that a cursor can continue it.
+    /// A push query that a cursor can continue.
     PushWithCursor,
 }
 
@@ -107,6 +109,8 @@ pub(super) struct Source {
     pub(super) key_filter: Option<Box<KeyFilter>>,
     /// Only a live query has them.
     pub(super) notes: Option<Box<SourceNotes>>,
+    /// If there is one, `tail:N` counts only the records that this term selects.
+    pub(super) tail_term: Option<Box<RoutingTerm>>,
     /// Whether it has got its first parts.
     pub(super) is_open: bool,
 }
@@ -181,13 +185,22 @@ impl Sources {
         if self.options.kind != QueryKind::PushWithCursor {
             return None;
         }
-        let topic = &self.sources.first()?.topic;
-        let state = topic.state();
-        let positions = self.parts.iter().enumerate().filter_map(|(index, part)| {
-            let reader = &part.partition().filter(|part| part.reader.is_in(&state))?.reader;
-            Some((reader.partition.index(), unused(index).unwrap_or(reader.next)))
+        let positions = self.streams().map(|(source, topic)| {
+            let state = topic.state();
+            let parts = self.parts.iter().enumerate().filter(|(_, part)| part.source == source);
+            let offsets = parts.filter_map(|(index, part)| {
+                let reader = &part.partition().filter(|part| part.reader.is_in(&state))?.reader;
+                Some((reader.partition.index(), unused(index).unwrap_or(reader.next)))
+            });
+            StreamPosition { topic: topic.id().0.as_u128(), offsets: offsets.collect() }
         });
-        cursor::encode(topic, positions)
+        Cursor(positions.collect()).encode()
+    }
+
+    /// The sources that a cursor has, each with its index. The others are tables that they look up.
+    fn streams(&self) -> impl Iterator<Item = (usize, &Arc<Topic>)> {
+        let streams = self.sources.iter().enumerate().filter(|(_, source)| matches!(source.begin, Begin::Stream(..)));
+        streams.map(|(index, source)| (index, &source.topic))
     }
 
     /// The next records of a part in this round, perhaps none of them; none at its end. After an error it may be called again.

@@ -3,14 +3,15 @@
 mod kept;
 mod look_ups;
 
-use std::collections::VecDeque;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::RowKindWord;
-use levada_engine::Topic;
+use levada_engine::{StartPosition, Topic};
 use levada_extension::{CallBatch, CallSection, Moment};
-use levada_model::{Backoff, PartitionIndex, Timestamp, TopicName, limits};
+use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, TopicName, limits};
 use levada_processors::{
     InputRole, MemoryRun, PageTimes, ProcessorError, ReadSize, RunMode, RunStep, SinkRecord, SourceSpec, reads_stored,
 };
@@ -47,7 +48,7 @@ pub(super) struct Stages {
     stages: Vec<Stage>,
     pub(super) sources: Sources,
     look_ups: LookUps,
-    omissions: Omissions,
+    pub(super) omissions: Omissions,
     /// All that the query reads.
     topics: Arc<[TopicName]>,
     page_times: PageTimes,
@@ -159,6 +160,7 @@ impl Stages {
                 }
                 let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
                 let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
+                let has_own_tail = permissions.who.acts_for_ticket() && matches!(source.start, StartPosition::Tail(_));
                 let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
                     let (begin, selection, times) = match gives_history {
@@ -179,6 +181,7 @@ impl Stages {
                             .is_push
                             .then(|| service.feeds.subscribe_routed(&topic, route, &permissions.who, &woken)),
                         key_filter: route.and_then(|term| KeyFilter::new(engine, &source.topic, term)),
+                        tail_term: if has_own_tail { term.clone().map(Box::new) } else { None },
                         is_open: false,
                     });
                 }
@@ -343,10 +346,25 @@ impl Stages {
         }
     }
 
+    /// Its cursor is valid only [between records](Self::is_between_records).
     pub(super) fn progress(&self) -> Progress {
-        // With a cursor there is one stage, whose inputs are the parts.
-        let cursor = self.sources.cursor(&|part| self.stages[0].run.document()?.first_unused(part));
+        let unused = LazyCell::new(|| {
+            let inputs = self.stages.iter().flat_map(Stage::unused_inputs);
+            let parts = inputs.filter_map(
+                |(origin, offset)| if let Origin::Part(part) = origin { Some((part, offset)) } else { None },
+            );
+            parts.collect::<BTreeMap<_, _>>()
+        });
+        let cursor = self.sources.cursor(&|part| unused.get(&part).copied());
         Progress { read: self.sources.read, lag: self.sources.lag(), cursor }
+    }
+
+    /// Whether each record of a stream has given all its rows, or still waits before its first stage.
+    pub(super) fn is_between_records(&self) -> bool {
+        self.stages.iter().filter(|stage| !stage.gives_history).all(|stage| {
+            !stage.run.document().is_some_and(MemoryRun::owes_results)
+                && !stage.unused_inputs().any(|(origin, _)| matches!(origin, Origin::Stage(_)))
+        })
     }
 
     pub(super) fn skipped(&self) -> u64 {
@@ -388,6 +406,14 @@ impl Stages {
             records: records.min(bytes / RECORD_BYTES).max(1),
             bytes: bytes.clamp(1, limits::READ_BYTES_DEFAULT),
         }
+    }
+}
+
+impl Stage {
+    /// The inputs whose records wait, each with the first of these.
+    fn unused_inputs(&self) -> impl Iterator<Item = (Origin, Offset)> {
+        let inputs = self.origins.iter().enumerate();
+        inputs.filter_map(|(input, origin)| Some((*origin, self.run.document()?.first_unused(input)?)))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_api::{SqlChunk, SqlLine};
 
 use super::log::{Entry, Mark, Progress};
-use super::rows::RowList;
+use super::rows::{CurrentRows, RowList, RowPass};
 use super::{OwnRun, Run, Sharing, State};
 use crate::error::QueryCause;
 
@@ -25,8 +25,8 @@ pub(crate) struct Member {
 enum Position {
     /// The run has not yet read all that was stored when the viewer came.
     Waiting,
-    /// In the current rows, after the change of the mark. The viewer needs no deletion up to the change `known`.
-    Rows { known: u64 },
+    /// In the current rows, after the change of the mark.
+    Rows(RowPass),
     /// Before this entry of the log.
     Log(u64),
 }
@@ -131,26 +131,29 @@ impl Member {
             Position::Waiting if !state.is_open => Some(state.leave(SqlChunk::default(), None, None)),
             Position::Waiting if state.admitted < self.number => None,
             Position::Waiting if is_stream => Some(Step::Chunk(self.follow(state, SqlChunk::default()))),
-            Position::Waiting => Some(self.read_rows(state, state.rows.as_ref()?.last_change(), size)),
-            Position::Rows { known } => Some(self.read_rows(state, known, size)),
+            Position::Waiting => Some(self.read_rows(state, CurrentRows::first_pass, size)),
+            Position::Rows(pass) => Some(self.read_rows(state, |_| pass, size)),
             Position::Log(_) => Some(match self.mark.progress.cursor.take() {
                 Some(cursor) => state.leave(SqlChunk::default(), Some(cursor), None),
-                None => self.read_rows(state, self.mark.change, size),
+                None => {
+                    let change = self.mark.change;
+                    self.read_rows(state, |rows| rows.pass_after(change), size)
+                }
             }),
         }
     }
 
     /// The next of the current rows. After the last one, the viewer follows the log or leaves.
-    fn read_rows(&mut self, state: &mut State, known: u64, size: ChunkSize) -> Step {
-        let Some(rows) = state.rows.as_ref().filter(|rows| rows.has_deletions_after(self.mark.change.max(known)))
-        else {
+    fn read_rows(&mut self, state: &mut State, pass: impl FnOnce(&CurrentRows) -> RowPass, size: ChunkSize) -> Step {
+        let rows = state.rows.as_ref().map(|rows| (rows, pass(rows)));
+        let Some((rows, pass)) = rows.filter(|(rows, pass)| rows.has_deletions_after(self.mark.change, *pass)) else {
             let reason =
                 "the client took its lines too slowly for a query that it shares with others: run the query again";
             return Step::End(Some(QueryCause::Busy(reason.to_owned())));
         };
-        self.position = Position::Rows { known };
+        self.position = Position::Rows(pass);
         let mut chunk = SqlChunk::default();
-        for (change, line_type, line) in rows.after(self.mark.change, known) {
+        for (change, line_type, line) in rows.after(self.mark.change, pass) {
             if !chunk.is_empty() && size.is_reached(&chunk) {
                 chunk.push(&state.mark.progress.line());
                 return Step::Chunk(chunk);

@@ -57,6 +57,16 @@ async fn next_changes(lines: &mut HolderLines) -> Vec<Value> {
     }
 }
 
+/// All lines up to the end, or up to a second without one.
+async fn lines_until_quiet(mut lines: HolderLines) -> Vec<Value> {
+    let mut all = Vec::new();
+    while let Ok(Some(chunk)) = timeout(Duration::from_secs(1), lines.next()).await {
+        let chunk = chunk.expect("the query has no error");
+        all.extend(chunk.iter().map(|(_, line)| serde_json::from_slice::<Value>(line).expect("JSON")));
+    }
+    all
+}
+
 #[test]
 fn a_cursor_and_a_hashed_key_are_the_same_at_another_node_after_the_first_has_failed() {
     simulate(1, async {
@@ -164,5 +174,42 @@ fn the_queries_of_one_subject_leave_memory_for_those_of_another() {
         }
         assert!(running.len() > 1, "only {} queries have fitted", running.len());
         assert!(start_large(&node, "modest").await.is_some(), "after {} queries", running.len());
+    });
+}
+
+#[test]
+fn a_holder_continues_a_union_with_a_look_up_at_its_cursor() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (shop INT, n INT); CREATE STREAM r (shop INT, n INT); CREATE TABLE t (n INT PRIMARY KEY, m INT)").await;
+        node.sql("INSERT INTO t VALUES (1, 10), (2, 20); INSERT INTO s VALUES (7, 1); INSERT INTO r VALUES (8, 9)")
+            .await;
+        let sql = "SELECT t.m FROM s JOIN t ON s.n = t.n WHERE s.shop = 7 UNION ALL SELECT n FROM r WHERE shop = 7 EMIT CHANGES";
+        let mut cursor = None;
+        for (wanted, next) in [(10, "r VALUES (7, 3)"), (3, "s VALUES (7, 2)"), (20, "s VALUES (8, 2)")] {
+            let lines = lines_until_quiet(follow(&node, sql, cursor).await).await;
+            assert_eq!(rows_of(&lines), [json!({ "m": wanted })]);
+            cursor = lines.last().and_then(|line| line["cursor"].as_str()).map(str::to_owned);
+            node.sql(&format!("INSERT INTO {next}")).await;
+        }
+    });
+}
+
+#[test]
+fn a_tail_counts_only_the_records_of_the_holder() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        let values = (0..9_000).map(|n| json!({ "shop": if n % 2_000 == 0 { 7 } else { 8 }, "n": n / 2_000 }));
+        produce(&node, "s", values.map(|value| record_at("", &value.to_string(), 1)).collect()).await;
+        for (sql, from, wanted) in [
+            (SALES, "tail:3", &[2, 3, 4][..]),
+            (SALES, "tail:50", &[0, 1, 2, 3, 4]),
+            ("SELECT n FROM s WHERE shop = 9 EMIT CHANGES", "tail:3", &[]),
+            ("SELECT COUNT(*) AS n FROM s WHERE shop IN (6, 7)", "tail:4", &[4]),
+        ] {
+            let query = TicketQuery { from: Some(from.to_owned()), ..query_of(sql) };
+            let lines = run_as(&node, "ana", query, NamedQuery::default()).await.expect("the query starts");
+            let wanted: Vec<_> = wanted.iter().map(|n| json!({ "n": n })).collect();
+            assert_eq!(rows_of(&lines_until_quiet(lines).await), wanted, "{sql}, {from}");
+        }
     });
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use levada_engine::{FetchError, PartitionHandle, StartPosition, Topic, refresh_marks};
+use levada_engine::{FetchError, PartitionHandle, StartPosition, refresh_marks};
 use levada_model::Timestamp;
 
 use super::{Begin, Part, PartKind, QueryKind, Source, Sources};
 use crate::error::QueryCause;
 use crate::key_index::{KeyForm, RecordSelection};
-use crate::query::cursor;
+use crate::query::cursor::{self, Cursor, StreamPosition};
 use crate::query::partition_part::PartitionPart;
 use crate::query::table_scan::{RowSelection, TableScan};
 use crate::reader::Reader;
@@ -20,8 +20,8 @@ impl Sources {
             return self.open_at_cursor(cursor).await;
         }
         for source in 0..self.sources.len() {
-            if self.options.kind == QueryKind::PushWithCursor
-                || matches!(self.sources[source].begin, Begin::Stream(StartPosition::Latest, _))
+            if let Begin::Stream(start, ..) = self.sources[source].begin
+                && (start == StartPosition::Latest || self.options.kind == QueryKind::PushWithCursor)
             {
                 self.open_source(source).await?;
             }
@@ -37,7 +37,7 @@ impl Sources {
         }
         let readers = match begin {
             Begin::Stream(start, time) if !is_open => {
-                let readers = self.stream_readers(topic, *start, *time).await?;
+                let readers = self.stream_readers(&self.sources[index], *start, *time).await?;
                 self.sources[index].indexed =
                     RecordSelection::of_stream(&self.service.engine, topic, selection.term(), times.as_ref());
                 readers
@@ -87,15 +87,16 @@ impl Sources {
     /// A reader for each partition, which begins at `start` or at `time`, whichever is later.
     async fn stream_readers(
         &self,
-        topic: &Arc<Topic>,
+        source: &Source,
         start: StartPosition,
         time: Option<Timestamp>,
     ) -> Result<Vec<Reader>, QueryCause> {
+        let topic = &source.topic;
         let engine = &self.service.engine;
         let who = &self.permissions.who;
         let mut readers = Vec::new();
         for partition in topic.state_full().partitions() {
-            let mut next = engine.resolve_position(who, topic, partition, start).await?;
+            let mut next = self.resolve_start(source, partition, start).await?;
             if let Some(time) = time {
                 next = next.max(engine.resolve_position(who, topic, partition, StartPosition::Time(time)).await?);
             }
@@ -104,25 +105,34 @@ impl Sources {
         Ok(readers)
     }
 
-    /// A partition that the cursor does not name is newer, and begins at its start.
     async fn open_at_cursor(&mut self, text: &str) -> Result<(), QueryCause> {
         if self.options.kind != QueryKind::PushWithCursor {
-            return Err(cursor::invalid("only a push query that filters and projects one stream has a cursor"));
+            return Err(cursor::invalid(
+                "only a push query that filters, projects and unites streams, and looks rows up in tables, has a cursor",
+            ));
         }
-        let topic = self.sources[0].topic.clone();
-        let positions = cursor::decode(&topic, text)?;
+        let (sources, topics): (Vec<_>, Vec<_>) = self.streams().map(|(index, topic)| (index, topic.clone())).unzip();
+        for (source, position) in sources.into_iter().zip(Cursor::decode(&topics, text)?.0) {
+            self.open_at(source, &position).await?;
+        }
+        Ok(())
+    }
+
+    /// A partition that the position does not name is newer, and begins at its start.
+    async fn open_at(&mut self, source: usize, position: &StreamPosition) -> Result<(), QueryCause> {
+        let topic = self.sources[source].topic.clone();
         let state = topic.state_full();
         refresh_marks(state.partitions()).await?;
         let mut readers = Vec::new();
         for partition in state.partitions() {
-            let named = positions.iter().find(|(index, _)| *index == partition.index());
+            let named = position.offsets.iter().find(|(index, _)| *index == partition.index());
             let next = named.map_or_else(|| partition.log_start(), |(_, next)| *next);
             if next > partition.high_watermark() {
                 return Err(cursor::invalid(format!("it is beyond the end of partition {}", partition.index())));
             }
             readers.push(Reader::new(&topic, partition, next));
         }
-        self.add_readers(0, readers);
+        self.add_readers(source, readers);
         Ok(())
     }
 
