@@ -178,6 +178,7 @@ codes! {
     SchemaChangeRefused = "schema-change-refused", 422, final, "The mode of the subject, a reference or a limit of the registry prevents the change.";
     InvalidSql = "invalid-sql", 422, final, "A statement has an unknown name or a wrong type, or is not supported.";
     SqlTooLarge = "sql-too-large", 422, final, "A statement or its result exceeds a limit of SQL.";
+    IncompleteResult = "incomplete-result", 422, final, "A result may lack records or values, and CSV has no place for that warning.";
     UpgradeRequired = "upgrade-required", 426, final, "This path is only for WebSockets.";
     QuotaExceeded = "quota-exceeded", 429, retry, "The principal has reached one of its quotas at this node.";
     StorageQuota = "storage-quota", 429, retry, "The topics with this prefix have reached their storage quota.";

@@ -112,13 +112,13 @@ pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRu
 pub use settings::{TopicSetting, TopicSettingList};
 pub use sql::{
     HOLDER_WARNING, HolderLine, LiveClock, LiveCosts, RunningQuery, RunningQueryList, SqlChunk, SqlColumn, SqlColumns,
-    SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlRequest, SqlResult, SqlVersion,
+    SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlRequest, SqlResult, SqlVersion, cell_text, csv_cell,
 };
 pub use store::{
     Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, RestoreTopic,
     RestoredOffsets, RestoredTopic, SavedOffset, Store, StoreCheck, StoreState, StoreTotals, StoredBackup, Tier,
 };
-pub use ticket::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, NamedQuery};
+pub use ticket::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, NamedQuery, TicketWarning};
 pub use time::{read_time, timestamp_note};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,

@@ -23,3 +23,5 @@ pub const WASM: &str = "application/wasm";
 pub const SQL: &str = "application/sql";
 /// Text in UTF-8.
 pub const TEXT: &str = "text/plain";
+/// A table with a header (RFC 4180).
+pub const CSV: &str = "text/csv";

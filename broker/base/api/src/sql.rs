@@ -2,12 +2,14 @@
 //!
 //! Not here: the language (`levada_sql`), and the parts of a processor's document that SQL adds (`processors`).
 
+mod cell;
 mod chunk;
 mod holder_line;
 mod line;
 mod request;
 mod running;
 
+pub use cell::{cell_text, csv_cell};
 pub use chunk::SqlChunk;
 pub use holder_line::{HOLDER_WARNING, HolderLine};
 pub use line::{SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult, SqlVersion};

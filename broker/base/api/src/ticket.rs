@@ -78,6 +78,18 @@ pub struct CreatedTicket {
     pub ticket: SecretText,
     /// When it ends.
     pub expires_at: i64,
+    /// What is probably a mistake in its queries. The holder of the ticket never gets these warnings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<TicketWarning>,
+}
+
+/// A warning about a query of a new ticket.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TicketWarning {
+    /// The name of the query.
+    pub query: String,
+    /// What needs attention, and why.
+    pub detail: String,
 }
 
 /// The request of a ticket's holder for one of its queries. Its fields are the same in a body, in a URL and in a `subscribe` frame.

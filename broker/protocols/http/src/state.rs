@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
+use levada_access::QuotaExceeded;
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{Engine, Health};
 use levada_model::limits::{
@@ -49,6 +50,10 @@ pub(crate) struct WsTimes {
 /// The extension of a request whose principal has a quota.
 #[derive(Clone, Copy)]
 pub(crate) struct HasQuota;
+
+/// The extension of a request for a ticket whose principal has used up its requests. The route admits it only for a quiet subject.
+#[derive(Clone, Copy)]
+pub(crate) struct NeedsReserve(pub(crate) QuotaExceeded);
 
 /// The extension of a GET whose response goes to a socket without TLS.
 #[derive(Clone, Copy)]

@@ -57,9 +57,8 @@ impl OmissionWatches {
                 causes.extend(omissions.into_iter().map(|omission| (omission.key, omission.record_keys)));
             }
             let stopped_writer = processors.find_stopped_writer(&topics).await;
-            causes.extend(stopped_writer.as_ref().map(WriterLag::to_string));
             // A node that does not answer is a cause too. So the queries also ask when it answers again.
-            if causes != known {
+            if causes != known || stopped_writer != self.stopped_writer(&topics) {
                 known = causes;
                 self.0.lock().get_mut(&topics).expect("only this task removes it").stopped_writer = stopped_writer;
                 sender.send_replace(());

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{duration_ms, explain, subject};
 use crate::failure::Usage;
-use crate::output::{Printer, table, time_text};
+use crate::output::{Printer, note, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
@@ -132,6 +132,9 @@ pub(super) async fn ticket(command: TicketCommand, client: &Client, printer: &mu
     let request = CreateTicket { topics, subject, queries, writes, lifetime_ms: lifetime };
     let created = client.create_ticket(&request).await?;
     printer.result(&created, &created.ticket.0)?;
+    for warning in &created.warnings {
+        note(format!("warning: query {}: {}", warning.query, warning.detail));
+    }
     let allowed = [
         ("reads", request.topics),
         ("runs", request.queries.into_keys().collect()),

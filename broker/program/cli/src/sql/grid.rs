@@ -5,18 +5,17 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use levada_api::SqlColumn;
+use levada_api::{SqlColumn, cell_text, csv_cell};
 use levada_sql::limits::SQL_COLUMNS_MAX;
 use serde_json::value::RawValue;
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::output::{Printer, note, one_line, time_text};
+use crate::output::{Printer, note, one_line};
 
 /// Most rows that wait, and most bytes of them.
 const WAITING_MAX: (usize, usize) = (1_000, 4 << 20);
 /// A longer value does not widen its column, and shifts only the rest of its own row.
 const WIDTH_MAX: usize = 80;
-const DAY_MS: i64 = 86_400_000;
 
 /// How rows are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,45 +152,16 @@ impl Column {
 }
 
 impl Style {
-    /// A value, which keeps its digits. Times are written for people.
     fn cell(self, value: Option<&RawValue>, sql_type: &str) -> String {
-        match value.map_or("null", RawValue::get) {
-            "null" => if self == Self::Table { "NULL" } else { "" }.to_owned(),
-            json if json.starts_with('"') => self.text(serde_json::from_str::<String>(json).as_deref().unwrap_or(json)),
-            json => time_of(json, sql_type).unwrap_or_else(|| self.text(json)),
+        match value.and_then(|value| cell_text(value, sql_type)) {
+            Some(text) => self.text(&text),
+            None if self == Self::Table => "NULL".to_owned(),
+            None => String::new(),
         }
     }
 
     fn text(self, text: &str) -> String {
-        if self == Self::Table {
-            return one_line(text.as_bytes());
-        }
-        let guard = if is_formula(text) { "'" } else { "" };
-        // An empty text differs from NULL. Spreadsheets also split at semicolons and tabs.
-        if text.is_empty() || text.contains([',', ';', '\t', '"', '\n', '\r']) {
-            format!("\"{guard}{}\"", text.replace('"', "\"\""))
-        } else {
-            format!("{guard}{text}")
-        }
-    }
-}
-
-/// Whether a spreadsheet may run the text. They also know the wide forms of the signs.
-fn is_formula(text: &str) -> bool {
-    let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
-    !is_number
-        && (text.starts_with(['\t', '\r'])
-            || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']))
-}
-
-/// A number of one of the types for times, as in RFC 3339.
-fn time_of(json: &str, sql_type: &str) -> Option<String> {
-    let number = json.parse::<i64>().ok()?;
-    match sql_type {
-        "TIMESTAMP" => Some(time_text(number)),
-        "DATE" => Some(time_text(number.checked_mul(DAY_MS)?).split_once('T')?.0.to_owned()),
-        "TIME" => Some(time_text(number).split_once('T')?.1.replace('Z', "")),
-        _ => None,
+        if self == Self::Table { one_line(text.as_bytes()) } else { csv_cell(text) }
     }
 }
 

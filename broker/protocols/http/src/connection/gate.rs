@@ -11,6 +11,7 @@ use http::{HeaderValue, Method, header};
 use levada_access::{ExternalIdentity, LoginError};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{CountedConnection, Engine, Meter, Permit, PermitPool, Presented, RecentLogin};
+use levada_model::limits::TICKET_BYTES_MAX;
 use levada_model::{Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
@@ -20,7 +21,7 @@ use crate::login::{Cookie, Sent, Site, Visitor};
 use crate::openapi::is_open_operation;
 use crate::options::{OptionError, ServerOptions};
 use crate::problems::access::{login_failed, no_connection, quota_exceeded};
-use crate::state::{AppState, HasQuota};
+use crate::state::{AppState, HasQuota, NeedsReserve};
 
 /// The paths whose handlers need a [`Visitor`] begin like this.
 const LOGIN_PATHS: [&str; 2] = ["/v1/login", "/v1/session"];
@@ -86,7 +87,7 @@ impl Client {
         RequestSource { address: Some(self.address), request_id: request_id.to_str().ok().map(Box::from) }
     }
 
-    /// Counts the connection once, for the principal's quota and among the `permits` of the node, and each request.
+    /// Counts the connection once, for the principal's quota and among the `permits` of the node.
     fn count(&self, who: &Principal, meter: &Meter, permits: &PermitPool) -> Result<(), Problem> {
         let mut counted = self.counted.lock();
         counted.take_if(|(permit, _)| permit.who().account() != who.account());
@@ -102,7 +103,7 @@ impl Client {
         } else if for_quota.is_none() {
             *for_quota = Some(meter.connect().map_err(|error| quota_exceeded(&error))?);
         }
-        meter.admit_request().map_err(|error| quota_exceeded(&error))
+        Ok(())
     }
 }
 
@@ -173,6 +174,12 @@ impl Gate {
                 parts.headers.remove("traceparent");
             }
             client.count(&who, &meter, &self.connections)?;
+            if let Err(exceeded) = meter.admit_request() {
+                if !may_use_reserve(parts) {
+                    return Err(quota_exceeded(&exceeded));
+                }
+                parts.extensions.insert(NeedsReserve(exceeded));
+            }
             if meter.is_counting() {
                 parts.extensions.insert(HasQuota);
             }
@@ -255,6 +262,16 @@ impl Gate {
         parts.headers.get(header::COOKIE)?;
         Cookie::of_session(engine, self.site.is_secure(client.is_tls)).find(&parts.headers)
     }
+}
+
+/// Whether the request asks for a ticket, with a body so short that the route may read its subject beyond the quota. Otherwise busy
+/// pages would keep all other pages from opening.
+fn may_use_reserve(parts: &Parts) -> bool {
+    let length = parts.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    parts.method == Method::POST
+        && parts.uri.path() == "/v1/tickets"
+        && length.is_some_and(|length: usize| length <= 2 * TICKET_BYTES_MAX)
+        && !parts.headers.contains_key(header::CONTENT_ENCODING)
 }
 
 /// Whether the request may run a named query, or write values.

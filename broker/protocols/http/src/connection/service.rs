@@ -28,6 +28,7 @@ use uuid::Uuid;
 use super::head_rules::logged_path;
 use super::schema_quota::SchemaQuota;
 use super::{Client, Gate};
+use crate::login::Sent;
 use crate::problems::access::quota_exceeded;
 use crate::problems::{denied, topic_name};
 use crate::request::accepts;
@@ -57,6 +58,9 @@ pub(crate) struct HttpService {
     cors: Cors<Inner>,
     /// The same routes for pages of any origin that have a ticket.
     ticket_cors: Cors<Inner>,
+    /// The same for a ticket in the URL. It allows credentials, with which a beacon always asks. The gate ignores a cookie or a client
+    /// certificate beside a ticket, and the response to a preflight is valid only for its own URL.
+    url_ticket_cors: Cors<Inner>,
 }
 
 /// The router, which no request reaches except through the gate.
@@ -79,7 +83,10 @@ impl HttpService {
         }));
         let methods = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
         let cors = cors_layer(allowed, &methods).layer(inner.clone());
-        Self { state, routes, cors, ticket_cors: cors_layer(AllowOrigin::any(), &methods[..3]).layer(inner) }
+        let ticket_cors = cors_layer(AllowOrigin::any(), &methods[..3]).layer(inner.clone());
+        let url_ticket_cors =
+            cors_layer(AllowOrigin::mirror_request(), &methods[..3]).allow_credentials(true).layer(inner);
+        Self { state, routes, cors, ticket_cors, url_ticket_cors }
     }
 
     /// Responds to one request.
@@ -131,10 +138,14 @@ impl HttpService {
 
     fn cors_for(&self, parts: &Parts) -> Option<&Cors<Inner>> {
         let gate = &self.routes.gate;
+        let is_for_any_page = gate.is_for_any_page(parts);
+        if is_for_any_page && matches!(Sent::find(&parts.headers, &parts.uri), Some(Sent::Ticket(_))) {
+            return Some(&self.url_ticket_cors);
+        }
         if gate.head_rules.allows_origin(&parts.headers) {
             return Some(&self.cors);
         }
-        gate.is_for_any_page(parts).then_some(&self.ticket_cors)
+        is_for_any_page.then_some(&self.ticket_cors)
     }
 
     fn finish(&self, response: &mut Response, path: &str, id: HeaderValue) {
@@ -271,7 +282,7 @@ pub(crate) async fn no_route() -> Response {
     response
 }
 
-/// It never allows credentials, so no other page can read what it has requested with the cookie or a client certificate.
+/// It allows no credentials, so no other page can read what it has requested with the cookie or a client certificate.
 fn cors_layer(origins: AllowOrigin, methods: &[Method]) -> CorsLayer {
     let exposed = [
         header::ALLOW,
@@ -288,6 +299,7 @@ fn cors_layer(origins: AllowOrigin, methods: &[Method]) -> CorsLayer {
         HeaderName::from_static("levada-log-start-offset"),
         HeaderName::from_static("levada-gaps"),
         HeaderName::from_static("levada-omissions"),
+        HeaderName::from_static("levada-warnings"),
         HeaderName::from_static("levada-aborted-transactions"),
     ];
     CorsLayer::new()

@@ -15,6 +15,7 @@ mod raw;
 mod records;
 mod refusal;
 mod response;
+mod skipping;
 mod values;
 
 pub(crate) use intake::Intake;

@@ -2,6 +2,7 @@
 //!
 //! Not here: what they do (`levada_queries`), queries through the WebSocket (`ws`), and look-ups (`read`).
 
+mod csv;
 mod output;
 mod response;
 mod schema_dry_run;
@@ -10,7 +11,7 @@ use axum::extract::{FromRequest as _, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
-use levada_api::media::{JSON, SQL};
+use levada_api::media::{CSV, EVENT_STREAM, JSON, NDJSON, SQL};
 use levada_api::{ErrorCode, NamedQuery, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
 use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
@@ -18,6 +19,7 @@ use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_threads::{CpuWork, run_for};
 use utoipa::IntoParams;
 
+use csv::Completeness;
 pub(super) use output::{QueryLines, QueryOutput, QueryRequest};
 use response::{END_ID, Framing};
 
@@ -25,7 +27,7 @@ use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
 use crate::problems::sql::{FieldsIn, problem};
 use crate::request::{
-    BodyBytes, Params, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
+    BodyBytes, Params, accepts, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
 };
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
@@ -60,6 +62,22 @@ struct FieldParams {
     cursor: Option<String>,
 }
 
+/// The parameters of a response as CSV.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
+struct CsvParams {
+    /// CSV only: return the rows also if the result may lack records or values
+    allow_incomplete: Option<bool>,
+}
+
+/// The form of a response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Lines(Framing),
+    Csv(Completeness),
+}
+
 /// Run SQL statements
 ///
 /// All statements are parsed first, and then run in order. Only the last one may return rows. An error after an earlier statement has
@@ -68,23 +86,25 @@ struct FieldParams {
 /// The response begins when the last statement is planned. It has a `done` for each statement without rows, and then the lines of the
 /// result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs until its `LIMIT`, or until the client closes the
 /// connection. By default each line is a line of NDJSON. With `Accept: application/json`, they are in one object. With
-/// `Accept: text/event-stream`, they are events as for `GET /v1/sql`.
+/// `Accept: text/event-stream`, they are events as for `GET /v1/sql`. `Accept: text/csv` is the same as there too.
 ///
 /// The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
 ///
 /// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and `interval_ms`.
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
+    params(CsvParams),
     request_body(content((SqlRequest = "application/json"), (String = "application/sql"))),
     responses(
         (status = 200, description = "The lines", content(
             (SqlResult = "application/json"),
             (SqlLineFields = "application/x-ndjson"),
             (String = "text/event-stream"),
+            (String = "text/csv"),
         )),
         (status = 400, description = "`sql-syntax`, `invalid-cursor`, or the request is malformed"),
         (status = 404, description = "`module-not-found`, `topic-not-found`, `processor-not-found`"),
         (status = 409, description = "`sql-name-conflict`, `processor-state-conflict`, `processors-full`, `incompatible-schema`"),
-        (status = 422, description = "`invalid-sql`, `sql-too-large`, `invalid-field`, or a record or a topic is invalid"),
+        (status = 422, description = "`invalid-sql`, `sql-too-large`, `incomplete-result`, `invalid-field`, or a record or a topic is invalid"),
     ))]
 async fn run_sql(
     State(state): State<AppState>,
@@ -96,8 +116,7 @@ async fn run_sql(
     let headers = request.headers().clone();
     let is_text = content_type(&headers).is_some_and(|media| media == SQL);
     let fields = is_text.then(|| read_fields(&mut params)).transpose()?;
-    params.finish()?;
-    let framing = Framing::accepted(&headers)?;
+    let form = read_form(params, &headers)?;
     if !is_text && !is_json(&headers) {
         return Err(unsupported_media_type(&headers, &[JSON, SQL]).into());
     }
@@ -114,15 +133,19 @@ async fn run_sql(
         }
         let (request, _held) = read_json(request, &state, |body| levada_api::strict::from_json(body)).await?;
         let lines = QueryLines::start(&backend.queries, &who, QueryRequest::Named(request), FieldsIn::Json).await?;
-        return Ok(respond(&state, &backend, &who, &headers, framing, lines));
+        return respond(&state, &backend, &who, &headers, form, lines).await;
     }
     let (request, _held) = match fields {
         Some(fields) => read_text(request, &state).await.map(|(sql, held)| (SqlRequest { sql, ..fields }, held))?,
         None => read_json(request, &state, |body| levada_api::strict::from_json(body)).await?,
     };
     let fields = if is_text { FieldsIn::Url } else { FieldsIn::Json };
-    let lines = backend.queries.run(&who, request).await.map_err(|error| problem(error, fields))?;
-    Ok(respond(&state, &backend, &who, &headers, framing, QueryLines::Own(lines.into())))
+    let lines = match form {
+        Form::Lines(_) => backend.queries.run(&who, request).await,
+        Form::Csv(_) => backend.queries.query(&who, request).await,
+    };
+    let lines = QueryLines::Own(lines.map_err(|error| problem(error, fields))?.into());
+    respond(&state, &backend, &who, &headers, form, lines).await
 }
 
 /// Run a query
@@ -136,11 +159,16 @@ async fn run_sql(
 /// With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and `problem`, which is
 /// the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over `from` and `cursor`. Without a cursor
 /// the query begins again, and `resumed` of `columns` is false. The `end`, and a `problem` that is not `retryable`, have the id `end`.
+/// The end of a login or of a ticket keeps the last cursor.
+///
+/// With `Accept: text/csv`, the response has a header and the rows of a query that runs once. A result that may lack records or values
+/// gets `incomplete-result`. After the first MiB of rows, any failure closes the connection before the end of the body.
 #[utoipa::path(get, path = "/v1/sql", operation_id = "run_query", tag = "SQL",
     params(
         ("sql" = Option<String>, Query, description = "The query. It is required, unless there is a `name`"),
         ("name" = Option<String>, Query, description = "The name of a query in the ticket. Not with `sql`, `from`, `idle_ms` or `wait_ms`"),
         FieldParams,
+        CsvParams,
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
     ),
     responses(
@@ -148,11 +176,12 @@ async fn run_sql(
             (SqlResult = "application/json"),
             (SqlLineFields = "application/x-ndjson"),
             (String = "text/event-stream"),
+            (String = "text/csv"),
         )),
         (status = 204, description = "`Last-Event-ID` is `end`. A browser then stops to connect again"),
         (status = 400, description = "`sql-syntax`, `invalid-cursor`, or the request is malformed"),
         (status = 404, description = "`topic-not-found`, `module-not-found`: what a declaration names was deleted"),
-        (status = 422, description = "`invalid-sql`, also for a statement that is no query; `sql-too-large`"),
+        (status = 422, description = "`invalid-sql`, also for a statement that is no query; `sql-too-large`, `incomplete-result`"),
     ))]
 async fn run_query(
     State(state): State<AppState>,
@@ -168,9 +197,8 @@ async fn run_query(
         return Err(Problem::new(ErrorCode::InvalidParameter, detail).into());
     }
     let mut request = read_fields(&mut params)?;
-    params.finish()?;
-    let framing = Framing::accepted(&headers)?;
-    match last_event_id(&headers).filter(|_| framing == Framing::Events) {
+    let form = read_form(params, &headers)?;
+    match last_event_id(&headers).filter(|_| form == Form::Lines(Framing::Events)) {
         Some(END_ID) => return Ok(StatusCode::NO_CONTENT.into_response()),
         Some(cursor) => (request.from, request.cursor) = (None, Some(cursor.to_owned())),
         None => {}
@@ -187,21 +215,41 @@ async fn run_query(
     };
     Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
     let lines = QueryLines::start(&backend.queries, &who, request, FieldsIn::Url).await?;
-    Ok(respond(&state, &backend, &who, &headers, framing, lines))
+    respond(&state, &backend, &who, &headers, form, lines).await
 }
 
-fn respond(
+async fn respond(
     state: &AppState,
     backend: &Backend,
     who: &Principal,
     headers: &HeaderMap,
-    framing: Framing,
+    form: Form,
     lines: QueryLines,
-) -> Response {
+) -> Result<Response, ProblemResponse> {
     let throttle = Throttle::new(&backend.engine, who);
     let mut output = QueryOutput::new(lines, throttle.clone()).admitted();
     output.register(state, who, ReaderKind::EventStream, user_agent(headers), backend.engine.now());
-    throttle.count_response(response::stream(output, framing, state.heartbeat()))
+    Ok(throttle.count_response(match form {
+        Form::Lines(framing) => response::stream(output, framing, state.heartbeat()),
+        Form::Csv(completeness) => csv::respond(output, who, completeness).await?,
+    }))
+}
+
+/// Reads the form that the client prefers, and rejects the parameters that are left.
+fn read_form(mut params: Params, headers: &HeaderMap) -> Result<Form, Problem> {
+    let allows_incomplete = params.flag("allow_incomplete")?;
+    params.finish()?;
+    match accepts(headers, &[NDJSON, JSON, EVENT_STREAM, CSV])? {
+        CSV if allows_incomplete => Ok(Form::Csv(Completeness::Optional)),
+        CSV => Ok(Form::Csv(Completeness::Required)),
+        _ if allows_incomplete => {
+            let detail = "allow_incomplete is only for CSV: send the header Accept: text/csv, or leave it out";
+            Err(Problem::new(ErrorCode::InvalidParameter, detail))
+        }
+        NDJSON => Ok(Form::Lines(Framing::Ndjson)),
+        JSON => Ok(Form::Lines(Framing::Json)),
+        _ => Ok(Form::Lines(Framing::Events)),
+    }
 }
 
 /// Reads all fields but the text from the URL.

@@ -173,7 +173,7 @@ async fn a_page_runs_a_named_query_with_its_own_values_while_the_token_is_valid(
     let expected = json!([{ "type": "row", "row": { "n": 3 } }, { "type": "end", "rows": 1 }]);
     let with_body = post(broker, "/v1/sql", &ticket, &json!({ "name": "sales", "params": [2] })).await;
     for answer in [get(broker, "/v1/sql?name=sales&params=[2]", &ticket).await, with_body] {
-        assert_eq!(answer.header("access-control-allow-origin"), "*");
+        assert_eq!(answer.header("access-control-allow-origin"), PAGE.1);
         assert_eq!(result(answer), expected);
     }
     for (query, code, words) in [
@@ -298,4 +298,48 @@ async fn a_subject_leaves_connections_to_the_other_subjects() {
     let refused = get(&shop.broker, "/v1/sql?name=live", &greedy).await.expect(429).json();
     assert!(refused["detail"].as_str().is_some_and(|detail| detail.starts_with("the subject")), "{refused}");
     open_socket(&shop.broker, &modest).await;
+}
+
+#[tokio::test]
+async fn the_maker_of_a_ticket_gets_the_warnings_about_its_queries() {
+    let shop = Shop::start().await;
+    produce(&shop.broker, "clicks", json!([{ "key": "k", "value": { "action": "hit" } }])).await;
+    for (sql, words) in [
+        ("SELECT n FROM sales WHERE shop = 7 AND n = NULL", "IS NULL"),
+        ("SELECT COUNT(*) FROM sales WHERE shop = 7 AND ROWTIME > NOW() - INTERVAL '5' SECOND EMIT CHANGES", "NOW()"),
+        ("SELECT COUNT(*) FROM clicks WHERE acton = 'hit'", "acton"),
+        ("SELECT LAG(n) OVER (ORDER BY ROWTIME) FROM sales WHERE shop = 7 EMIT CHANGES", "no cursor"),
+    ] {
+        let created = shop.try_ticket(&json!({ "queries": { "mine": { "sql": sql } } })).await.expect(201).json();
+        let mut warnings = created["warnings"].as_array().expect(sql).iter();
+        assert!(warnings.any(|it| it["query"] == "mine" && it["detail"].to_string().contains(words)), "{created}");
+    }
+    // The broker plans with NULL for the values of the page, which is no mistake.
+    for source in [
+        "sales WHERE shop = 7 AND n = ?",
+        "sales WHERE shop = 7 AND n NOT IN (1, ?)",
+        "sales WHERE shop = 7 AND ROWTIME > ?",
+        "clicks WHERE action = ?",
+        "clicks WHERE ROWKEY = ?",
+    ] {
+        let query = json!({ "sql": format!("SELECT COUNT(*) FROM {source}"), "params": [null], "page_params": [1] });
+        let created = shop.try_ticket(&json!({ "queries": { "mine": query } })).await.expect(201).json();
+        assert_eq!(created.get("warnings"), None, "{source}");
+    }
+}
+
+#[tokio::test]
+async fn an_event_stream_keeps_its_last_cursor_when_its_ticket_expires() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let ticket = shop.live_ticket("ana", 7).await;
+    let mut events = broker.events(from_page(broker, Method::GET, "/v1/sql?name=live", &ticket)).await;
+    next_event(&mut events, "progress").await;
+    broker.pass_time_of_day(600_000).await;
+    let mut last = None;
+    while let Some(event) = events.event().await {
+        last = Some(event);
+    }
+    let (name, problem, id) = last.expect("an event");
+    assert_eq!((&*name, &problem["status"], &*id), ("problem", &json!(401), ""));
 }

@@ -153,6 +153,9 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
     for (path, status) in [("sql?name=q&", 200), ("topics/out/records?", 403)] {
         assert_eq!(broker.status(&format!("/v1/{path}ticket={}", ticket.trim_end()), None).await, status);
     }
+    let warned =
+        broker.levada_as(&token, r#"ticket --query q={"sql":"SELECT/**/*/**/FROM/**/out/**/WHERE/**/n=NULL"}"#);
+    assert!(warned.out.starts_with("lvt_") && warned.err.contains("warning: query q: "), "{warned:?}");
     let session = broker.open_link(broker.levada_as(&token, "login-link").ok().trim_end()).await;
     assert_eq!(session.json::<serde_json::Value>().await.expect("JSON")["principal"], "a");
 }

@@ -2,20 +2,24 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use http::StatusCode;
+use levada_access::QuotaExceeded;
 use levada_api::strict::pointer_token;
 use levada_api::{
-    CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, ErrorCode, Problem, SecretText, echo,
+    CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, ErrorCode, Problem, SecretText, TicketWarning,
+    echo,
 };
-use levada_engine::TicketScope;
-use levada_model::limits::TICKET_LIFETIME_MS;
-use levada_model::{TicketQuery, TicketRights, TicketWrite, TopicName};
+use levada_engine::{Engine, TicketScope};
+use levada_model::limits::{TICKET_LIFETIME_MS, TICKET_SUBJECT_BYTES_MAX};
+use levada_model::{Login, Principal, TicketQuery, TicketRights, TicketSubject, TicketWrite, TopicName};
 
+use crate::problems::access::quota_exceeded;
 use crate::problems::sql::{FieldsIn, problem};
 use crate::problems::{invalid_field, topic_name};
 use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenBackend};
+use crate::state::{Caller, NeedsReserve, OpenBackend};
 
 /// Create a ticket for a web page
 ///
@@ -24,6 +28,7 @@ use crate::state::{Caller, OpenBackend};
 /// these permissions. It ends with the caller's credential at the latest.
 ///
 /// Each query is planned now, with `NULL` for the values of the page. An error in its text has `line`, `column` and `length`.
+/// `warnings` has what is probably a mistake in a valid query. Log them, because the page does not get them.
 #[utoipa::path(post, path = "/v1/tickets", operation_id = "create_ticket", tag = "Access", request_body = CreateTicket,
     responses(
         (status = 201, description = "The ticket", body = CreatedTicket),
@@ -35,16 +40,25 @@ pub(super) async fn create_ticket(
     OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     _: NoParams,
-    JsonBody(request): JsonBody<CreateTicket>,
+    needs_reserve: Option<Extension<NeedsReserve>>,
+    body: Result<JsonBody<CreateTicket>, ProblemResponse>,
 ) -> Result<(StatusCode, Json<CreatedTicket>), ProblemResponse> {
+    if let Some(Extension(NeedsReserve(exceeded))) = needs_reserve {
+        let subject = body.as_ref().ok().and_then(|JsonBody(request)| paying_subject(request));
+        let admitted = subject.map_or(Err(exceeded), |subject| admit_for_subject(&backend.engine, &who, &subject));
+        admitted.map_err(|exceeded| quota_exceeded(&exceeded))?;
+    }
+    let JsonBody(request) = body?;
     let lifetime_ms = request.lifetime_ms.unwrap_or(TICKET_LIFETIME_MS);
     let scope = scope(request)?;
     let TicketRights { queries, writes } = scope.rights.clone();
     // This checks the limits, so a request beyond them is rejected before any query is planned.
     let issued = backend.engine.create_ticket(&who, scope, lifetime_ms).await?;
+    let mut warnings = Vec::new();
     for (name, query) in &queries {
         let checked = backend.queries.check_ticket_query(&who, query).await;
-        checked.map_err(|error| in_query(name, problem(error, FieldsIn::Json)))?;
+        let details = checked.map_err(|error| in_query(name, problem(error, FieldsIn::Json)))?;
+        warnings.extend(details.into_iter().map(|detail| TicketWarning { query: name.clone(), detail }));
     }
     // A ticket creates no topic. Only a topic that this node does not know needs the other nodes.
     for topic in writes.keys() {
@@ -52,8 +66,24 @@ pub(super) async fn create_ticket(
             backend.engine.inspect_topic(&who, topic).await?;
         }
     }
-    let ticket = CreatedTicket { ticket: SecretText(issued.secret.expose().to_owned()), expires_at: issued.expires.0 };
-    Ok((StatusCode::CREATED, Json(ticket)))
+    let ticket = SecretText(issued.secret.expose().to_owned());
+    Ok((StatusCode::CREATED, Json(CreatedTicket { ticket, expires_at: issued.expires.0, warnings })))
+}
+
+/// The subject whose part of the reserve a request may use. All tickets that are their own subjects share one part, because each of
+/// them would look quiet.
+fn paying_subject(request: &CreateTicket) -> Option<String> {
+    match &request.subject {
+        Some(name) => (name.len() <= TICKET_SUBJECT_BYTES_MAX).then(|| name.clone()),
+        None if request.queries.is_empty() && request.writes.is_empty() => None,
+        None => Some(TicketSubject::own_name(0)),
+    }
+}
+
+/// Counts a request of `who` as if a page of this subject had sent it.
+fn admit_for_subject(engine: &Engine, who: &Principal, subject: &str) -> Result<(), QuotaExceeded> {
+    let login = Login { ticket_subject: Some(subject.into()), ..who.read_login(Login::clone) };
+    engine.meter(&Principal::new(who.as_str(), login, who.source().clone())).admit_request()
 }
 
 fn scope(

@@ -17,7 +17,7 @@ use futures_util::{StreamExt, stream};
 use http::header;
 use levada_api::media::NDJSON;
 use levada_api::{InvalidRecords, LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
-use levada_engine::{Acks, Encoding, Idempotence, Placed, ProduceError, ProduceRequest, Produced};
+use levada_engine::{Acks, Encoding, Idempotence, Placed, ProduceRequest};
 use levada_model::{HeldBytes, PartitionIndex};
 use tokio::time::timeout;
 
@@ -25,11 +25,10 @@ use super::intake::Intake;
 use super::lines::{Boundary, Line};
 use super::options::{self, Trace};
 use super::refusal::Refusal;
-use super::{Target, encoding};
-use crate::problems::produce::{append, line, line_record, no_pointer, problem};
+use super::{Target, encoding, skipping};
+use crate::problems::produce::line;
 use crate::request::{Params, memory_full, with_cause};
 use crate::response::{ProblemResponse, streamed};
-use crate::routes::throttle::pause;
 use crate::state::AppState;
 
 /// The response begins anyway after so many refused lines, since their results wait in memory.
@@ -93,6 +92,13 @@ impl AsRef<[u8]> for HeldResults {
 struct Sent {
     line: u64,
     record: Result<RecordIn, Problem>,
+}
+
+impl Sent {
+    /// Whether it is a record with neither a key nor a partition.
+    fn is_keyless(&self) -> bool {
+        self.record.as_ref().is_ok_and(|sent| sent.record.key.is_none() && sent.partition.is_none())
+    }
 }
 
 struct Upload {
@@ -188,62 +194,24 @@ impl Upload {
 
     /// Stores the valid lines and writes the results, in order.
     async fn store(&mut self, sent: Vec<Sent>) -> Vec<u8> {
-        let mut outcomes: Vec<Option<Result<Placed, Problem>>> = Vec::with_capacity(sent.len());
-        let mut records = Vec::with_capacity(sent.len());
-        for Sent { record, .. } in &sent {
-            outcomes.push(record.as_ref().err().map(|problem| Err(problem.clone())));
-            records.push(record.as_ref().ok());
+        let lines: Vec<_> = sent.iter().map(|sent| sent.line).collect();
+        let keyless: Vec<_> = sent.iter().map(Sent::is_keyless).collect();
+        let (records, unreadable) = skipping::separate(sent.into_iter().map(|sent| sent.record));
+        let (records, encoding) = encoding::convert_all(records, self.encoding.clone());
+        let request = ProduceRequest {
+            records,
+            encoding,
+            acks: self.acks,
+            once: self.once.clone(),
+            keyless_to: self.keyless_to,
+            ..ProduceRequest::default()
+        };
+        let outcomes = skipping::store_valid(&self.target, request, unreadable).await;
+        let mut of_keyless = outcomes.iter().zip(keyless).filter(|(_, is_keyless)| *is_keyless);
+        if let Some(placed) = of_keyless.find_map(|(outcome, _)| outcome.as_ref().ok()) {
+            self.keyless_to = Some(placed.partition);
         }
-        let mut waiting: Vec<usize> = (0..sent.len()).filter(|at| outcomes[*at].is_none()).collect();
-        while !waiting.is_empty() {
-            let batch = waiting.iter().map(|at| records[*at].expect("it waits").clone());
-            let (batch, encoding) = encoding::convert_all(batch, self.encoding.clone());
-            let request = ProduceRequest {
-                records: batch,
-                encoding,
-                acks: self.acks,
-                once: self.once.clone(),
-                keyless_to: self.keyless_to,
-                ..ProduceRequest::default()
-            };
-            match self.target.engine.produce(&self.target.who, &self.target.topic, request).await {
-                Ok(produced) => {
-                    self.note(&mut outcomes, &waiting, produced);
-                    self.note_keyless(&records, &outcomes);
-                    break;
-                }
-                // The invalid records are removed, and the others are sent again.
-                Err(ProduceError::Records(errors)) => {
-                    for (index, error) in &errors {
-                        outcomes[waiting[*index]] = Some(Err(line_record(error)));
-                    }
-                    waiting.retain(|at| outcomes[*at].is_none());
-                }
-                // The modules of the topic have used up their time. The next try also sees a shutdown and the end of the login.
-                Err(ProduceError::Quota(exceeded)) => pause(exceeded).await,
-                Err(error) => {
-                    let problem = problem(error, no_pointer);
-                    waiting.drain(..).for_each(|at| outcomes[at] = Some(Err(problem.clone())));
-                }
-            }
-        }
-        let outcomes = outcomes.into_iter().map(|outcome| outcome.expect("every line has its outcome"));
-        self.write_results(sent.iter().map(|sent| sent.line).zip(outcomes))
-    }
-
-    fn note(&self, outcomes: &mut [Option<Result<Placed, Problem>>], waiting: &[usize], produced: Produced) {
-        for (at, record) in waiting.iter().zip(produced.records) {
-            outcomes[*at] = Some(record.map_err(|error| append(&error)));
-        }
-    }
-
-    /// Notes the partition of the request's records without a key.
-    fn note_keyless(&mut self, records: &[Option<&RecordIn>], outcomes: &[Option<Result<Placed, Problem>>]) {
-        let partition = records.iter().zip(outcomes).find_map(|(record, outcome)| {
-            let is_keyless = record.is_some_and(|sent| sent.record.key.is_none() && sent.partition.is_none());
-            outcome.as_ref()?.as_ref().ok().filter(|_| is_keyless).map(|placed| placed.partition)
-        });
-        self.keyless_to = partition.or(self.keyless_to);
+        self.write_results(lines.into_iter().zip(outcomes))
     }
 
     fn write_results(&mut self, outcomes: impl Iterator<Item = (u64, Result<Placed, Problem>)>) -> Vec<u8> {

@@ -2,20 +2,24 @@
 
 use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue};
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH, TEXT};
 use levada_api::{
-    AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, ResultsWord, parse_records,
-    timestamp_note,
+    AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, RecordIn, ResultsWord,
+    parse_record, parse_records, timestamp_note,
 };
 use levada_engine::{BatchesRequest, Idempotence, ProduceRequest};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use super::encoding::{self, EncodingParams};
 use super::options::{self, Trace};
 use super::response::{self, RequestInfo};
+use super::skipping::{self, OnError, OnErrorParams, Unreadable};
 use super::{Target, ndjson};
 use crate::openapi::Binary;
 use crate::problems::produce;
@@ -28,6 +32,13 @@ use crate::state::{AppState, Caller, OpenEngine};
 const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
 const ACCEPTED: HeaderValue =
     HeaderValue::from_static("application/json, application/x-ndjson, application/vnd.levada.record-batch");
+
+/// A body whose records are not read yet.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RecordList<T> {
+    records: Vec<T>,
+}
 
 /// Store records
 ///
@@ -51,6 +62,7 @@ const ACCEPTED: HeaderValue =
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
         ("results" = inline(Option<ResultsWord>), Query, description = "NDJSON only: the lines that get a result: `all` (the default), `refused` or `none`"),
         ("partition" = Option<u32>, Query, description = "Record batches only, and required there: the partition"),
+        OnErrorParams,
         EncodingParams,
         ("Idempotency-Key" = Option<String>, Header, description = "JSON only: store the records once, also if the request is sent again. The broker remembers a key for a day, and the newest 100,000 keys of each partition (topic setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
         ("Producer-Id" = Option<u64>, Header, description = "JSON only: store the records once, by the producer's sequence. It needs `Producer-Epoch` and `Producer-Sequence`, and all records must name the same partition"),
@@ -70,7 +82,7 @@ const ACCEPTED: HeaderValue =
             (LineAnswer = "application/x-ndjson"),
         )),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "Some partitions stored their records, others failed. Only without an `Idempotency-Key`", body = ProduceAnswer),
+        (status = 207, description = "Some partitions stored their records, others failed, or `on_error=skip` has skipped some records. Only without an `Idempotency-Key`", body = ProduceAnswer),
         (status = 400, description = "The body, a parameter or a header is malformed"),
         (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
         (status = 404, description = "The topic or the transaction does not exist"),
@@ -103,7 +115,7 @@ pub(super) async fn produce_records(
         Some(RECORD_BATCH) => produce_batches(target, &state, params, request).await,
         _ => {
             // As at every route, an unknown parameter is reported before the body.
-            for known in ["acks", "results", "partition"].iter().chain(encoding::NAMES.as_flattened()) {
+            for known in ["acks", "results", "partition", "on_error"].iter().chain(encoding::NAMES.as_flattened()) {
                 params.text(known);
             }
             params.finish()?;
@@ -116,7 +128,7 @@ pub(super) async fn produce_records(
     }
 }
 
-/// Stores all records of a body, or none if one of them is invalid.
+/// Stores all records of a body. If one of them is invalid, `on_error` decides.
 async fn produce_json(
     target: Target,
     state: &AppState,
@@ -125,6 +137,7 @@ async fn produce_json(
 ) -> Result<Response, ProblemResponse> {
     let acks = options::acks(&mut params)?;
     let encoding = encoding::read(&mut params)?;
+    let on_error = OnError::read(&mut params, request.headers())?;
     options::finish_without_partition(params)?;
     let headers = request.headers();
     let once = options::once(headers, acks)?;
@@ -133,18 +146,43 @@ async fn produce_json(
 
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let parsed = read_json(request, state, move |body| {
-        let parsed = parse_records(body).map_err(produce::body)?;
-        Ok((parsed, once.of_body(|| Sha256::digest(body).into())))
+        let (parsed, unreadable) = parse_body(body, on_error)?;
+        Ok((parsed, unreadable, once.of_body(|| Sha256::digest(body).into())))
     });
-    let ((mut parsed, once), _held) = parsed.await.map_err(|problem| with_remedy(problem, &target))?;
+    let ((mut parsed, unreadable, once), _held) = parsed.await.map_err(|problem| with_remedy(problem, &target))?;
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
     let notes = parsed.iter().find_map(|sent| sent.timestamp.and_then(timestamp_note)).into_iter().collect();
     parsed.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
     let (records, encoding) = encoding::convert_all(parsed, encoding);
     let request = ProduceRequest { records, acks, once, expected_offset, encoding, ..Default::default() };
+    if on_error == OnError::Skip {
+        let results = Box::pin(skipping::store_valid(&target, request, unreadable)).await;
+        return Ok(response::with_skipped(results, acks, notes)?);
+    }
     let produced = target.engine.produce(&target.who, &target.topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::in_records))?;
     Ok(response::records(&produced, request_info, notes)?)
+}
+
+/// With `on_error=skip`, a body with a malformed record is read again, one record at a time.
+fn parse_body(body: &Bytes, on_error: OnError) -> Result<(Vec<RecordIn>, Unreadable), Problem> {
+    let error = match parse_records(body) {
+        Ok(records) => return on_error.check_count(records.len()).map(|()| (records, Unreadable::new())),
+        Err(error) => error,
+    };
+    // The records are counted first, which needs no memory.
+    if on_error == OnError::Skip
+        && let Ok(RecordList::<IgnoredAny> { records }) = serde_json::from_slice(body)
+        && body.trim_ascii_start().starts_with(b"{")
+        && !records.is_empty()
+    {
+        on_error.check_count(records.len())?;
+        if let Ok(RecordList::<&RawValue> { records }) = serde_json::from_slice(body) {
+            let texts = records.into_iter().map(|record| body.slice_ref(record.get().as_bytes()));
+            return Ok(skipping::separate(texts.map(|text| parse_record(&text).map_err(produce::body))));
+        }
+    }
+    Err(produce::body(error))
 }
 
 /// Names the other forms of a produce if the body is not a list of records at all.

@@ -42,6 +42,6 @@ impl Refusal {
 }
 
 /// A client must first learn that a line may be stored, and then that a retry may store one.
-fn weight(problem: &Problem) -> (bool, bool) {
+pub(super) fn weight(problem: &Problem) -> (bool, bool) {
     (problem.effect != Effect::None, problem.retryable)
 }

@@ -1,12 +1,15 @@
 //! The response to a produce: 200, 202 or 207, or a problem with the effect `partial`, with the records in the order of the
 //! request.
 
+use std::cmp::Reverse;
+
 use axum::response::{IntoResponse, Response};
 use http::{HeaderName, HeaderValue, StatusCode};
 use levada_api::{Effect, Placed, Placement, Problem, ProduceAnswer, RawAnswer};
 use levada_engine::{Acks, Produced};
 use serde::Serialize;
 
+use super::refusal::weight;
 use crate::problems::produce::append;
 use crate::response::Json;
 
@@ -30,6 +33,25 @@ pub(super) fn records(produced: &Produced, request: RequestInfo, notes: Vec<Stri
     let status = if is_partial { StatusCode::MULTI_STATUS } else { stored(request.acks) };
     let body = ProduceAnswer { records, duplicate: produced.duplicate && !request.has_key, notes };
     Ok(json(status, &body, produced.duplicate && request.has_key))
+}
+
+/// The response with `on_error=skip`. If no record was stored, it is the problem that matters most.
+pub(super) fn with_skipped(
+    results: Vec<Result<levada_engine::Placed, Problem>>,
+    acks: Acks,
+    notes: Vec<String>,
+) -> Result<Response, Problem> {
+    let problems = results.iter().filter_map(|result| result.as_ref().err());
+    let status = match problems.min_by_key(|problem| Reverse(weight(problem))) {
+        Some(problem) if results.iter().all(Result::is_err) => return Err(problem.clone()),
+        Some(_) => StatusCode::MULTI_STATUS,
+        None => stored(acks),
+    };
+    let records = results.into_iter().map(|result| match result {
+        Ok(record) => Placement::Placed(placed(&record)),
+        Err(problem) => Placement::Failed { problem: Box::new(problem) },
+    });
+    Ok(json(status, &ProduceAnswer { records: records.collect(), duplicate: false, notes }, false))
 }
 
 /// The result of each record. If none was stored, it is the problem of the first, or of the first that may have been stored.

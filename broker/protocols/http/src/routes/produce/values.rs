@@ -16,11 +16,13 @@ use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX
 use levada_model::{Header, HeldBytes, Record, RecordPart, json};
 use levada_threads::{CpuWork, run_for};
 
+use super::Target;
 use super::digest::digest;
 use super::encoding::{self, EncodingParams};
 use super::headers::{kept_headers, record_headers};
 use super::options::{self, Trace};
 use super::response::{self, RequestInfo};
+use super::skipping::{self, OnError, OnErrorParams, Unreadable};
 use crate::problems::produce;
 use crate::request::{BodyBytes, Params, TopicPath, accepts, compression_of, memory_full};
 use crate::response::ProblemResponse;
@@ -55,6 +57,7 @@ use reading::{Reading, ReadingParams};
         ("key" = Option<String>, Query, description = "The key of all records. Not with `key_pointer`"),
         ("partition" = Option<u32>, Query, description = "The partition of all records. If it is absent, the partitioner chooses"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
+        OnErrorParams,
         EncodingParams,
         ("Idempotency-Key" = Option<String>, Header, description = "Store the records once, also if the request is sent again", min_length = 1, max_length = 255),
         ("Producer-Id" = Option<u64>, Header, description = "Store the records once, by the producer's sequence. It needs `Producer-Epoch`, `Producer-Sequence` and `partition`"),
@@ -67,7 +70,7 @@ use reading::{Reading, ReadingParams};
     responses(
         (status = 200, description = "The records are stored, or were before (see `duplicate` and `Idempotent-Replayed`)", body = ProduceAnswer),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "Some partitions stored their records, others failed. Only without an `Idempotency-Key`", body = ProduceAnswer),
+        (status = 207, description = "Some partitions stored their records, others failed, or `on_error=skip` has skipped some records. Only without an `Idempotency-Key`", body = ProduceAnswer),
         (status = 400, description = "A parameter or header is malformed"),
         (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
         (status = 404, description = "The topic or the transaction does not exist"),
@@ -103,6 +106,7 @@ pub(super) async fn produce_values(
     let encoding = encoding::read(&mut params)?;
     let choice = encoding.all[RecordPart::Value as usize].clone();
     let encoding = encoding.shared();
+    let on_error = OnError::read(&mut params, headers)?;
     params.finish()?;
     let once = options::once(headers, acks)?;
     let expected_offset = options::expected_offset(headers)?;
@@ -117,7 +121,15 @@ pub(super) async fn produce_values(
     let schema_bytes = schema.as_ref().map_or(0, |(schema, _)| schema.size_bytes());
     let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() + schema_bytes };
     let read = run_for(&who, CpuWork::Unpack, work_bytes, move || {
-        let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
+        let mut values = Values {
+            common,
+            records: Vec::new(),
+            lines: Vec::new(),
+            on_error,
+            unreadable: Vec::new(),
+            bytes_max,
+            held: held.join(),
+        };
         if let Some((schema, wire)) = schema
             && let Ok(message) = schema.message(choice.and_then(|choice| choice.message).as_deref())
         {
@@ -131,9 +143,13 @@ pub(super) async fn produce_values(
         values.records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
         Ok::<_, Problem>((values, notes, once))
     });
-    let (Values { records, lines, held: _held, .. }, notes, once) = read.await?;
+    let (Values { records, lines, unreadable, held: _held, .. }, notes, once) = read.await?;
     let request_info = RequestInfo { acks, has_key: matches!(once, Idempotence::Key { .. }) };
     let request = ProduceRequest { records, acks, once, expected_offset, encoding, ..Default::default() };
+    if on_error == OnError::Skip {
+        let results = Box::pin(skipping::store_valid(&Target { engine, who, topic }, request, unreadable)).await;
+        return Ok(response::with_skipped(results, acks, notes)?);
+    }
     let produced = engine.produce(&who, &topic, request).await.map_err(|error| rejected(error, &lines))?;
     Ok(response::records(&produced, request_info, notes)?)
 }
@@ -145,6 +161,8 @@ struct Values {
     records: Vec<ProduceRecord>,
     /// The line of each record.
     lines: Vec<u64>,
+    on_error: OnError,
+    unreadable: Unreadable,
     /// The limit of the body.
     bytes_max: usize,
     /// The memory of the records.
@@ -162,8 +180,12 @@ impl Values {
         for entry in &mut reader {
             match entry {
                 Ok(entry) => self.push(entry, added_bytes)?,
+                Err(error) if self.on_error == OnError::Skip && error.kind == ErrorKind::Value => {
+                    self.reject(self.unreadable(&error))?
+                }
                 Err(error) => errors.push(error),
             }
+            self.on_error.check_count(self.count())?;
             if errors.len() == PROBLEM_ERRORS_MAX {
                 break;
             }
@@ -172,16 +194,29 @@ impl Values {
             Some(first) => Err(self
                 .unreadable(first)
                 .at_each(errors.iter().map(|error| (String::new(), self.unreadable(error).detail)))),
-            None if self.records.is_empty() => Err(Problem::new(ErrorCode::InvalidRecord, "the body has no values")),
+            None if self.count() == 0 => Err(Problem::new(ErrorCode::InvalidRecord, "the body has no values")),
             None if is_table => Ok(reader.take_notes()),
             None => Ok(Vec::new()),
         }
     }
 
+    fn count(&self) -> usize {
+        self.records.len() + self.unreadable.len()
+    }
+
+    /// Skips the next value, or returns its problem.
+    fn reject(&mut self, problem: Problem) -> Result<(), Problem> {
+        if self.on_error == OnError::Fail {
+            return Err(problem);
+        }
+        self.unreadable.push((self.count(), problem));
+        Ok(())
+    }
+
     fn push(&mut self, entry: Entry, added_bytes: usize) -> Result<(), Problem> {
         if matches!(&entry.value, levada_input_formats::Value::Json(text) if is_too_deep(text.get().as_bytes())) {
             let detail = format!("the value is nested deeper than {JSON_DEPTH_MAX}; format=text stores it as text");
-            return Err(Problem::new(ErrorCode::InvalidRecord, detail).in_line(entry.line));
+            return self.reject(Problem::new(ErrorCode::InvalidRecord, detail).in_line(entry.line));
         }
         let key = entry.key.map(Bytes::from).or_else(|| self.common.record.key.clone());
         let value = entry.value.into_bytes().map(Bytes::from);

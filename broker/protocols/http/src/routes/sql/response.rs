@@ -8,19 +8,17 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::stream;
-use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON, NDJSON};
-use levada_api::{Problem, SqlChunk, SqlLine, SqlLineType};
+use levada_api::{ErrorCode, Problem, SqlChunk, SqlLine, SqlLineType};
 use tokio::time::timeout;
 
 use super::QueryOutput;
-use crate::request::accepts;
 use crate::response::{IsEndless, RETRY_MS, streamed, write_problem_event};
 
 /// The id of the last event of a query that must not run again.
 pub(super) const END_ID: &str = "end";
 
-/// The form of a response.
+/// How a response separates its lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
     Ndjson,
@@ -58,17 +56,6 @@ pub(super) fn stream(output: QueryOutput, framing: Framing, heartbeat: Duration)
         response.extensions_mut().insert(IsEndless);
     }
     response
-}
-
-impl Framing {
-    /// The form that the client prefers.
-    pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, Problem> {
-        Ok(match accepts(headers, &[NDJSON, JSON, EVENT_STREAM])? {
-            NDJSON => Self::Ndjson,
-            JSON => Self::Json,
-            _ => Self::Events,
-        })
-    }
 }
 
 impl Writer {
@@ -111,7 +98,9 @@ impl Writer {
         }
         let mut out = Vec::new();
         write_problem_event(&mut out, &problem);
-        end_event(&mut out, (!problem.retryable).then_some(END_ID));
+        // After the end of a login, the page needs its last cursor for a new ticket. The next 401 stops the browser.
+        let may_continue = problem.retryable || problem.code == ErrorCode::Unauthenticated;
+        end_event(&mut out, (!may_continue).then_some(END_ID));
         out
     }
 

@@ -105,16 +105,16 @@ async fn check_that_any_page_reads_only_its_topic(broker: &Harness, ticket: &str
         [("/v1/topics/own/records", 200), ("/v1/topics/other/records", 403), ("/v1/cluster", 403), ("/v1/whoami", 403)]
     {
         let in_query = get_with(broker, &format!("{path}?ticket={ticket}"), &[PAGE]).await;
-        for answer in [in_query, get_with(broker, path, &[PAGE, ("authorization", &bearer(ticket))]).await] {
-            assert_eq!(answer.expect(status).header("access-control-allow-origin"), "*");
-        }
+        let in_header = get_with(broker, path, &[PAGE, ("authorization", &bearer(ticket))]).await;
+        assert_eq!(in_query.expect(status).header("access-control-allow-origin"), PAGE.1);
+        assert_eq!(in_header.expect(status).header("access-control-allow-origin"), "*");
     }
     let path = format!("/v1/topics/own/records?ticket={ticket}");
     let stream =
         broker.stream(request_with(broker, Method::GET, &path, &[PAGE, ("accept", "text/event-stream")])).await;
     assert_eq!(
         (stream.status(), &stream.headers()["access-control-allow-origin"]),
-        (StatusCode::OK, &"*".try_into().expect("text"))
+        (StatusCode::OK, &PAGE.1.try_into().expect("text"))
     );
     let asking = [PAGE, ("access-control-request-method", "GET"), ("access-control-request-headers", "authorization")];
     let preflight =
@@ -145,7 +145,7 @@ async fn check_that_any_page_reads_only_its_topic(broker: &Harness, ticket: &str
 
     // A page that has no ticket gains nothing by naming one.
     let invented = get_with(broker, "/v1/topics/own/records?ticket=lvt_a.b", &[PAGE]).await.expect(401);
-    assert_eq!(invented.header("access-control-allow-origin"), "*", "a page must see that it needs a new ticket");
+    assert_eq!(invented.header("access-control-allow-origin"), PAGE.1, "a page must see that it needs a new ticket");
     let invented =
         Client::open_with(broker, &[PAGE, ("sec-websocket-protocol", "levada.v1, levada.token.lvt_a.b")]).await;
     assert_eq!(invented.err(), Some(StatusCode::UNAUTHORIZED));

@@ -131,7 +131,7 @@ async fn a_ticket_only_queries_its_topics(node: &Secured) {
     ] {
         let request = node.request_without_login(method, &format!("{path}&ticket={ticket}"));
         let answer = node.send(request.header("origin", "https://page.example")).await.expect(status);
-        assert_eq!(answer.header("access-control-allow-origin"), "*", "{path}");
+        assert_eq!(answer.header("access-control-allow-origin"), "https://page.example", "{path}");
         assert!(!String::from_utf8_lossy(&answer.body).contains("secret_name"), "{answer:?}");
     }
 }
@@ -181,7 +181,7 @@ async fn a_query_ends_with_the_access_also_while_it_waits(node: &Secured) {
             }
         };
         loss.assert_in(&problem);
-        assert_eq!((id.as_str(), events.event().await), ("end", None));
+        assert_eq!((id == "end", events.event().await), (matches!(loss, Loss::Grant(..)), None));
     }
 }
 

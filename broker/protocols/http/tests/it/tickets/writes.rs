@@ -38,6 +38,9 @@ async fn a_page_of_any_origin_writes_values_under_its_own_key_and_gets_no_offset
         .await
         .expect(200);
     assert!(preflight.header("access-control-allow-methods").contains("POST"), "{preflight:?}");
+    // A beacon with a JSON `Blob` needs both.
+    assert_eq!(preflight.header("access-control-allow-origin"), PAGE.1);
+    assert_eq!(preflight.header("access-control-allow-credentials"), "true");
 
     for (path, media, body) in [
         (VALUES, "application/json", "1"),
@@ -49,7 +52,7 @@ async fn a_page_of_any_origin_writes_values_under_its_own_key_and_gets_no_offset
             .header("content-type", media)
             .header("traceparent", "00-1-2-01");
         let answer = broker.send(request.body(body)).await.expect(200);
-        assert_eq!(answer.header("access-control-allow-origin"), "*");
+        assert_eq!(answer.header("access-control-allow-origin"), PAGE.1);
         assert_eq!(answer.json()["records"][0]["offset"], Value::Null, "{answer:?}");
     }
     let mut socket = open_socket(broker, &ticket).await;
@@ -216,4 +219,73 @@ async fn a_subject_that_uses_up_the_quota_of_bytes_stops_only_itself() {
     broker.clock.advance(1_000);
     broker.json_as(&shop.token, Method::POST, VALUES, &json!(1)).await.expect(200);
     post(broker, VALUES, &modest, &json!(1)).await.expect(200);
+}
+
+#[tokio::test]
+async fn with_on_error_skip_a_bad_record_of_a_beacon_loses_no_good_one() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let schema = json!({ "schemaType": "JSON", "schema": r#"{"type":["integer","string"]}"# });
+    broker.json(Method::POST, "/subjects/clicks-value/versions", &schema).await.expect(200);
+    put_transform(broker, "v", json!({})).await;
+    let config = json!({ "config": { "schema.required": "value", "validator": "module:v" } });
+    broker.json(Method::PATCH, "/v1/topics/clicks", &config).await.expect(200);
+    let ticket = ticket_of(&shop, "ana").await;
+    let records = format!("{RECORDS}?on_error=skip");
+    let values = format!("{VALUES}?on_error=skip");
+    for (path, media, body, codes) in [
+        (
+            &records,
+            "text/plain",
+            r#"{"records":[{"valeu":0},{"value":1},{"value":[]},{"value":"reject this"},{"value":2}]}"#,
+            json!(["invalid-field", null, "schema-mismatch", "record-rejected", null]),
+        ),
+        (&values, "application/json", r#"["trap",3,true]"#, json!(["module-failed", null, "schema-mismatch"])),
+        (&values, "application/x-ndjson", "4\n{oops}\n5\n", json!([null, "invalid-record", null])),
+    ] {
+        let request = from_page(broker, Method::POST, path, &ticket).header("content-type", media).body(body);
+        let answer = broker.send(request).await.expect(207).json();
+        let found = answer["records"].as_array().expect("records").iter().map(|it| it["problem"]["code"].clone());
+        assert_eq!(found.collect::<Value>(), codes, "{answer}");
+    }
+    post(broker, &values, &ticket, &json!(6)).await.expect(200);
+    for (path, body, code) in [
+        (&values, json!([true]), "schema-mismatch"),
+        (&values, json!(vec![0; 10_001]), "body-too-large"),
+        (&records, json!({ "records": vec![0; 10_001] }), "body-too-large"),
+        (&records, json!({ "records": [] }), "invalid-field"),
+        (&records, json!({ "records": [{ "value": 7, "key": "bob" }] }), "denied"),
+        (&format!("{VALUES}?on_error=maybe"), json!(7), "invalid-parameter"),
+    ] {
+        assert_eq!(post(broker, path, &ticket, &body).await.code(), code, "{path}");
+    }
+    broker
+        .send(from_page(broker, Method::POST, &values, &ticket).header("idempotency-key", "k").json(&7))
+        .await
+        .expect(400);
+    assert_eq!(stored(broker).await, (1..=6).map(|n| json!(["ana", n])).collect::<Value>());
+}
+
+#[tokio::test]
+async fn busy_subjects_leave_requests_for_the_ticket_of_a_quiet_one() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let busy = [ticket_of(&shop, "ana").await, ticket_of(&shop, "bob").await];
+    broker.json(Method::PATCH, "/v1/quotas/shop", &json!({ "requests_per_second": 30 })).await.expect(200);
+    for round in 0..8 {
+        broker.clock.advance(500);
+        for ticket in &busy {
+            while post(broker, VALUES, ticket, &json!(1)).await.status == 200 {}
+        }
+        for refused in [json!({ "subject": "ana", "topics": ["clicks"] }), json!({ "topics": ["clicks"] }), json!(1)] {
+            shop.try_ticket(&refused).await.expect(429);
+        }
+        let quiet = ticket_of(&shop, &format!("quiet-{round}")).await;
+        post(broker, VALUES, &quiet, &json!(1)).await.expect(200);
+    }
+    let mut issued = 0;
+    while shop.try_ticket(&json!({ "subject": format!("new-{issued}"), "topics": ["clicks"] })).await.status == 201 {
+        issued += 1;
+        assert!(issued <= 8, "new subjects get no more than the reserve");
+    }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use http::{HeaderMap, header};
-use levada_api::media::{JSON, NDJSON, OCTET_STREAM, TEXT};
+use levada_api::media::{CSV, JSON, NDJSON, OCTET_STREAM, TEXT};
 use levada_api::{ErrorCode, Problem, echo};
 use levada_input_formats::{CsvOptions, Encoding, Format, InputError, Options, Reader};
 use levada_model::csv::CsvSchema;
@@ -12,7 +12,6 @@ use utoipa::IntoParams;
 
 use crate::request::{Params, content_type, json_integer};
 
-const CSV: &str = "text/csv";
 /// What curl and PowerShell send if they are told no type, whatever the body is.
 const FORM: &str = "application/x-www-form-urlencoded";
 
