@@ -2,6 +2,7 @@
 //! That side is the *driver*. The join itself stays as it is. Not here: how the keys are collected and found (`levada_queries`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
+use levada_model::Needs;
 
 use super::advice::reads_clock;
 use super::catalog::Column;
@@ -13,7 +14,7 @@ use crate::binder::bind;
 use crate::coercion::comparison_type;
 use crate::once::{JoinResult, OnceJoin, OnceOperation, Operation};
 use crate::rows::{RoutingColumn, RoutingTerm, RowDecoder, RowJoin, source_rows};
-use crate::syntax::{Expr, parse_expressions};
+use crate::syntax::{Expr, PartParser};
 use crate::types::Type;
 
 /// A table of which a join needs only the records whose route a record of the driver has too.
@@ -105,7 +106,7 @@ fn of_versions(plan: &QueryPlan, stage: usize, join: &ProcessorJoin) -> Option<L
         _ => return None,
     };
     let compiled = RowJoin::new(join).ok()?;
-    let on = parse_expressions(left.on.as_deref()?).ok()?;
+    let on = PartParser(&mut Needs::default()).expressions(left.on.as_deref()?).ok()?;
     Some(LookUp {
         stage,
         topic: right.topic.clone(),
