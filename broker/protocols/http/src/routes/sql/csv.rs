@@ -67,8 +67,9 @@ pub(super) async fn respond(
         let detail = format!("CSV is only for a query that runs once: remove LIVE or EMIT, or accept {NDJSON}");
         return Err(Problem::new(ErrorCode::NotAcceptable, detail));
     }
-    // The first chunk comes from the plan. Its warnings are about the text, and not about missing records.
-    let mut waiting = VecDeque::from_iter(output.next().await?);
+    // The warnings of the first chunk are about the text. A named query has no such warnings, but perhaps one from its memberships.
+    let of_first = if output.is_named() { completeness } else { Completeness::Optional };
+    let mut waiting = VecDeque::from_iter(next_chunk(&mut output, of_first).await?);
     let mut bytes = 0;
     while bytes < WAITING_BYTES
         && let Some(chunk) = next_chunk(&mut output, completeness).await?
@@ -162,7 +163,7 @@ impl Layout {
     }
 }
 
-/// The next lines of the run. Each of its warnings is about records or values that the result may lack.
+/// The next lines. Each warning among them means that the result may lack records or values.
 async fn next_chunk(output: &mut QueryOutput, completeness: Completeness) -> Result<Option<SqlChunk>, Problem> {
     let chunk = output.next().await?;
     for warning in chunk.iter().flat_map(|chunk| lines_of(chunk, SqlLineType::Warning)) {
