@@ -13,6 +13,7 @@ use levada_extension::{
     conformance,
 };
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use levada_soak::quick_or_full;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use serde_json::{Value as Json, json};
@@ -381,7 +382,7 @@ fn naive_row(rows: &[Option<i64>]) -> Json {
 
 /// Generators with the seeds from 0.
 fn generators() -> impl Iterator<Item = (u8, TestRng)> {
-    let last = if levada_soak::is_soak() { u8::MAX } else { 15 };
+    let last = if levada_soak::is_soak() { u8::MAX } else { quick_or_full(7, 15) };
     (0..=last).map(|seed| (seed, TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32])))
 }
 

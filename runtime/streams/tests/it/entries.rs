@@ -5,6 +5,7 @@ use std::ops::ControlFlow::Continue;
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Entries, EntryAggregator, EntrySet, Groups, ModuleCallError};
+use levada_soak::quick_or_full;
 use levada_streams::{Emit, OperatorOptions, Recomputation, WindowOptions, Windows};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -147,7 +148,7 @@ impl EntryAggregator for Tally {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(32, 256), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn windows_give_the_same_rows_with_entries_and_leave_none_behind(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_soak::quick_or_full;
 use levada_streams::{JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, TIME_MS_MAX};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -19,7 +20,7 @@ type Case = (OperatorOptions, String);
 
 proptest! {
     // `PROPTEST_CASES` makes a longer run.
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(32, 256), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn aborts_kills_and_evictions_change_no_pair(

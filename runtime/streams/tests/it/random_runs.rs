@@ -2,6 +2,7 @@
 
 use levada_extension::Aggregator;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
+use levada_soak::quick_or_full;
 use levada_streams::{Emit, KeyedRecord, ProcessError, Recomputation, StateQuery, WindowOptions, Windows};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -45,7 +46,7 @@ pub(crate) struct Done {
 
 proptest! {
     // `PROPTEST_CASES` makes a longer run.
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(32, 256), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn batches_of_any_size_give_the_rows_of_the_model(

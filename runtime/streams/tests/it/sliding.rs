@@ -9,6 +9,7 @@ use bytes::Bytes;
 use levada_extension::{
     Aggregator, CallBatch, Groups, ModuleCallError, NativeAggregator, RangeFold, merge_into_ranges,
 };
+use levada_soak::quick_or_full;
 use levada_streams::{Emit, WindowOptions, Windows};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -118,7 +119,7 @@ fn a_value_reaches_a_long_range_with_few_merges() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(32, 256), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     /// Equal numbers with different digits show the order of records, and doubles show the order of additions.
     #[test]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Groups, ModuleCallError};
+use levada_soak::quick_or_full;
 use levada_streams::{
     Emit, KeyedRecord, Operator, OperatorOptions, ProcessError, Recomputation, Role, TIME_MS_MAX, WindowOptions,
     Windows,
@@ -99,7 +100,7 @@ fn an_old_row_that_was_never_added_changes_nothing() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(24, 96), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn a_query_gives_the_rows_of_other_aggregates_without_needless_tombstones(

@@ -11,6 +11,7 @@ use levada_extension::{
     Update, check_reactions,
 };
 use levada_model::{Offset, Timestamp};
+use levada_soak::quick_or_full;
 use levada_streams::{KeyedRecord, MigrationCursor, OperatorOptions, ProcessError, StateQuery};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -50,7 +51,7 @@ struct Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(32, 256), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn batches_of_any_size_give_each_key_the_records_of_the_model(

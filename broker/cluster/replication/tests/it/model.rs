@@ -9,7 +9,7 @@ mod world;
 use std::hash::{Hash, Hasher};
 
 use levada_replication::{PlantedFault, TopicRules};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use stateright::{Checker, Chooser, Model, Property};
 
 use self::world::{Step, Violation, World};
@@ -238,8 +238,11 @@ fn no_short_run_breaks_a_guarantee() {
 
 #[test]
 fn no_long_run_breaks_a_guarantee() {
-    let checker =
-        LongRuns(None).checker().target_state_count(100_000 * soak() as usize).spawn_simulation(1, Swarm).join();
+    let checker = LongRuns(None)
+        .checker()
+        .target_state_count(quick_or_full(20_000, 100_000) * soak() as usize)
+        .spawn_simulation(1, Swarm)
+        .join();
     if let Some(path) = checker.discovery(GUARANTEES) {
         panic!("{path}\n{:?}", path.last_state());
     }

@@ -9,7 +9,7 @@ mod world;
 use std::mem::discriminant;
 
 use levada_replication::PlantedFault;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use stateright::{Checker, Chooser, Model, Property};
 
 use self::world::{Step, Violation, World};
@@ -137,7 +137,11 @@ fn no_short_run_loses_a_committed_entry_or_lacks_a_leader() {
 fn no_long_run_loses_a_committed_entry_or_lacks_a_leader() {
     let runs = Runs::new(&LONG_RUNS, LONG_RUN_ENTRIES, None);
     assert_no_violation(
-        &runs.checker().target_state_count(80_000 * soak() as usize).spawn_simulation(1, ByKind).join(),
+        &runs
+            .checker()
+            .target_state_count(quick_or_full(15_000, 80_000) * soak() as usize)
+            .spawn_simulation(1, ByKind)
+            .join(),
     );
 }
 

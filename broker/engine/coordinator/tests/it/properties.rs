@@ -11,7 +11,7 @@ use levada_coordinator::{
 };
 use levada_extension::{AssignorError, TopicPartition};
 use levada_model::{InstanceId, LeaderEpoch, MemberId, Offset, TopicName};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use proptest::prelude::{ProptestConfig, proptest};
 
 use self::events::{AssignorBehavior, Change, Epoch, Event, events};
@@ -416,7 +416,7 @@ impl Both {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 50 * soak() as u32, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(15, 50) * soak() as u32, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
 
     #[test]
     fn the_coordinator_matches_the_simple_model(events in proptest::collection::vec(events(), 1..90)) {

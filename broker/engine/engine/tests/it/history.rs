@@ -10,6 +10,7 @@ pub(crate) mod run;
 
 use levada_harness::LONG;
 use levada_log::PlantedFaults;
+use levada_soak::quick_or_full;
 
 use self::run::{Ends, Run};
 
@@ -17,7 +18,9 @@ use self::run::{Ends, Run};
 const SEEDS: u64 = 3;
 
 fn seeds() -> u64 {
-    std::env::var("LEVADA_HISTORY_SEEDS").ok().map_or(SEEDS, |seeds| seeds.parse().expect("a number of seeds"))
+    std::env::var("LEVADA_HISTORY_SEEDS")
+        .ok()
+        .map_or(quick_or_full(1, SEEDS), |seeds| seeds.parse().expect("a number of seeds"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

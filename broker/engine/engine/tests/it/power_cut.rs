@@ -9,6 +9,7 @@ use levada_engine::{CreateTopic, Engine, Idempotence, OffsetCommit, ProduceReque
 use levada_harness::{Bench, create, me, name, p, produce, record, request, set, to, try_all, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{GroupName, Offset};
+use levada_soak::quick_or_full;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -155,7 +156,10 @@ async fn broken(bench: &Bench, acknowledged: &Acknowledgements, disk: SimStorage
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_acknowledged_record_topic_key_and_commit_survives_a_power_cut() {
     // A longer soak: LEVADA_POWER_CUT_SEEDS=1000.
-    let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(4);
+    let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS")
+        .ok()
+        .and_then(|seeds| seeds.parse().ok())
+        .unwrap_or(quick_or_full(2, 4));
     for seed in 0..seeds {
         let (bench, crashed_disks) = crashed_disks(seed, |_| {}).await;
         for (cut, (acknowledged, disk)) in crashed_disks.into_iter().enumerate() {

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use levada_api::Placement;
 use levada_client::{AcksWord, Client, ClientError, FetchQuery, NewRecord, NewValue};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -19,7 +19,6 @@ use tokio::task::JoinSet;
 use crate::group_support::describe;
 use crate::program::{Server, levada};
 
-const KILLS: u64 = 15;
 const WRITERS: u64 = 4;
 const KEYS: u64 = 8;
 const PARTITIONS: u32 = 2;
@@ -255,7 +254,8 @@ fn the_newest_record_of_each_key_survives_kill_9_during_compaction() {
     let mut writers: Vec<_> = (0..WRITERS).map(Writer::new).collect();
     let mut rounds = 0;
     let mut passes = 0;
-    for kill in 1..=KILLS * soak() {
+    let kills = quick_or_full(4, 15) * soak();
+    for kill in 1..=kills {
         let enough = u32::try_from(20 + kill * 13 % 90).expect("small");
         writers = runtime.block_on(async {
             let responses = Arc::new(Semaphore::new(0));
@@ -276,7 +276,7 @@ fn the_newest_record_of_each_key_survives_kill_9_during_compaction() {
         let client = Client::new(&server.url).expect("a valid address");
         runtime.block_on(check_all(&client, &writers));
     }
-    assert!(passes > KILLS && rounds > 0, "the loop was about something: {passes} passes, {rounds} reads");
+    assert!(passes > kills / soak() && rounds > 0, "the loop was about something: {passes} passes, {rounds} reads");
     let (status, _) = server.terminate();
     assert!(status.success());
     levada(&["log", "verify", dir.path().to_str().expect("text")]).ok();

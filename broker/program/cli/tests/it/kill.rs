@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use levada_api::Placement;
 use levada_client::{AcksWord, Client, FetchQuery, NewRecord};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::program::Server;
 
-const KILLS: u64 = 20;
 const WRITERS: usize = 4;
 const TOPICS: [&str; 2] = ["synced", "cached"];
 const PARTITIONS: u32 = 2;
@@ -121,7 +120,7 @@ fn every_acknowledged_record_survives_kill_9_under_load() {
     let mut writers: Vec<_> = (0..WRITERS)
         .map(|number| Writer { number, topic: TOPICS[number % 2], next: 0, acked: HashMap::new() })
         .collect();
-    for kill in 1..=KILLS * soak() {
+    for kill in 1..=quick_or_full(4, 20) * soak() {
         // Between one and 40 responses, so that the kills hit different moments.
         let enough = u32::try_from(1 + kill * 7 % 40).expect("small");
         writers = runtime.block_on(async {

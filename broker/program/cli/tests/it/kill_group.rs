@@ -9,14 +9,13 @@ use std::time::Instant;
 
 use levada_api::{ErrorCode, JoinGroup, Placement};
 use levada_client::{AcksWord, Client, ClientError, GroupConsumer, GroupFetched, GroupQuery, NewRecord};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks};
 
-const KILLS: u64 = 5;
 const MEMBERS: usize = 3;
 const PARTITIONS: u32 = 4;
 /// Records between two kills. Members read small pages, so that the kills hit different moments.
@@ -217,7 +216,8 @@ async fn no_record_is_missed_and_no_committed_offset_goes_back_under_kill_9() {
     let shared = Shared { client, history: Arc::default(), responses: Arc::new(Semaphore::new(0)) };
     let mut members = Members { shared: shared.clone(), tasks: JoinSet::new(), running: Default::default() };
     (0..MEMBERS).for_each(|index| members.start(index));
-    for kill in 1..=KILLS * soak() {
+    let kills = quick_or_full(2, 5) * soak();
+    for kill in 1..=kills {
         shared.responses.forget_permits(usize::MAX);
         let producing = tokio::spawn(shared.clone().produce(kill));
         // Between one and 13 responses, so that the kills hit different moments of a rebalance.
@@ -255,7 +255,7 @@ async fn no_record_is_missed_and_no_committed_offset_goes_back_under_kill_9() {
     }
     {
         let history = shared.history();
-        assert_eq!(history.stored.len() as u64, KILLS * soak() * ROUND_RECORDS);
+        assert_eq!(history.stored.len() as u64, kills * ROUND_RECORDS);
         assert_eq!(history.delivered, history.stored, "each acknowledged record was delivered unchanged");
         let limit = history.stored.len() as u64;
         assert!(history.repeats < limit, "too many repeated records: {} of {limit}", history.repeats);

@@ -9,7 +9,7 @@ use levada_client::{AcksWord, Client, NewRecord};
 use levada_harness::patiently;
 use levada_history::{Dice, Event, Partition, Read, Refusal, Setting, View, Workload};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
@@ -17,7 +17,6 @@ pub(crate) use self::http_broker::HttpBroker;
 use crate::program::{PATIENCE, ReservedPort, Server, seed};
 
 const PRODUCERS: u32 = 6;
-const KILLS: u64 = 5;
 /// Least number of transactions between two kills.
 const PACE: u64 = 15;
 const TOPICS: [(&str, &str); 2] = [("synced", "fsync"), ("cached", "page-cache")];
@@ -131,7 +130,7 @@ async fn transactions_keep_all_guarantees_under_kill_9() {
     let tasks = start(&load, seed);
     let mut dice = Dice::new(seed);
     let mut enough = 0;
-    for kill in 1..=KILLS * soak() {
+    for kill in 1..=quick_or_full(2, 5) * soak() {
         enough += PACE + dice.below(20) as u64;
         // Both outcomes must occur. On a slow disk most transactions time out, so the total is not enough.
         patiently(&format!("seed {seed} has enough transactions for kill {kill}"), async || {

@@ -9,6 +9,7 @@ use levada_fake_host::{HostHandle, module};
 use levada_harness::{Bench, Node, Wait, create, modules, pause_between_checks, produce, to};
 use levada_log::{CrashPlan, SimStorage};
 use levada_processors::Guarantee;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -16,7 +17,6 @@ use super::*;
 
 const PARTITIONS: u32 = 3;
 const CUTS: u64 = 6;
-const CLOSES: u32 = 10;
 /// Records that are processed between two cuts.
 const GOAL: u64 = 60;
 /// Records that may wait for the processor.
@@ -158,7 +158,7 @@ async fn a_broker_that_is_closed_at_any_moment_continues_where_it_was() {
         prepare(&engine, guarantee).await;
         engine.close().await.expect("closed");
         let next: Arc<AtomicU64> = Arc::default();
-        for round in 0..CLOSES {
+        for round in 0..quick_or_full(3, 10) {
             let engine = modules::open(&bench, &host);
             let stop: Arc<AtomicBool> = Arc::default();
             let mut feeders = JoinSet::new();

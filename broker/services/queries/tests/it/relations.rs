@@ -2,6 +2,7 @@
 
 mod joins;
 
+use levada_soak::quick_or_full;
 use levada_sql::limits::{SQL_QUERY_DEPTH_MAX, SQL_STAGES_MAX};
 use levada_sql::{FunctionKind, functions};
 use serde_json::{Value, json};
@@ -168,7 +169,7 @@ fn nesting_selects_and_stages_are_bounded() {
             (nested(SQL_QUERY_DEPTH_MAX + 1), "16"),
             (nested(5_000), "16"),
             (format!("WITH a0 AS (SELECT id FROM s){} SELECT * FROM a39", doubled.collect::<String>()), "64 SELECTs"),
-            (ranked(200), "96 stages"),
+            (ranked(quick_or_full(SQL_STAGES_MAX + 1, 200)), "96 stages"),
             (counts.join(" UNION ALL "), "96 stages"),
         ] {
             let error = node.error(&sql).await.to_string();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use levada_extension::{ModuleCallError, ModuleConfigError, ModuleHost, ModuleLoadError, StopCause, Verdicts};
 use levada_model::limits::{MODULE_MEMORY_BYTES_MAX, MODULES_INSTANCES_MAX};
+use levada_soak::quick_or_full;
 
 use super::guest::Guest;
 use super::time::stopped;
@@ -113,12 +114,12 @@ fn a_trap_after_a_handled_denial_of_memory_has_its_own_reason() {
 }
 
 #[test]
-fn a_hundred_modules_stay_within_the_shared_memory_limit() {
+fn many_modules_stay_within_the_shared_memory_limit() {
     let memory_bytes_max = 256 << 20;
     let bench = Bench::with(|options| options.memory_bytes_max = memory_bytes_max);
     // Each starts with 16 MiB, so sixteen fit at the same time.
     let guest = Guest { memory: "256", ..Guest::new() }.build();
-    let modules: Vec<_> = (0..100_u32)
+    let modules: Vec<_> = (0..quick_or_full(24, 100_u32))
         .map(|i| {
             // A different custom section makes each a module of its own.
             let mut wasm = guest.clone();

@@ -1,12 +1,13 @@
 //! Sorted stateful modules. Their model is the unsorted one without a grace, which gets the records of a sorted list.
 
 use levada_model::{Header, PartitionIndex, Record, TopicName};
+use levada_soak::quick_or_full;
 use levada_streams::RecordPlace;
 
 use super::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(32, 256), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn batches_aborts_kills_and_evictions_give_each_key_the_events_of_a_sorted_list(

@@ -10,6 +10,7 @@ use levada_harness::{
     Calls, Cluster, Effect, Node, address, all, create, eventually, me, name, offsets, pass, produce, set, simulate, to,
 };
 use levada_model::NodeId;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -318,7 +319,7 @@ fn a_joiner_that_cannot_be_reached_back_waits_and_is_not_added() {
 
 #[test]
 fn a_joiner_whose_power_fails_at_any_change_of_its_disk_joins_once() {
-    for changes in 0.. {
+    for changes in (0..).step_by(quick_or_full(3, 1)) {
         let has_joined = simulate(changes, async {
             let cluster = Cluster::start(1).await;
             let node = cluster.add_machine();

@@ -6,6 +6,7 @@ use levada_api::ResetCause;
 use levada_engine::{AlterTopic, Engine, GroupStart, JoinGroup, OffsetCommit, OffsetReset, StartPosition};
 use levada_harness::{Bench, START, create, me, name, p, produce, to, until};
 use levada_model::{Offset, Timestamp};
+use levada_soak::quick_or_full;
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop_oneof, proptest};
 use tokio::runtime::Builder;
 
@@ -251,7 +252,7 @@ impl Group {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(10, 40), max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
     fn no_record_after_the_start_of_a_group_is_missed(events in proptest::collection::vec(events(), 1..40)) {

@@ -5,6 +5,7 @@ use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{named, of, open};
 use levada_harness::{Bench, Node, me};
 use levada_log::{CrashPlan, SimStorage};
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 const TRANSFORM: [&str; 1] = ["transform"];
@@ -25,7 +26,7 @@ async fn at_every_write(
         engine.put_module(&me(), &named("m"), first(), true).await.expect("taken");
         disk.fail_after(n);
         let answered = change(&engine).await;
-        for seed in 0..4 {
+        for seed in 0..quick_or_full(1, 4) {
             let left = stop(&disk, seed);
             judge(&bench, left, answered).await;
         }

@@ -3,6 +3,7 @@
 use levada_engine::FetchRequest;
 use levada_harness::{Bench, create, offsets, produce, to};
 use levada_model::Offset;
+use levada_soak::quick_or_full;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, proptest};
 use proptest::prop_oneof;
 use serde_json::json;
@@ -224,7 +225,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(12, 48)))]
 
     #[test]
     fn readers_see_the_same_records_as_in_the_model(steps in steps(), page_cache in any::<bool>()) {

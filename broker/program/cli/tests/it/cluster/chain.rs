@@ -10,7 +10,7 @@ use levada_api::Backup;
 use levada_client::{AcksWord, NewRecord};
 use levada_harness::patiently;
 use levada_history::Dice;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 
 use super::nodes::Nodes;
@@ -66,7 +66,7 @@ async fn a_join_and_two_aggregates_equal_the_batch_answer_after_kills_and_a_rest
     start_queries(nodes.at(1)).await;
 
     let mut orders = Orders { dice: Dice::new(seed()), next_id: 0 };
-    for victim in (1..=3).cycle().take(3 * soak() as usize) {
+    for victim in (1..=3).cycle().take(quick_or_full(1, 3) * soak() as usize) {
         kill_under_load(&mut nodes, victim, &mut orders).await;
     }
     compare(nodes.at(1)).await;

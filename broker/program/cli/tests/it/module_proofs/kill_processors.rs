@@ -7,7 +7,7 @@ use levada_client::{AcksWord, Client, NewRecord, Record};
 use levada_fixtures::CASES;
 use levada_harness::patiently;
 use levada_history::Dice;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
@@ -17,7 +17,6 @@ use super::broker::{Broker, counted, document};
 use super::report;
 use crate::program::{Server, seed};
 
-const KILLS: u64 = 8;
 const PARTITIONS: u32 = 2;
 /// Records in one request.
 const REQUEST_RECORDS: u64 = 20;
@@ -109,7 +108,8 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
         let more = json!({ "on_error": on_error, "guarantee": guarantee, "commit_interval_ms": 20 });
         broker.processor(name, &document("in", "cases", name, more)).await;
     }
-    for kill in 1..=KILLS * soak() {
+    let kills = quick_or_full(3, 8) * soak();
+    for kill in 1..=kills {
         // Between one and 300 more outputs, so that the kills hit different moments.
         let enough = broker.sunk("exactly").await + 1 + dice.below(300) as u64;
         let mut producers = JoinSet::new();
@@ -143,7 +143,7 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
         again += found.0 - outputs + found.1 - wanted_letters;
     }
     assert!(least.keys().chain(letters.keys()).all(|key| inputs.contains_key(key)), "{context}: from nothing");
-    report(&format!("{} inputs over {} kills; {again} came again under at-least-once", inputs.len(), KILLS * soak()));
+    report(&format!("{} inputs over {} kills; {again} came again under at-least-once", inputs.len(), kills));
     assert!(inputs.len() > 500, "it was about something: {}", inputs.len());
 }
 

@@ -6,14 +6,14 @@ use std::collections::HashMap;
 use levada_client::NewRecord;
 use levada_examples::example;
 use levada_fixtures::stamp;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 
 use super::broker::{Broker, document, texts};
 
 /// The number of records: a million with `LEVADA_SOAK`.
 fn count() -> u64 {
-    if soak() == 1 { 10_000 } else { 1_000_000 }
+    if soak() == 1 { quick_or_full(2_000, 10_000) } else { 1_000_000 }
 }
 
 /// The value of a record. Some have no number, and some are no JSON.

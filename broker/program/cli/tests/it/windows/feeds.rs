@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
+use levada_soak::quick_or_full;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -110,8 +111,10 @@ async fn flights_have_departures_and_a_mean_delay_per_origin() {
         ("hopping", json!({ "size_ms": HOUR_MS, "advance_ms": HOUR_MS / 2 })),
         ("session", json!({ "gap_ms": 2 * HOUR_MS })),
     ];
+    let aggregates = [("count", json!({})), ("avg", json!({ "json": "/delay_min" }))];
+    let mut aggregates = aggregates.into_iter().cycle();
     for (kind, sizes) in windows {
-        for (name, aggregate) in [("count", json!({})), ("avg", json!({ "json": "/delay_min" }))] {
+        for (name, aggregate) in aggregates.by_ref().take(quick_or_full(1, 2)) {
             let document = json!({ "window": { kind: sizes }, "aggregate": { name: aggregate } });
             assert_eq!(feed.compare(&format!("{kind}-{name}"), document).await, 0, "they are in order");
         }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use levada_history::Dice;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -12,7 +12,6 @@ use super::{HOUR_MS, dropped_late, feed_records};
 use crate::module_proofs::broker::Broker;
 use crate::program::{FEED, PATIENCE, Server, seed};
 
-const KILLS: u64 = 10;
 /// Sinks have as many partitions as the regrouped processor has tasks, so that one task writes each partition.
 const PARTITIONS: u32 = 2;
 
@@ -60,7 +59,9 @@ async fn sinks_are_the_same_record_for_record_after_kill_9() {
     broker.topic("wide", PARTITIONS, json!({})).await;
     start_processors(&broker, "killed").await;
     let records = feed_records(FEED);
-    for part in records.chunks(records.len().div_ceil(usize::try_from(KILLS * soak()).expect("a small number"))) {
+    for part in
+        records.chunks(records.len().div_ceil(usize::try_from(quick_or_full(3, 10) * soak()).expect("a small number")))
+    {
         let before = broker.sunk("killed-running").await;
         let begun = Instant::now();
         broker.store("wide", part).await;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::harness::Harness;
 
-const MEMBERS: usize = 1_000;
 const AT_ONCE: usize = 50;
 
 /// Joins, and reads until it has all its partitions. Returns them.
@@ -31,21 +31,22 @@ async fn member(harness: &Harness) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_members_that_join_at_once_are_all_assigned() {
+async fn many_members_that_join_at_once_are_all_assigned() {
     // On a busy machine, a client that opens all connections at once is slow to use the first.
     let harness = Arc::new(Harness::start(|options| options.server.header_timeout = Duration::from_hours(1)).await);
-    let topic = json!({ "name": "t", "partitions": MEMBERS });
+    let count: usize = quick_or_full(200, 1_000);
+    let topic = json!({ "name": "t", "partitions": count });
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);
     let mut members = JoinSet::new();
-    for _ in 0..MEMBERS {
+    for _ in 0..count {
         let harness = Arc::clone(&harness);
         members.spawn(async move { member(&harness).await });
     }
     let mut held: Vec<u64> = members.join_all().await.concat();
     held.sort_unstable();
-    assert!(held.iter().copied().eq(0..MEMBERS as u64), "each partition has one owner: {held:?}");
+    assert!(held.iter().copied().eq(0..count as u64), "each partition has one owner: {held:?}");
     let group = harness.get("/v1/groups/crowd").await.expect(200).json();
-    assert_eq!((&group["state"], group["members"].as_array().map(Vec::len)), (&json!("stable"), Some(MEMBERS)));
+    assert_eq!((&group["state"], group["members"].as_array().map(Vec::len)), (&json!("stable"), Some(count)));
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use levada_engine::EngineOptions;
 use levada_harness::{pause_between_checks, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::SystemClock;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -20,7 +21,6 @@ use crate::harness::Harness;
 
 const PARTITIONS: u64 = 6;
 const WORKERS: usize = 3;
-const CUTS: u64 = 8;
 /// Commits between two cuts.
 const PACE: usize = 12;
 /// Records for the members. No more are stored, because those that are left are read again after each power cut.
@@ -125,7 +125,7 @@ async fn crashed_disks() -> Vec<(Acknowledgements, SimStorage)> {
         }
     });
     let mut crashed_disks = Vec::new();
-    for cut in 0..CUTS {
+    for cut in 0..quick_or_full(3, 8) {
         let goal = usize::try_from(cut + 1).expect("small") * PACE;
         until("more commits are acknowledged", async || answered.lock().expect("no panic").commits >= goal).await;
         let before = answered.lock().expect("no panic").clone();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use levada_harness::Wait;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -192,16 +193,16 @@ async fn a_client_that_sends_pings_and_reads_no_pongs_is_disconnected() {
 
 #[tokio::test]
 async fn a_fast_sender_is_slowed_and_every_frame_gets_a_response() {
-    const COUNT: u64 = 50_000;
+    let count: u64 = quick_or_full(10_000, 50_000);
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "t", 1, json!({ "durability": "page-cache" })).await;
     let mut client = Client::open(&harness).await;
-    for n in 0..COUNT {
+    for n in 0..count {
         let frame = format!(r#"{{"type":"produce","id":{n},"topic":"t","records":[{{"value":{n}}}]}}"#);
         client.inner.feed(Message::text(frame)).await.expect("the server reads on");
     }
     client.inner.flush().await.expect("the server reads on");
-    for n in 0..COUNT {
+    for n in 0..count {
         let answer = client.expect("produced").await;
         assert_eq!((&answer["id"], &answer["records"][0]["offset"]), (&json!(n), &json!(n)));
     }

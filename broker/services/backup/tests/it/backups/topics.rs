@@ -13,6 +13,7 @@ use levada_harness::processors::{called, spec};
 use levada_harness::simulate;
 use levada_model::{Feature, ModuleName, Operation, ResourceKind, Sequence, Timestamp};
 use levada_processors::{ProcessorSpec, SourceSpec};
+use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -438,7 +439,7 @@ fn after_a_power_cut_at_any_moment_the_topic_is_whole_or_absent_and_can_be_resto
             back_up_three_objects(&site, policy).await;
             let mut absent_count = 0;
             // Each round lets the disk take more changes, until the restore ends first.
-            for changes in (0..).map(|round| round * 3) {
+            for changes in (0..).map(|round| round * quick_or_full(11, 3)) {
                 let victim = site.controller().await;
                 let topic = format!("copy-{changes}");
                 let node = site.node(victim);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use levada_history::Dice;
 use levada_object_store::Faults;
 use levada_processors::{Guarantee, ProcessorStep};
+use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -71,12 +72,16 @@ async fn run(seed: u64) {
             // The requests may fail while a node is dead. The answers come from the records that are stored.
             _ = node.produce(&me(), &name("orders"), request((3 * step..3 * step + 3).map(order).collect())).await;
             _ = node.produce(&me(), &name("notes"), request(vec![record(&step.to_string(), &note)])).await;
-            pass(Duration::from_millis(load_dice.below(if has_killed.get() { 1_000 } else { 60 }) as u64)).await;
+            pass(Duration::from_millis(
+                load_dice.below(if has_killed.get() { quick_or_full(3_000, 1_000) } else { 60 }) as u64,
+            ))
+            .await;
         }
     };
+    let backups_before_kill = quick_or_full(1, 2);
     let backups = async {
         let mut made = Vec::new();
-        for _ in 0..2 {
+        for _ in 0..backups_before_kill {
             pass(Duration::from_millis(200 + dice.below(1_200) as u64)).await;
             let node = site.node(1 + dice.below(3) as u32);
             made.push(node.backup_service.back_up(&me(), None).await.expect("a backup is made"));
@@ -118,7 +123,7 @@ async fn run(seed: u64) {
         let notes = sorted_values(&node, &["notes"]).await;
         assert_eq!(sorted_values(&node, &["picked", "notes.dead-letter"]).await, notes, "seed {seed}");
         let mut copied = sorted_values(&node, &["copied", "notes.dead-letter"]).await;
-        if index == 2 {
+        if index == backups_before_kill {
             // A task with `at-least-once` repeats rows after the death of its node.
             copied.dedup();
         }

@@ -10,6 +10,7 @@ use levada_history::Dice;
 use levada_model::Feature;
 use levada_processors::{ProcessorError, ProcessorReset};
 use levada_queries::QueryCause;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
 use super::{column, crash, current, processor_name, results, run_for, seeds};
@@ -96,7 +97,7 @@ fn each_relation_has_the_rows_of_a_bounded_query_after_power_cuts_also_in_a_stat
             for (index, (kind, query)) in QUERIES.iter().enumerate() {
                 node.sql(&format!("CREATE {kind} q{index} AS {query}")).await;
             }
-            for wave in 0..3 {
+            for wave in 0..quick_or_full(2, 3) {
                 write_wave(&node, &mut dice, wave * 100).await;
                 run_for(dice.below(400), dice.below(200)).await;
                 node = crash(&cluster).await;

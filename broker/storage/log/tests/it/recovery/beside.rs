@@ -2,7 +2,7 @@
 
 use levada_log::{CrashPlan, Fate, Pending, PlantedFaults, SimStorage};
 use levada_model::{Offset, Timestamp};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 
 use super::power_cut::{Plant, cut_after, cut_recoveries, every_cut, kill_everywhere, random_cuts};
 use super::trace::Operation::{
@@ -84,7 +84,7 @@ fn a_recovery_of_unsynced_rolls_that_is_cut_itself_loses_nothing() {
 
 #[test]
 fn a_random_trace_with_syncs_beside_it_survives_a_power_cut_anywhere() {
-    for seed in 0..40 * soak() {
+    for seed in 0..quick_or_full(12, 40) * soak() {
         let mut state = seed + 77;
         let mut trace = vec![AllowUnsyncedRolls(true)];
         for operation in random(seed, 60) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use levada_log::{Append, Batch, CrashPlan, HEADER_BYTES, PlantedFaults, SequenceCheck, SimStorage};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 
 use super::trace::{Model, Operation, Runner, Source, build};
 use super::verdict::{Loss, after_damage, read_all};
@@ -102,7 +102,7 @@ fn a_flipped_bit_in_a_segment_costs_the_batch_that_it_hits_and_no_other() {
                 let hit = places.iter().find(|(bytes, _)| bytes.contains(&position));
                 let in_head = hit.is_some_and(|(bytes, _)| position - bytes.start < HEADER_BYTES as u64);
                 // In the header each bit matters.
-                let all_bits = in_head && way == Left::Killed || soak() > 1;
+                let all_bits = in_head && way == Left::Killed && quick_or_full(false, true) || soak() > 1;
                 let one = (position % 8) as u32;
                 let bits = if all_bits { 0..8 } else { one..one + 1 };
                 for bit in bits {

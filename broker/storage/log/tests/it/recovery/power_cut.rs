@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use levada_log::{CrashPlan, Fate, Pending, PlantedFaults, SimStorage};
 use levada_model::Offset;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 
 use super::trace::{Model, Operation, Runner, Source, draw, full, random};
 use super::verdict::after_power_cut;
@@ -13,8 +13,6 @@ use super::{disk, open, options};
 
 /// Where not all subsets are tried, so many are drawn, times the variable `LEVADA_SOAK`.
 const DRAWN: u64 = 24;
-/// Random traces, times the variable `LEVADA_SOAK`.
-const TRACES: u64 = 60;
 
 /// What a disk and a log are made to do wrong.
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,7 +97,7 @@ fn a_power_cut_that_tears_and_reorders_small_blocks_cuts_only_the_tail() {
 
 #[test]
 fn a_random_trace_survives_a_power_cut_anywhere() {
-    for seed in 0..TRACES * soak() {
+    for seed in 0..quick_or_full(15, 60) * soak() {
         random_cuts(&random(seed, 60), seed);
     }
 }

@@ -1,6 +1,7 @@
 //! Power cuts at every change of the disk of a follower that cuts its log, starts over, or copies.
 
 use levada_log::CrashPlan;
+use levada_soak::quick_or_full;
 
 use super::agreement::live;
 use super::pair::{Failure, Pair, Plant};
@@ -53,7 +54,7 @@ pub(super) fn diverged(seed: u64, compacts: bool, plant: Plant) -> Result<Pair, 
 
 #[test]
 fn a_power_cut_while_a_log_is_cut_leaves_no_hole_and_no_forgotten_epoch() {
-    for seed in 0..5 {
+    for seed in 0..quick_or_full(2, 5) {
         let pair = diverged(seed, seed % 2 == 1, Plant::default()).unwrap_or_else(|error| panic!("{error}"));
         let changes = every_cut(&pair, 3).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert!(changes > 20, "a vacuous proof: {changes}");
