@@ -98,8 +98,7 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
             if settings.page_params.is_none() {
                 plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
             }
-            ranges::add_ranges(&mut plan);
-            plan.look_ups = look_ups::find_look_ups(&plan);
+            narrow_reads(&mut plan);
             Plan::Query(plan.into())
         }
         StatementKind::Create(create) => Plan::Create(declarations::create(create, catalog, settings)?.into()),
@@ -138,6 +137,13 @@ fn suggest_live(mut error: SqlError, query: &Query, catalog: &dyn Catalog, setti
         error.detail.push_str(advice::OR_LIVE);
     }
     error
+}
+
+/// Lets a query and its memberships read only the times and the keys that they need.
+fn narrow_reads(plan: &mut QueryPlan) {
+    ranges::add_ranges(plan);
+    plan.look_ups = look_ups::find_look_ups(plan);
+    plan.memberships.iter_mut().for_each(narrow_reads);
 }
 
 fn explain(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Vec<Stage>, SqlError> {
