@@ -148,12 +148,13 @@ fn generate(call: &mut Call<'_>) -> Result<Function, SqlError> {
             operand.expect(&Type::BigInt)?;
         }
     }
-    Ok(Function::new(Type::Array(call.unify(0..call.len())?.into()), |args| {
+    let ty = call.unify(0..call.len())?;
+Ok(Function::new(Type::Array(ty.clone().into()), move |args| {
         let first = args.some(0)?;
         let step = if args.len() == 3 { args.some(2)? } else { Value::Int(1) };
         let direction = step.compare(&Value::Int(0));
         values_until_last(args, direction, &|index| {
-            add(first.borrowed(), multiply(step.borrowed(), Value::Int(index))?)
+            add(first.borrowed(), multiply(step.borrowed(), Value::Int(index))?)?.convert(&ty)
         })
     }))
 }

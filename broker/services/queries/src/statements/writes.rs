@@ -24,7 +24,10 @@ impl Attempt<'_> {
         if !self.image.topics.contains_key(&topic) {
             return Err(ProduceError::NotFound(topic).into());
         }
-        let prepared = self.prepare_schemas(&topic, &mut schemas, None).await?;
+        let done = SqlDone { topic: Some(topic.clone().into()), ..done(if is_delete { "DELETE" } else { "INSERT" }, &name) };
+// An empty list, or NULL, names no key.
+if records.is_empty() { return Ok(Some(Answer::Done(SqlDone { rows: Some(0), ..done }))); }
+let prepared = self.prepare_schemas(&topic, &mut schemas, None).await?;
         if !prepared.commands().is_empty() {
             let change = StatementChange { schemas: Some(prepared), ..StatementChange::default() };
             if self.apply(change, SqlDone::default()).await?.is_none() {
@@ -44,7 +47,6 @@ impl Attempt<'_> {
         if let Some(error) = produced.records.into_iter().find_map(Result::err) {
             return Err(QueryCause::Store(error));
         }
-        let done = done(if is_delete { "DELETE" } else { "INSERT" }, &name);
-        Ok(Some(Answer::Done(SqlDone { topic: Some(topic.into()), rows, ..done })))
+        Ok(Some(Answer::Done(SqlDone { rows, ..done })))
     }
 }
