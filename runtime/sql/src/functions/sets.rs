@@ -136,7 +136,10 @@ fn series(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn generate(call: &mut Call<'_>) -> Result<Function, SqlError> {
     // As in PostgreSQL, the step may be a text, such as '1 hour'.
     let written_step = match call.operands.get(2).and_then(|step| step.bound.constant()) {
-        Some(Value::String(text)) if text.trim().parse::<f64>().is_err() => Interval::parse(text).ok(),
+        Some(Value::String(text)) if text.trim().parse::<f64>().is_err() => {
+            let step = Interval::parse(text);
+            Some(step.map_err(|failure| call.error(Some(2), format!("invalid step: {}", failure.cause())))?)
+        }
         _ => None,
     };
     if written_step.is_some() || call.operands.iter().any(|it| it.ty().is_time() || it.is_interval()) {
@@ -149,7 +152,7 @@ fn generate(call: &mut Call<'_>) -> Result<Function, SqlError> {
         }
     }
     let ty = call.unify(0..call.len())?;
-Ok(Function::new(Type::Array(ty.clone().into()), move |args| {
+    Ok(Function::new(Type::Array(ty.clone().into()), move |args| {
         let first = args.some(0)?;
         let step = if args.len() == 3 { args.some(2)? } else { Value::Int(1) };
         let direction = step.compare(&Value::Int(0));

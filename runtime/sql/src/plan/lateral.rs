@@ -16,10 +16,11 @@ use crate::types::Type;
 /// The query of a source that is a function of columns.
 pub(super) fn function(source: &Source) -> Option<&Query> {
     let SourceInput::Query(query) = &source.input else { return None };
+    let mut columns = query.expressions().into_iter().flat_map(trees::columns);
+    let mut parts = query.expressions().into_iter().flat_map(Expr::parts);
     let uses_columns = query.is_function
-        && query.expressions().into_iter().flat_map(Expr::parts).any(
-            |part| matches!(&part.kind, ExprKind::Column { source, name } if source.is_some() || clock::value(name).is_none()),
-        );
+        && (columns.any(|name| clock::value(name).is_none())
+            || parts.any(|part| matches!(part.kind, ExprKind::Column { source: Some(_), .. })));
     uses_columns.then_some(query)
 }
 

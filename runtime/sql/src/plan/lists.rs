@@ -36,7 +36,7 @@ pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlErr
             return Err(rejection(value.span));
         }
         Some((value, _)) => {
-            let other = expr.children().into_iter().find(|other| other.span != value.span).unwrap_or(value);
+            let other = expr.children().into_iter().find(|other| nested_value(other).is_none()).unwrap_or(value);
             names.planner.notes.add_slip(format!("the ? beside {} {AS_ONE_VALUE}", names.shown(other)));
         }
         None => (),
@@ -76,15 +76,28 @@ fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)
         return None;
     }
     let operands = expr.children();
-    let value = *operands.iter().find(|operand| trees::nested_parameter(operand).is_some())?;
-    let other = operands.iter().find(|operand| trees::nested_parameter(operand).is_none())?;
+    let value = operands.iter().copied().find_map(nested_value)?;
+    let other = operands.iter().find(|operand| nested_value(operand).is_none())?;
     // The key of several columns is the text of an array.
     let other_type = if names.is_row_key(other) { Type::Json } else { names.result_type(other).ok()? };
+    let is_element = matches!(expr.kind, ExprKind::In { .. }) && operands.iter().any(|it| it.span == value.span);
     let is_doubtful = match &other_type {
-        Type::Json => elements(value).is_some() && !matches!(expr.kind, ExprKind::In { .. }),
+        Type::Json => elements(value).is_some() && !is_element,
         known => !known.is_nested(),
     };
     is_doubtful.then_some((value, other_type))
+}
+
+/// The `?` with a list or an object that an operand is, or whose text it only adjusts, as in `LOWER(?)`.
+fn nested_value(operand: &Expr) -> Option<&Expr> {
+    let adjusts_text = match &operand.kind {
+        ExprKind::Call { name, .. } => ["LOWER", "LCASE", "UPPER", "UCASE", "TRIM"].iter().any(|it| name.is(it)),
+        kind => matches!(kind, ExprKind::Binary { operator: Operator::Concat, .. }),
+    };
+    if adjusts_text {
+        return operand.children().into_iter().find_map(nested_value);
+    }
+    trees::nested_parameter(operand).and(Some(operand))
 }
 
 /// If it is a `?` with a list: each element, as if it had a `?` of its own.

@@ -24,10 +24,13 @@ impl Attempt<'_> {
         if !self.image.topics.contains_key(&topic) {
             return Err(ProduceError::NotFound(topic).into());
         }
-        let done = SqlDone { topic: Some(topic.clone().into()), ..done(if is_delete { "DELETE" } else { "INSERT" }, &name) };
-// An empty list, or NULL, names no key.
-if records.is_empty() { return Ok(Some(Answer::Done(SqlDone { rows: Some(0), ..done }))); }
-let prepared = self.prepare_schemas(&topic, &mut schemas, None).await?;
+        let done =
+            SqlDone { topic: Some(topic.clone().into()), ..done(if is_delete { "DELETE" } else { "INSERT" }, &name) };
+        // An empty list, or NULL, names no key.
+        if records.is_empty() {
+            return Ok(Some(Answer::Done(SqlDone { rows: Some(0), ..done })));
+        }
+        let prepared = self.prepare_schemas(&topic, &mut schemas, None).await?;
         if !prepared.commands().is_empty() {
             let change = StatementChange { schemas: Some(prepared), ..StatementChange::default() };
             if self.apply(change, SqlDone::default()).await?.is_none() {

@@ -16,9 +16,12 @@ use crate::syntax::{Expr, ExprKind, JoinCondition, Name, Operator, Source, Sourc
 
 impl Select<'_> {
     pub(super) fn add_source(&mut self, source: &Source) -> Result<(), SqlError> {
-        if !self.inner.is_empty()
-            && let Some(function) = lateral::function(source)
-        {
+        if let Some(function) = lateral::function(source) {
+            if self.inner.is_empty() {
+                let detail = "this function can use only the columns of the sources before it in the same FROM: write FROM \
+                              source CROSS JOIN UNNEST(array), or test an array with ARRAY_CONTAINS or FILTER";
+                return Err(SqlError::invalid(function.span, detail));
+            }
             self.inner.push(None);
             return self.names.add_inner(lateral::heading(function), source);
         }

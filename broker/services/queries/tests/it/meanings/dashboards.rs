@@ -52,6 +52,7 @@ fn a_series_has_its_numbers_or_times_up_to_its_limit() {
             &node,
             "SELECT * FROM GENERATE_SERIES(0, 100000) ⇒ use a larger step
             SELECT * FROM GENERATE_SERIES(NOW(), NOW()) ⇒ needs a step
+            SELECT * FROM GENERATE_SERIES(NOW(), NOW(), '1 dya') ⇒ invalid step
             SELECT * FROM GENERATE_SERIES(NOW(), NOW(), 5) ⇒ an interval is expected
             SELECT * FROM GENERATE_SERIES(1, 2) EMIT CHANGES ⇒ run the query once",
         )
@@ -87,6 +88,7 @@ fn the_elements_of_arrays_become_rows_of_tables_and_streams() {
         check_errors(
             &node,
             "SELECT t FROM orders, UNNEST(tags) t EMIT CHANGES ⇒ run the query once
+            SELECT n FROM orders o WHERE EXISTS (SELECT 1 FROM UNNEST(o.tags)) ⇒ ARRAY_CONTAINS
             SELECT t FROM orders, UNNEST(n) t ⇒ needs an array
             SELECT t FROM orders, UNNEST(COLLECT_LIST(n)) t ⇒ is an aggregate
             SELECT t FROM orders, UNNEST(ARRAY[n, (SELECT 1)]) t ⇒ in an inner query
@@ -138,6 +140,7 @@ fn a_list_as_a_parameter_stands_for_its_elements() {
             SELECT n AS v FROM orders WHERE tags IN (?) ⇐ [["red"]] ⇒ [2]
             SELECT n AS v FROM orders WHERE status = ? ⇐ [["open"]] ⇒ [] ! write IN (?)
             SELECT n AS v FROM orders WHERE status IN (?) ⇐ [[["open"]]] ⇒ [] ! plain values
+            SELECT who AS v FROM carts WHERE who IN (LOWER(?)) ⇐ [["bo"]] ⇒ [] ! write IN (?)
             SELECT who AS v FROM carts WHERE who = ? ⇐ [["bo"]] ⇒ [] ! write IN (?)
             SELECT who AS v FROM carts WHERE tags = CAST(? AS JSON) ⇐ [["red","big"]] ⇒ ["ana"]
             DELETE FROM orders WHERE id = ANY(?); SELECT COUNT(*) AS v FROM orders ⇐ [[]] ⇒ [4]
