@@ -328,17 +328,3 @@ fn sections_of(topic: &TopicName, fetched: &Fetched) -> Option<Vec<CallSection>>
     }
     Some(sections)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_protocol_keeps_its_own_form() {
-        let forms = Forms::default();
-        forms.get::<OnceLock<u8>>().get_or_init(|| 1);
-        forms.get::<OnceLock<char>>().get_or_init(|| 'a');
-        assert_eq!(forms.get::<OnceLock<u8>>().get(), Some(&1));
-        assert_eq!(forms.get::<OnceLock<char>>().get(), Some(&'a'));
-    }
-}

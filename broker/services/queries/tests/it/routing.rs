@@ -1,6 +1,6 @@
 //! Push queries that a feed routes get the lines of the same query alone.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use levada_api::SqlRequest;
@@ -339,6 +339,25 @@ fn only_many_viewers_of_all_records_wait_for_records_that_come_close_together() 
             assert_eq!(is_woken_within(&woken, 1).await, !has_pause, "with {count}");
             assert_eq!(is_woken_within(&woken, 150).await, has_pause, "after the pause, with {count}");
         }
+    });
+}
+
+#[test]
+fn viewers_share_the_forms_of_a_read_and_each_protocol_has_its_own() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        let id = node.processors.engine().topic(&name("s")).expect("it exists").id();
+        let viewers = [(); 2].map(|()| node.queries.feeds().subscribe(id, &me(), &Arc::default()).expect("it exists"));
+        pass(Duration::from_millis(100)).await;
+        node.write("s", &[("", "{}", 1)]).await;
+        pass(Duration::from_secs(1)).await;
+        let [first, second] = viewers
+            .each_ref()
+            .map(|viewer| viewer.reads_after(&[(p(0), Offset(0))], usize::MAX).expect("the feed has read").remove(0).0);
+        first.forms::<OnceLock<u8>>().get_or_init(|| 1);
+        first.forms::<OnceLock<char>>().get_or_init(|| 'a');
+        assert_eq!(second.forms::<OnceLock<u8>>().get(), Some(&1));
+        assert_eq!(second.forms::<OnceLock<char>>().get(), Some(&'a'));
     });
 }
 
