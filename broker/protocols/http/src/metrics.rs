@@ -355,7 +355,7 @@ fn backend_registry(
         ("processor_state_file_bytes", "Size of the state files of processors", streams.processor_state_file_bytes),
         ("sql_queries", "Running queries", sql.running),
         ("sql_viewers", "Clients that get the rows of running queries. Those of a shared run count each", sql.viewers),
-        ("sql_limited_queries", "Runs that scan or keep state, and so count for the limit of queries", sql.limited),
+        ("sql_limited_queries", "Runs that count for the limit of queries, such as those that scan", sql.limited),
         ("sql_idle_queries", "Shared runs that wait for a viewer", sql.idle),
         ("sql_key_indexes", "Indexes of the keys of topics, and of columns", sql.key_indexes),
         ("sql_memory_bytes", "Memory of queries and key indexes", sql.memory_bytes),

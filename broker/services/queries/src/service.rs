@@ -28,7 +28,7 @@ pub struct QueryService {
     pub(crate) live_runs: LiveRuns,
     /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no other query.
     pub(crate) live_permits: PermitPool,
-    /// One for each run that scans or keeps state.
+    /// One for each run that scans, or keeps a state over all rows.
     permits: PermitPool,
     /// One for each viewer. Most viewers need none of `permits`.
     viewer_permits: PermitPool,

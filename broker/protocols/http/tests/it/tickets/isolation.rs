@@ -14,17 +14,17 @@ const OWN_KEY: &str = "unselected";
 const TOPICS: [&str; 4] = ["sales", "orders", "loose", "clicks"];
 
 /// The name and the text of each query. The last ones have a warning or an error because the other shop's records
-/// fail in the first term.
+/// fail in the first term. With `shop + 0`, no index excludes these records before the query sees them.
 const QUERIES: [(&str, &str); 10] = [
     ("stream", "SELECT * FROM sales WHERE shop = ?"),
     ("loose", "SELECT * FROM loose WHERE shop = ?"),
-    ("late", "SELECT n FROM sales WHERE n > 0 AND shop = ?"),
+    ("late", "SELECT n FROM sales WHERE n > 0 AND shop + 0 = ?"),
     ("table", "SELECT n FROM orders WHERE shop = ?"),
     ("keyed", "SELECT shop, SUM(n) AS n FROM orders WHERE shop = ? GROUP BY shop"),
     ("joined", "SELECT a.n FROM orders a JOIN orders b ON a.id = b.id WHERE a.shop = ? AND b.shop = ?"),
     ("misspelled", "SELECT markr FROM loose WHERE shop = ?"),
     ("computed", "SELECT shop FROM loose WHERE LEN(REPEAT(CAST(n AS STRING), CAST(size AS INT))) > 0 AND shop + 0 = ?"),
-    ("warned", "SELECT n FROM sales WHERE n + 6 = ? AND shop = 7"),
+    ("warned", "SELECT n FROM sales WHERE n + 6 = ? AND shop + 0 = 7"),
     ("failing", "SELECT shop FROM loose WHERE LEN(REPEAT('x', CAST(size AS INT))) = ?"),
 ];
 
