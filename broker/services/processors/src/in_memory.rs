@@ -49,6 +49,8 @@ pub struct MemoryRun {
     slices: Slices,
     user: ModuleUser,
     mode: RunMode,
+    /// See [`stop_clock`](Self::stop_clock).
+    stopped_at: Option<Timestamp>,
     /// For each source topic.
     steps: Vec<(TopicName, Steps)>,
     inputs: Vec<Input>,
@@ -134,6 +136,7 @@ impl MemoryRun {
             slices: slices.clone(),
             user: user.clone(),
             mode,
+            stopped_at: None,
             steps,
             inputs: Vec::new(),
             operator,
@@ -193,6 +196,11 @@ impl MemoryRun {
         }
     }
 
+    /// Fixes `NOW()` for a run in [`RunMode::Push`] that is a stage of a bounded query.
+    pub fn stop_clock(&mut self, now: Timestamp) {
+        self.stopped_at = Some(now);
+    }
+
     /// `has_more` says which inputs may have records in this round.
     pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
         self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));
@@ -205,7 +213,7 @@ impl MemoryRun {
     pub fn push(&mut self, input: usize, batch: Option<CallBatch>) {
         self.inputs[input].has_more = batch.is_some();
         if let Some(mut batch) = batch.filter(|batch| !batch.sections.is_empty()) {
-            if self.mode != RunMode::Push {
+            if self.mode != RunMode::Push || self.stopped_at.is_some() {
                 batch.moment.time = self.moment().time;
             }
             self.inputs[input].batches.push_back(batch);
@@ -339,6 +347,7 @@ impl MemoryRun {
     fn moment(&self) -> Moment {
         match self.mode {
             RunMode::Bounded { now, .. } => Moment { time: now, seed: 0 },
+            RunMode::Push if let Some(time) = self.stopped_at => Moment { time, seed: 0 },
             RunMode::Push => self.engine.moment(None),
             RunMode::DryRun { .. } => DRY_RUN_MOMENT,
         }

@@ -144,6 +144,9 @@ impl Stages {
             let mut origins = Vec::new();
             if gives_history {
                 run.give_history();
+                if !plan.is_push {
+                    run.stop_clock(now);
+                }
             }
             for (source, term) in spec.sources.iter().zip(&terms[stage]) {
                 if let Some(earlier) = stages.iter().position(|earlier| earlier.sink == source.topic) {

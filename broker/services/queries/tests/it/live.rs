@@ -163,6 +163,18 @@ fn a_value_of_the_clock_starts_a_computation_when_it_changes() {
 }
 
 #[test]
+fn a_table_that_a_stream_looks_up_has_the_same_clock_as_the_rest_of_the_query() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 7, 1)")).await;
+        node.sql("CREATE STREAM s (id STRING); INSERT INTO s VALUES ('a')").await;
+        pass(Duration::from_millis(1_500 - now_ms(&node) as u64 % 1_000)).await;
+        let sql =
+            "LIVE SELECT x.at FROM s JOIN (SELECT a.id, NOW() AS at FROM t a JOIN t b ON a.id = b.id) x ON s.id = x.id";
+        assert_eq!(Page::open(&node, sql).await.column("at"), json!([now_ms(&node) / 1_000 * 1_000]));
+    });
+}
+
+#[test]
 fn an_interval_and_a_slow_viewer_skip_versions() {
     on_one_node(async |node| {
         node.sql(TABLE).await;

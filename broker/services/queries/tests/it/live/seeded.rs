@@ -21,7 +21,9 @@ const STEPS: usize = 24;
 const VIEWERS: usize = 8;
 
 /// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the oracle's indexes.
-const TILES: [&str; 14] = [
+const TILES: [&str; 16] = [
+    "SELECT s.id, t.m FROM s JOIN t ON s.g = t.g",
+    "SELECT b.n, a.k FROM GENERATE_SERIES(0, 7) b (n) LEFT JOIN (SELECT n, COUNT(*) AS k FROM s GROUP BY n) a ON b.n = a.n",
     "SELECT COUNT(*) AS k, SUM(n) AS total FROM hits WHERE [ts >= NOW() - INTERVAL '6' SECOND]",
     "SELECT g, AVG(n) AS mean FROM hits WHERE [shop IN (0, 1) AND ts > NOW() - INTERVAL '30' SECOND] GROUP BY g",
     "SELECT COUNT(DISTINCT g) AS k FROM s",
