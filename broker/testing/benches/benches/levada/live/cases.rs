@@ -12,6 +12,9 @@ use crate::measuring::table;
 use crate::measuring::turns::{Turns, in_turns};
 use crate::viewers::queries::{fill, print};
 
+/// A run pauses after a costly version, and the first one builds the indexes. A load begins so much later.
+const SETTLING_SECONDS: usize = 5;
+
 /// How many dashboards a node keeps up to date.
 pub(super) fn many_customers(size: Size) {
     let count = size.of(10_000);
@@ -105,6 +108,7 @@ pub(super) fn long_history(size: Size) {
 /// The cores that the broker uses while all pages are open, and the delays of the writes.
 fn watch_dashboards(broker: &Broker, shops: Shops, size: Size) -> (f64, Percentiles) {
     let pages = Pages::open_live(broker, shops.count, &TILES);
+    settle();
     let before = broker.server.cpu_seconds();
     let began = Instant::now();
     let delays = shops.write(size.seconds, &pages.seen.delays, &mut |source, n| {
@@ -115,12 +119,17 @@ fn watch_dashboards(broker: &Broker, shops: Shops, size: Size) -> (f64, Percenti
 
 /// Sends `rate` requests a second with `batch` hits each. Returns the broker's CPU time in milliseconds, and the pages' new versions.
 fn write_hits(broker: &Broker, pages: &Pages, shops: Shops, [rate, batch]: [u64; 2], size: Size) -> [f64; 2] {
+    settle();
     pages.seen.versions.store(0, Ordering::Relaxed);
     let before = broker.server.cpu_seconds();
     for (request, _) in (0..size.seconds * rate).zip(ticks(Instant::now(), rate)) {
         fill(broker, "hits", batch, |n| record(shops, Source::Hits, shops.hits + request * batch + n, now_ms()));
     }
     [(broker.server.cpu_seconds() - before) * 1e3, pages.seen.versions.load(Ordering::Relaxed) as f64]
+}
+
+fn settle() {
+    ticks(Instant::now(), 1).nth(SETTLING_SECONDS);
 }
 
 fn split(turns: Vec<(f64, Percentiles)>) -> (Turns, Vec<Percentiles>) {
