@@ -163,7 +163,7 @@ async fn a_broker_that_is_closed_at_any_moment_continues_where_it_was() {
             let stop: Arc<AtomicBool> = Arc::default();
             let mut feeders = JoinSet::new();
             feeders.spawn(feed(engine.clone(), next.clone(), stop.clone()));
-            let goal = u64::from(round * 13 % 50);
+            let goal = round * 13 % 50;
             Wait::busy()
                 .until("something is processed", async || engine.processors.stats().processor_records_in >= goal)
                 .await;
