@@ -98,9 +98,10 @@ impl Pages {
             while page.rows.len() < queries.len() {
                 page.receive().await;
             }
-            tokio::spawn(page.follow())
+            page
         });
-        let tasks = runtime.block_on(pages.buffer_unordered(OPENING_PAGES).collect());
+        let tasks = pages.buffer_unordered(OPENING_PAGES).map(|page| tokio::spawn(page.follow()));
+        let tasks = runtime.block_on(tasks.collect());
         Self { tasks, _runtime: runtime, seen }
     }
 
