@@ -10,6 +10,7 @@ mod trials;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use levada_converter::ConfigSchema;
 use bytes::Bytes;
 use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
@@ -248,6 +249,13 @@ impl ModuleChanges {
         // An older node cannot read metadata with this world.
         if new.worlds.contains(&ModuleWorld::Stateful) {
             image.nodes.require(Feature::StatefulModules)?;
+        }
+        // The host has already compiled this schema within its limits.
+        if let Err(older_node) = image.nodes.require(Feature::BacktrackingConfigs)
+            && let Some(schema) = version.describe().config_schema.clone()
+            && run_blocking(move || ConfigSchema::parse(&schema).is_ok_and(|schema| schema.needs_backtracking())).await
+        {
+            return Err(older_node.into());
         }
         // Before the metadata name it, so that it is not loaded again.
         self.context.modules.add_loaded(digest, version.clone());

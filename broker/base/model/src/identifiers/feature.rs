@@ -61,7 +61,7 @@ features! {
     LargeZstdWindows = 8, "the windows of zstd levels above 19";
     FixedProducerEpochs = 8, "producers whose epoch never changes";
 
-    Schemas = 14, "the schema registry, its settings and its formats";
+    Schemas = 14, "the schema registry, its formats, and the settings `schema.*`";
     Queues = 14, "queues";
     Webhooks = 14, "webhooks";
     StatefulModules = 14, "stateful modules";
@@ -80,7 +80,7 @@ features! {
     StoreHealth = 14, "checks and repairs of the object store";
     StateInBackups = 14, "the state of processors in backups";
     TopicRestore = 14, "the restore of one topic";
-    TableColumnForms = 14, "these forms of a table's columns";
+    TableColumnForms = 14, "these forms in the setting `iceberg.columns`";
 
     Views = 15, "views";
     SelectedColumnOrder = 15, "key columns in the order of their SELECT";
@@ -106,8 +106,10 @@ features! {
     ReusedOffsets = 15, "the epoch from which an unclean election uses offsets again";
     UnsyncedRolls = 15, "logs that roll without a sync";
 
-    SqlSeries = 16, "`GENERATE_ARRAY`, and a view with `GENERATE_SERIES` or UNNEST in FROM, DISTINCT ON, a computed LIMIT, or EXPLODE over a table";
+    SqlSeries = 16, "`GENERATE_ARRAY` and `GENERATE_SERIES`";
+    ViewClauses = 16, "a view with `GENERATE_SERIES` or UNNEST in FROM, DISTINCT ON, a computed LIMIT, or EXPLODE over a table";
     UnevaluatedKeywords = 16, "the check of `unevaluatedProperties` and `unevaluatedItems` in JSON Schemas";
+    BacktrackingConfigs = 16, "a pattern with backtracking in the schema of a module's config";
     PageTimes = 16, "the limit on the event times that pages write";
     OmittedKeys = 16, "the keys of the records that a result lacks";
 }

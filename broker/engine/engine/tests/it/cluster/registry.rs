@@ -5,9 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use levada_engine::{
+use levada_engine::{ModuleError, 
     Engine, FoundVersion, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
 };
+use levada_fake_host::module;
+use levada_harness::modules::named;
 use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
 use levada_model::{Compatibility, Feature, NodeId, OlderNode, SchemaId, SchemaType, Subject};
@@ -135,6 +137,23 @@ fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version
             cluster.lift(rule);
         };
         join(produce(&cluster.node(far), "t", vec![record("k", r#"{"a":1}"#)]), continued).await;
+    });
+}
+
+#[test]
+fn the_schema_of_a_config_may_backtrack_only_after_the_last_upgrade() {
+    simulate(1, async {
+        let (cluster, level) = start(2, Feature::BacktrackingConfigs.level() - 1, 3).await;
+        let [linear, backtracking] =
+            ["^a", "^(?!a)"].map(|pattern| module(&["transform"], json!({ "schema": { "pattern": pattern } })));
+        level.store(Feature::BacktrackingConfigs.level(), Ordering::Relaxed);
+        upgrade(&cluster, 1).await;
+        let node = cluster.node(1);
+        node.put_module(&me(), &named("m"), linear, true).await.expect("each node can load it");
+        let early = node.put_module(&me(), &named("m"), backtracking.clone(), true).await;
+        assert!(matches!(early, Err(ModuleError::OlderNode(OlderNode { node: NodeId(2), .. }))), "{early:?}");
+        upgrade(&cluster, 2).await;
+        node.put_module(&me(), &named("m"), backtracking, true).await.expect("each node can load it");
     });
 }
 

@@ -26,7 +26,7 @@ async fn at_every_write(
         engine.put_module(&me(), &named("m"), first(), true).await.expect("taken");
         disk.fail_after(n);
         let answered = change(&engine).await;
-        for seed in 0..quick_or_full(1, 4) {
+        for seed in 0..quick_or_full(2, 4) {
             let left = stop(&disk, seed);
             judge(&bench, left, answered).await;
         }

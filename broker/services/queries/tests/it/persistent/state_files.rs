@@ -13,7 +13,6 @@ use levada_harness::{eventually, fetch, me, name, p, simulate};
 use levada_history::Dice;
 use levada_log::{Pending, SimStorage};
 use levada_model::{Feature, Offset};
-use levada_soak::quick_or_full;
 
 use super::{at_rest, info, run_for, seeds};
 use crate::support::{Cluster, Node};
@@ -110,7 +109,7 @@ fn standbys_take_over_after_power_cuts_inside_their_own_checkpoints_and_those_of
 /// all the time. With the second ones, the source loses records too, so the lost commits differ from those that replace them.
 #[test]
 fn after_an_unclean_election_no_standby_and_no_file_brings_lost_commits_back() {
-    for (seed, source_replicas) in seeds(quick_or_full(1, 2)).zip([[4, 1, 2], [4, 3, 2]].into_iter().cycle()) {
+    for (seed, source_replicas) in seeds(2).zip([[4, 1, 2], [4, 3, 2]].into_iter().cycle()) {
         simulate(seed, async {
             let mut run = Run::start(seed, Cluster::start(4)).await;
             let node = run.cluster.node(1);

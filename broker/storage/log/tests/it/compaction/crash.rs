@@ -2,7 +2,6 @@
 
 use levada_log::{CrashPlan, Recovery};
 use levada_model::{ProducerEpoch, ProducerId, Sequence};
-use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -224,7 +223,7 @@ fn a_power_cut_at_any_change_of_a_compaction_loses_nothing_and_brings_nothing_ba
 
 #[test]
 fn a_pass_that_is_cut_after_one_that_was_cut_brings_nothing_back() {
-    for changes in (0..).step_by(quick_or_full(23, 7)) {
+    for changes in (0..).step_by(7) {
         let (first, trace) = cut_after(changes);
         let is_swapping = first.paths().iter().any(|path| path.contains("swap") || path.contains("cleaned"));
         for second in (0..).take_while(|_| is_swapping) {
