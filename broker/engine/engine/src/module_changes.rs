@@ -10,8 +10,8 @@ mod trials;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_converter::ConfigSchema;
 use bytes::Bytes;
+use levada_converter::ConfigSchema;
 use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     ModuleDescription, ModuleDigest, ModuleLoadError, ModuleTimeLimits, ModuleVersion, ModuleWork, ModuleWorld,

@@ -113,7 +113,9 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     };
     // Not by the optimisation level of this crate, which says little about that of the others.
     if cfg!(debug_assertions) {
-        info!("this program is not built for speed; for that, use `cargo run --release -p levada-cli` or `cargo install`");
+        info!(
+            "this program is not built for speed; for that, use `cargo run --release -p levada-cli` or `cargo install`"
+        );
     }
     ready::announce(&server, scheme, &config, printer);
     let pace = Duration::from_millis(config.demo_pace_ms);

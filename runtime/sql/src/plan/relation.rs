@@ -286,7 +286,7 @@ impl Relation {
 
     /// The current rows of a table as plain rows, with the columns that some values use. A step on a table gives one row for each key.
     fn without_keys(self, mut values: Vec<&mut Expr>, names: &Names<'_>) -> Result<Self, SqlError> {
-        names.planner.need(Feature::ViewClauses);
+        names.planner.need(Feature::SqlClauses);
         let carried = carry_columns(&mut values)?;
         // Only the `ROWVALUE` of a `*` has no type yet.
         let columns =

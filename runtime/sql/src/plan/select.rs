@@ -99,7 +99,7 @@ impl<'a> Select<'a> {
             return Err(SqlError::invalid(query.span, detail));
         }
         if !query.distinct_on.is_empty() || query.sources().flat_map(Source::queries).any(|inner| inner.is_function) {
-            planner.need(Feature::ViewClauses);
+            planner.need(Feature::SqlClauses);
         }
         temporal::reject_first(&query)?;
         query.sources().try_for_each(|source| select.add_source(source))?;
@@ -306,7 +306,7 @@ impl<'a> Select<'a> {
             Err(error) if parameter.is_some() => return Err(error),
             Err(_) => None,
         };
-        self.names.planner.need(Feature::ViewClauses);
+        self.names.planner.need(Feature::SqlClauses);
         match value {
             Some(Value::Int(count @ 0..)) => Ok(count.cast_unsigned()),
             // Each run checks the page's value.

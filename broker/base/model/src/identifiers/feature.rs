@@ -107,9 +107,10 @@ features! {
     UnsyncedRolls = 15, "logs that roll without a sync";
 
     SqlSeries = 16, "`GENERATE_ARRAY` and `GENERATE_SERIES`";
-    ViewClauses = 16, "a view with `GENERATE_SERIES` or UNNEST in FROM, DISTINCT ON, a computed LIMIT, or EXPLODE over a table";
+    SqlClauses = 16, "`GENERATE_SERIES` or UNNEST in FROM, DISTINCT ON, a computed LIMIT, or EXPLODE over a table";
     UnevaluatedKeywords = 16, "the check of `unevaluatedProperties` and `unevaluatedItems` in JSON Schemas";
     BacktrackingConfigs = 16, "a pattern with backtracking in the schema of a module's config";
+    LiveTickets = 16, "LIVE and memberships in tickets";
     PageTimes = 16, "the limit on the event times that pages write";
     OmittedKeys = 16, "the keys of the records that a result lacks";
 }

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use levada_engine::{ModuleError, 
-    Engine, FoundVersion, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
+use levada_engine::{
+    Engine, FoundVersion, ModuleError, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
 };
 use levada_fake_host::module;
 use levada_harness::modules::named;

@@ -535,7 +535,10 @@ fn a_restore_waits_for_the_last_upgrade_and_then_takes_a_backup_from_before_it()
         back_up_three_objects(&site, "delete").await;
         level.store(Feature::TopicRestore.level(), Ordering::Relaxed);
         for node in 1..=3 {
-            assert_fails(try_restore(&site.node(1), wanted("t", "new")).await, &format!("node {node} runs an older version"));
+            assert_fails(
+                try_restore(&site.node(1), wanted("t", "new")).await,
+                &format!("node {node} runs an older version"),
+            );
             site.stop(node).await;
             site.restart(node).await;
             site.in_sync().await;

@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU32;
 
 use levada_harness::{me, simulate};
 use levada_metadata::Command;
-use levada_model::Feature;
+use levada_model::{Feature, TicketQuery};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 use levada_sql::limits::SQL_QUERY_DEPTH_MAX;
@@ -151,7 +151,7 @@ fn a_view_shows_its_reader_only_what_the_reader_may_read() {
 }
 
 #[test]
-fn a_view_is_stored_only_when_all_nodes_know_views() {
+fn a_view_or_a_ticket_is_accepted_only_when_all_nodes_know_its_sql() {
     simulate(1, async {
         let level = Arc::new(AtomicU32::new(Feature::Views.level() - 1));
         let own = level.clone();
@@ -182,6 +182,11 @@ fn a_view_is_stored_only_when_all_nodes_know_views() {
             "TABLE v AS SELECT id, GENERATE_ARRAY(1, id) FROM lists",
         ] {
             let error = node.error(&format!("CREATE {newer}")).await;
+            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{newer}: {error:?}");
+        }
+        for newer in ["LIVE SELECT id FROM lists", "SELECT DISTINCT ON (ns) id FROM lists"] {
+            let query = TicketQuery { sql: newer.to_owned(), ..TicketQuery::default() };
+            let error = node.queries.check_ticket_query(&me(), &query).await.expect_err("an older node cannot run it");
             assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{newer}: {error:?}");
         }
     });
