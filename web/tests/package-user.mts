@@ -1,6 +1,18 @@
 // A user of the npm package. .ci/web compiles and runs this file in an empty project that has installed the tarball.
 import { produce, query, subscribe, type Row } from 'levada';
 import { chart } from 'levada/chart';
+import { useQuery } from 'levada/react';
+
+interface Order {
+  id: number;
+}
+
+export const store = query<Order>({ name: 'orders' });
+export const orders: readonly Order[] = store.state.rows;
+
+export function useFirstId(): number {
+  return useQuery<Order>({ name: 'orders' }).rows[0].id;
+}
 
 export function show(element: Element, ticket: () => Promise<string>) {
   const orders = query({ ticket, name: 'orders', onRows: (rows: Row[]) => console.log(rows) });

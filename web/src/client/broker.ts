@@ -1,36 +1,28 @@
-// What readers and writers of levada.js share: the broker's address, tickets, and the wait before a retry.
+// What readers and writers of levada.js share: the broker's address, the wait before a retry, and calls of the page.
 
 import type { BrokerOptions, Problem } from './types/levada';
 
 const RETRY_MS_MIN = 250;
 export const RETRY_MS_MAX = 5000;
-const TICKET = /^lvt_[\w.-]+$/;
 
-/** The URL of a path below `/v1/`. */
-export function addressOf({ url = location.origin }: BrokerOptions, path: string): string {
-  const broker = new URL(url);
-  return new URL(`${broker.pathname.replace(/(\/v1(\/ws)?)?\/*$/, '')}/v1/${path}`, broker).href;
-}
-
-/** Asks the page for a ticket. After a failure, this writes a warning and returns nothing. */
-export async function getTicket({ ticket }: BrokerOptions): Promise<string | undefined> {
+/** The URL of a path below `/v1/`. It throws a `TypeError` if `url` is no address. */
+export function addressOf({ url = '/' }: BrokerOptions, path: string): string {
   try {
-    const text = typeof ticket === 'function' ? await ticket() : ticket;
-    if (typeof text === 'string' && TICKET.test(text)) return text;
-    throw new Error('expected the field `ticket` of a response of POST /v1/tickets');
-  } catch (error) {
-    console.warn('levada.js: the function `ticket` failed, and is called again:', error);
-    return undefined;
+    const broker = new URL(url, globalThis.location?.href);
+    return new URL(`${broker.pathname.replace(/(\/v1(\/ws)?)?\/*$/, '')}/v1/${path}`, broker).href;
+  } catch {
+    throw new TypeError(`levada.js: ${noBroker(url).detail}`);
   }
 }
 
-/** When a ticket expires, in milliseconds since 1970. The ticket's form is `lvt_CLAIMS.SIGNATURE`. */
-export function expiryOf(ticket: string): number | undefined {
-  const claims = ticket.slice('lvt_'.length, ticket.indexOf('.')).replaceAll('-', '+').replaceAll('_', '/');
+/** An error in a function of the page stays uncaught, but does not stop the work for others. */
+export function callPage(call: () => unknown): void {
   try {
-    return (JSON.parse(atob(claims)) as { login?: { expires?: number } }).login?.expires;
-  } catch {
-    return undefined;
+    call();
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
   }
 }
 

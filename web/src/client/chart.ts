@@ -1,6 +1,6 @@
 // Shows a query as a live chart on any page. The broker serves it at /client/chart.js, beside levada.js.
 
-import { plural } from '../format';
+import { formatSpan, plural } from '../format';
 import tokens from '../styles/tokens.css?inline';
 import { choose, formOf, type Cells, type Column, type Data } from './chart/choice';
 import { html } from './chart/elements';
@@ -23,10 +23,7 @@ export class Chart implements Api.Chart {
   readonly #view = new ChartView(this.#host, tokens);
   readonly #systemIsDark = matchMedia('(prefers-color-scheme: dark)');
   readonly #query: Query;
-  #rows?: Row[];
-  #warnings: string[] = [];
-  /** Why the rows may be out of date. */
-  #trouble?: string;
+  #isDisconnected = false;
   #isDrawPlanned = false;
 
   constructor(element: Element, options: ChartOptions) {
@@ -38,26 +35,15 @@ export class Chart implements Api.Chart {
       rowsMax: ROWS_MAX,
       ...options,
       keep: options.rowsMax ?? ROWS_MAX,
-      onRows: (rows) => {
-        this.#rows = rows;
-        this.#drawSoon();
-      },
-      onWarning: (detail) => {
-        this.#warnings = [...new Set([...this.#warnings, `Warning: ${detail}`])].slice(-WARNINGS_MAX);
-        this.#drawSoon();
-        options.onWarning?.(detail);
-      },
+      // The chart shows the warnings, so the console need not.
+      onWarning: (detail) => options.onWarning?.(detail),
       onConnection: (isConnected) => {
-        this.#trouble = isConnected ? undefined : 'There is no connection to the broker. Trying again.';
+        this.#isDisconnected = !isConnected;
         this.#drawSoon();
         options.onConnection?.(isConnected);
       },
-      onError: (problem) => {
-        this.#trouble = `The query has failed: ${problem.detail}`;
-        this.#drawSoon();
-        options.onError?.(problem);
-      },
     });
+    this.#query.subscribe(() => this.#drawSoon());
     this.#draw();
   }
 
@@ -79,25 +65,36 @@ export class Chart implements Api.Chart {
     const { theme, title } = this.#options;
     this.#host.dataset.theme = theme ?? (this.#systemIsDark.matches ? 'dark' : 'light');
     const data = this.#readData();
-    if (!data) return this.#view.show(undefined, this.#trouble ?? 'Loading');
+    const trouble = this.#describeTrouble();
+    if (!data) return this.#view.show(undefined, trouble ?? 'Loading');
     const usual = choose(data, this.#options);
     // This page has no table to show instead.
     const choice = usual.kind ? usual : choose(data, { ...this.#options, kind: usual.kinds[0] });
     const figure = buildFigure(data, choice);
     const empty = data.rows.length > 0 ? 'No numbers to draw' : 'No rows';
-    if (!figure) return this.#view.show(undefined, this.#trouble ?? empty);
-    const notes = [this.#trouble ?? [], figure.notes, this.#warnings].flat();
+    const warnings = this.#query.state.warnings.slice(-WARNINGS_MAX).map((detail) => `Warning: ${detail}`);
+    if (!figure) return this.#view.show(undefined, trouble ?? [empty, ...warnings].join('. '));
+    const notes = [trouble ?? [], figure.notes, warnings].flat();
     if (this.#query.isCut) notes.push(describeCut(data));
     this.#view.show({ ...figure, title: title ?? figure.title, notes }, empty);
   }
 
+  /** Why the rows may be out of date. */
+  #describeTrouble(): string | undefined {
+    const { error, ageMs } = this.#query.state;
+    if (error) return `The query has failed: ${error.detail}`;
+    if (this.#isDisconnected) return 'There is no connection to the broker. Trying again.';
+    return ageMs > 0 ? `The broker is busy, so this chart is ${formatSpan(ageMs)} behind.` : undefined;
+  }
+
   #readData(): Data | undefined {
-    const { header } = this.#query;
-    if (!header?.columns || !this.#rows) return undefined;
+    const { header, state } = this.#query;
+    if (!header?.columns || state.isLoading) return undefined;
     return {
-      columns: withColumnsOf(this.#rows[0], header.columns),
-      rows: this.#rows.map(cellsOf),
+      columns: withColumnsOf(state.rows[0], header.columns),
+      rows: state.rows.map(cellsOf),
       form: formOf(this.#options.sql, header),
+      isLive: header.live,
     };
   }
 }

@@ -1,6 +1,7 @@
 // Writes records from a page over HTTP. One batch is under way at a time, so that the records keep their order.
 
-import { addressOf, backoffMs, expiryOf, getTicket, noBroker } from './broker';
+import { addressOf, backoffMs, noBroker } from './broker';
+import { LOGGED_OUT, REJECTIONS_MAX, Tickets } from './tickets';
 import type * as Api from './types/levada';
 import type { Problem, ProduceOptions } from './types/levada';
 
@@ -9,8 +10,8 @@ const BATCH_BYTES = 30_000;
 const WAITING_MAX = 10_000;
 const REQUEST_MS_MAX = 30_000;
 const CLOSE_MS_MAX = 30_000;
-/** A clock that is wrong must not make the page ask for tickets in a loop. */
-const RENEWAL_MS_MIN = 10_000;
+/** A tab that the user closes is hidden for at most about this time before its `pagehide`. */
+const CLOSING_MS = 1000;
 const FULL: Problem = {
   status: 503,
   code: 'overloaded',
@@ -24,6 +25,11 @@ const UNANSWERED: Problem = {
   retryable: true,
 };
 
+interface Attempt {
+  body: string;
+  idempotencyKey: string;
+}
+
 export function produce(options: ProduceOptions): Producer {
   return new Producer(options);
 }
@@ -31,13 +37,18 @@ export function produce(options: ProduceOptions): Producer {
 export class Producer implements Api.Producer {
   readonly #options: ProduceOptions;
   readonly #address: string;
+  readonly #tickets: Tickets;
   /** The JSON texts of the records that no request has tried yet. */
   #waiting: string[] = [];
   #linger?: ReturnType<typeof setTimeout>;
   #draining?: Promise<void>;
-  #ticket?: string;
-  #askingForTicket?: Promise<void>;
-  #renewal?: ReturnType<typeof setTimeout>;
+  /** The untried parts of a batch that the broker has rejected. They are older than the waiting records. */
+  #parts: string[][] = [];
+  /** The request that waits for its retry. */
+  #failed?: Attempt;
+  /** A page that closes runs no timer and gets no response. The browser may show the page again later. */
+  #isPageClosing = false;
+  #hiddenAt?: number;
   /** After this time, no batch is tried again. `close` sets it. */
   #givesUpAt = Infinity;
   readonly #closed = new AbortController();
@@ -46,13 +57,14 @@ export class Producer implements Api.Producer {
     if (!options.topic) throw new TypeError('levada.js: `produce` needs the option `topic`');
     this.#options = options;
     this.#address = addressOf(options, `topics/${encodeURIComponent(options.topic)}/records`);
-    // A page that closes has no time to ask for a ticket.
-    if (options.ticket) void this.#renewTicket();
+    this.#tickets = Tickets.acquire(options, 'writer');
     if (typeof document === 'undefined') return;
     const { signal } = this.#closed;
-    addEventListener('pagehide', () => this.#sendBeacons(), { signal });
-    // A phone may end a hidden page without `pagehide`.
-    document.addEventListener('visibilitychange', () => void this.flush(), { signal });
+    addEventListener('pagehide', () => this.#leavePage(), { signal });
+    addEventListener('pageshow', () => this.#returnToPage(), { signal });
+    document.addEventListener('freeze', () => this.#leavePage(), { signal });
+    document.addEventListener('resume', () => this.#returnToPage(), { signal });
+    document.addEventListener('visibilitychange', () => this.#noteVisibility(), { signal });
   }
 
   send(value: unknown, { key, headers }: Parameters<Api.Producer['send']>[1] = {}): void {
@@ -61,32 +73,39 @@ export class Producer implements Api.Producer {
     const record = JSON.stringify({ key, headers, value });
     if (this.#waiting.length >= WAITING_MAX) return this.#report(FULL, [record]);
     this.#waiting.push(record);
-    this.#linger ??= setTimeout(() => void this.flush(), this.#options.lingerMs ?? 100);
+    // A microtask still runs after the page's last listener.
+    if (this.#isPageClosing || globalThis.document?.hidden) queueMicrotask(() => void this.flush());
+    else this.#linger ??= setTimeout(() => void this.flush(), this.#options.lingerMs ?? 100);
   }
 
   flush(): Promise<void> {
     clearTimeout(this.#linger);
     this.#linger = undefined;
-    if (this.#waiting.length > 0) this.#draining ??= this.#drain();
+    if (this.#isPageClosing) this.#sendBeacons();
+    if (this.#parts.length + this.#waiting.length > 0) this.#draining ??= this.#drain();
     return this.#draining ?? Promise.resolve();
   }
 
   async close(): Promise<void> {
     this.#givesUpAt = Math.min(this.#givesUpAt, Date.now() + CLOSE_MS_MAX);
     await this.flush();
+    if (this.#closed.signal.aborted) return;
     this.#closed.abort();
-    clearTimeout(this.#renewal);
+    this.#tickets.release('writer');
   }
 
   async #drain() {
     try {
-      while (this.#waiting.length > 0) await this.#store(this.#takeBatch());
+      for (let batch; (batch = this.#takeBatch());) await this.#store(batch);
     } finally {
       this.#draining = undefined;
     }
   }
 
-  #takeBatch(): string[] {
+  #takeBatch(): string[] | undefined {
+    if (this.#parts.length > 0 || this.#waiting.length === 0) return this.#parts.shift();
+    // Nobody could halve a rejected batch, so the other records wait for the response or for a beacon.
+    if (this.#mayCloseSoon()) return this.#waiting.splice(0, 1);
     let bytes = 0;
     const end = this.#waiting.findIndex((record) => (bytes += sizeOf(record) + 1) > BATCH_BYTES);
     return this.#waiting.splice(0, end < 0 ? Infinity : Math.max(end, 1));
@@ -98,34 +117,36 @@ export class Producer implements Api.Producer {
     if (!problem) return;
     if (batch.length === 1 || ![400, 413, 422].includes(problem.status)) return this.#report(problem, batch);
     const half = batch.length >> 1;
-    await this.#store(batch.slice(0, half));
-    await this.#store(batch.slice(half));
+    this.#parts.unshift(batch.slice(0, half), batch.slice(half));
   }
 
   /** Returns the problem that a retry cannot solve, or nothing if the records are stored. */
   async #postUntilAnswered(body: string): Promise<Problem | undefined> {
-    const idempotencyKey = crypto.getRandomValues(new Uint32Array(4)).join('-');
-    let isTicketNew = false;
+    const attempt = { body, idempotencyKey: crypto.getRandomValues(new Uint32Array(4)).join('-') };
+    const tickets = this.#tickets;
+    let rejections = 0;
     for (let failures = 0; Date.now() < this.#givesUpAt; failures++) {
-      if (this.#options.ticket && !this.#ticket) {
-        await this.#renewTicket();
-        isTicketNew = true;
-      }
-      const answer = await this.#post(body, idempotencyKey);
+      const isTicketNew = tickets.isNeeded && !tickets.current;
+      const ticket = isTicketNew ? await tickets.get() : tickets.current;
+      if (ticket === null) return LOGGED_OUT;
+      const answer = await this.#post(attempt, ticket);
       if (answer === 'stored') return undefined;
-      if (answer?.status === 401 && this.#options.ticket && !isTicketNew) this.#ticket = undefined;
-      else if (answer && !answer.retryable) return answer;
-      else isTicketNew = false;
+      if (answer?.status === 401 && tickets.isRenewable) {
+        tickets.discard(ticket);
+        if (isTicketNew && ++rejections === REJECTIONS_MAX) return answer;
+      } else if (answer && !answer.retryable) return answer;
+      this.#failed = attempt;
       await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)));
+      this.#failed = undefined;
     }
     return UNANSWERED;
   }
 
   /** Returns nothing if the broker has not answered. */
-  async #post(body: string, idempotencyKey: string): Promise<'stored' | Problem | undefined> {
-    if (this.#options.ticket && !this.#ticket) return undefined;
+  async #post({ body, idempotencyKey }: Attempt, ticket?: string): Promise<'stored' | Problem | undefined> {
+    if (this.#tickets.isNeeded && !ticket) return undefined;
     const headers = new Headers({ 'content-type': 'application/json', 'idempotency-key': idempotencyKey });
-    if (this.#ticket) headers.set('authorization', `Bearer ${this.#ticket}`);
+    if (ticket) headers.set('authorization', `Bearer ${ticket}`);
     const keepalive = sizeOf(body) <= 2 * BATCH_BYTES;
     const signal = AbortSignal.timeout(REQUEST_MS_MAX);
     try {
@@ -151,26 +172,41 @@ export class Producer implements Api.Producer {
     };
   }
 
-  #renewTicket(): Promise<void> {
-    this.#askingForTicket ??= getTicket(this.#options).then((ticket) => {
-      this.#askingForTicket = undefined;
-      this.#ticket = ticket ?? this.#ticket;
-      clearTimeout(this.#renewal);
-      if (this.#closed.signal.aborted || typeof this.#options.ticket !== 'function') return;
-      const leftMs = (expiryOf(this.#ticket ?? '') ?? 0) - Date.now();
-      this.#renewal = setTimeout(() => void this.#renewTicket(), Math.max(RENEWAL_MS_MIN, leftMs * 0.8));
-    });
-    return this.#askingForTicket;
+  #noteVisibility() {
+    this.#hiddenAt = document.hidden ? Date.now() : undefined;
+    void this.flush();
   }
 
-  /** A beacon has no idempotency key, so it takes only records that no request has tried. */
+  /** The page's own listeners can run before those of the producer. */
+  #mayCloseSoon(): boolean {
+    if (this.#isPageClosing || typeof window === 'undefined') return false;
+    if (['beforeunload', 'pagehide'].includes(window.event?.type ?? '')) return true;
+    // A phone may end a hidden page without `pagehide`, so all its records must leave at once.
+    if (!document.hidden || matchMedia('(pointer: coarse)').matches) return false;
+    this.#hiddenAt ??= Date.now();
+    return Date.now() - this.#hiddenAt < CLOSING_MS;
+  }
+
+  #leavePage() {
+    if (this.#isPageClosing) return;
+    this.#isPageClosing = true;
+    if (this.#failed) void this.#post(this.#failed, this.#tickets.current);
+    this.#sendBeacons();
+  }
+
+  #returnToPage() {
+    this.#isPageClosing = false;
+    void this.flush();
+  }
+
+  /** A beacon has no idempotency key, so it takes only records that no request can have stored. */
   #sendBeacons() {
-    if (this.#options.ticket && !this.#ticket) return;
-    const address = this.#ticket ? `${this.#address}?ticket=${this.#ticket}` : this.#address;
-    while (this.#waiting.length > 0) {
-      const batch = this.#takeBatch();
+    const ticket = this.#tickets.current;
+    if (this.#tickets.isNeeded && !ticket) return;
+    const address = `${this.#address}?${new URLSearchParams({ on_error: 'skip', ...(ticket && { ticket }) })}`;
+    for (let batch; (batch = this.#takeBatch());) {
       // The browser is at its limit. If the user returns to the page, these records are still sent.
-      if (!navigator.sendBeacon(address, bodyOf(batch))) return void this.#waiting.unshift(...batch);
+      if (!navigator.sendBeacon(address, bodyOf(batch))) return void this.#parts.unshift(batch);
     }
   }
 

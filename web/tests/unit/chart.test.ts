@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { choose, type Data, type Wishes } from '../../src/client/chart/choice';
 import { BARS_MAX, buildFigure, formatValue, LINES_MAX } from '../../src/client/chart/figure';
+import { splitAtGaps } from '../../src/client/chart/gaps';
 import { thinOut, timeTicks, valueTicks } from '../../src/client/chart/scales';
 import { embeddingHtml } from '../../src/pages/sql/charts';
 
@@ -33,12 +34,28 @@ test.each([
   ['lines: n by k', dataOf('fixed', 'at, k, n', [T, 'a', 1], [T + 1, 'a', null], [T + 2, 'b', 2])],
   ['lines: low and high', dataOf('sorted', 'day, low, high', ['2026-01-01', 1, 2], ['2026-01-02', 1, 2])],
   ['lines: n', dataOf('stream', 'day DATE, n INT')],
+  ['bars: n by k', { ...dataOf('sorted', 'k, n', ['a', 1]), isLive: true }],
   [undefined, dataOf('stream', 'n', [1])],
   [undefined, dataOf('fixed', 'k, other', ['a', 'b'], ['c', 'd'])],
   [undefined, dataOf('fixed', 'a, b, c, n', ['a', 'b', 'c', 1], ['a', 'b', 'd', 2])],
 ])('the columns decide the chart: %s (%#)', (expected, data) => {
   const figure = figureOf(data);
   expect(figure && `${figure.kind}: ${figure.title}`).toBe(expected);
+});
+
+// prettier-ignore
+test.each([
+  ['minutes', 60_000, [0, 1, 2, 30, 31], [3, 2]],
+  ['minutes without a neighbour', 60_000, [0, 2, 5], [1, 1, 1]],
+  ['two minutes', 60_000, [1, 9], [1, 1]],
+  ['windows of five minutes', 60_000, [5, 10], [2]],
+  ['days with a change of the clocks', 3_600_000, [5, 29, 52, 100], [3, 1]],
+  ['months', 86_400_000, [0, 31, 59, 90, 151], [4, 1]],
+  ['single events', 1, [0, 900, 2100, 2150, 4000, 60_000], [5, 1]],
+])('a line of %s has a gap where rows are missing', (_, unit, times, lengths) => {
+  const figure = figureOf(dataOf('sorted', 'at TIMESTAMP, n', ...times.map((time) => [T + time * unit, 50])));
+  const parts = figure?.kind === 'lines' ? figure.lines.flatMap((line) => splitAtGaps(line.points, line.stepMsMax)) : [];
+  expect(parts.map((part) => part.length)).toEqual(lengths);
 });
 
 test('a wish counts only if the columns allow it', () => {

@@ -1,9 +1,14 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { query, subscribe, type QueryOptions } from '../../src/client/levada';
+import type * as Client from '../../src/client/levada';
+import type { QueryOptions } from '../../src/client/levada';
+
+let query: typeof Client.query;
+let subscribe: typeof Client.subscribe;
+let produce: typeof Client.produce;
 
 class FakeSocket {
   static last: FakeSocket;
-  sent: unknown[] = [];
+  sent: { type: string; id?: number }[] = [];
   onopen?: () => void;
   onclose?: () => void;
   onmessage?: (event: { data: string }) => void;
@@ -23,8 +28,13 @@ class FakeSocket {
     this.onclose?.();
   }
 
+  get requests() {
+    return this.sent.filter(({ type }) => type === 'subscribe');
+  }
+
+  /** A frame without an `id` is for the newest subscription. */
   receive(frame: object) {
-    this.onmessage?.({ data: JSON.stringify(frame) });
+    this.onmessage?.({ data: JSON.stringify({ id: this.requests.at(-1)?.id, ...frame }) });
   }
 }
 
@@ -37,14 +47,17 @@ const OPTIONS = {
 };
 
 /** Waits longer than any backoff, and confirms the subscription of the newest socket. */
-function accept(): FakeSocket {
-  vi.advanceTimersByTime(5000);
+async function accept(): Promise<FakeSocket> {
+  await vi.advanceTimersByTimeAsync(5000);
   FakeSocket.last.onopen?.();
   FakeSocket.last.receive({ type: 'subscribed', cursor: 'start' });
   return FakeSocket.last;
 }
 
-beforeEach(() => {
+beforeEach(async () => {
+  // No test shares a socket with an earlier one.
+  vi.resetModules();
+  ({ query, subscribe, produce } = await import('../../src/client/levada'));
   vi.useFakeTimers();
   vi.stubGlobal('WebSocket', FakeSocket);
 });
@@ -52,10 +65,10 @@ afterEach(() => vi.useRealTimers());
 
 test('it resumes after the last record, and grants credit only for handled records', async () => {
   subscribe({ ...OPTIONS, onRecords: () => new Promise((resolve) => setTimeout(resolve, 9000)) });
-  const first = accept();
+  const first = await accept();
   first.receive({ type: 'records', records: [{}, {}, {}], cursor: 'three', lag: 0 });
   first.close();
-  const second = accept();
+  const second = await accept();
   await vi.advanceTimersByTimeAsync(3000);
   expect(first.sent).toMatchObject([{ from: 'latest' }, { records: 10 }]);
   expect(second.sent).toMatchObject([{ cursor: 'three' }, { records: 7 }]);
@@ -63,30 +76,30 @@ test('it resumes after the last record, and grants credit only for handled recor
   expect(second.sent.at(-1)).toMatchObject({ records: 3 });
 });
 
-test('a silent connection is replaced, and continues where "latest" was', () => {
+test('a silent connection is replaced, and continues where "latest" was', async () => {
   subscribe(OPTIONS);
-  const first = accept();
+  const first = await accept();
   vi.advanceTimersByTime(40_000);
   expect(first.sent.at(-1)).toEqual({ type: 'ping' });
-  expect(accept().sent[0]).toMatchObject({ cursor: 'start' });
+  expect((await accept()).sent[0]).toMatchObject({ cursor: 'start' });
 });
 
-test('dropped records add up over connections', () => {
+test('dropped records add up over connections', async () => {
   const onProgress = vi.fn();
   subscribe({ ...OPTIONS, onProgress });
-  accept().receive({ type: 'progress', cursor: 'a', lag: 9, dropped: 5 });
+  (await accept()).receive({ type: 'progress', cursor: 'a', lag: 9, dropped: 5 });
   FakeSocket.last.receive({ type: 'error', problem: { retryable: true } });
-  accept().receive({ type: 'progress', cursor: 'b', lag: 7, dropped: 2 });
+  (await accept()).receive({ type: 'progress', cursor: 'b', lag: 7, dropped: 2 });
   expect(onProgress).toHaveBeenLastCalledWith({ cursor: 'b', lag: 7, dropped: 7 });
 });
 
-test('nothing is retried after a permanent error or after close', () => {
+test('nothing is retried after a permanent error or after close', async () => {
   const onError = vi.fn();
   subscribe({ ...OPTIONS, onError });
-  accept().receive({ type: 'error', problem: { retryable: false } });
+  (await accept()).receive({ type: 'error', problem: { retryable: false } });
   expect(onError).toHaveBeenCalledOnce();
   const subscription = subscribe(OPTIONS);
-  accept().close();
+  (await accept()).close();
   subscription.close();
   expect(vi.getTimerCount()).toBe(0);
 });
@@ -97,20 +110,14 @@ function tickets() {
   return vi.fn(() => Promise.resolve(`lvt_${++count}`));
 }
 
-/** As `accept`, after the promises of a ticket. */
-async function acceptWithTicket(): Promise<FakeSocket> {
-  await vi.advanceTimersByTimeAsync(5000);
-  return accept();
-}
-
 test('a ticket is sent outside the URL, and renewed on the same socket before it expires', async () => {
   subscribe({ ...OPTIONS, ticket: tickets() });
-  const socket = await acceptWithTicket();
+  const socket = await accept();
   expect(socket).toMatchObject({
     url: 'ws://127.0.0.1/v1/ws',
     protocols: ['levada.v1', 'levada.token.lvt_1'],
   });
-  socket.receive({ type: 'expiring', expires_in_ms: 30_000 });
+  socket.receive({ type: 'expiring', id: undefined, expires_in_ms: 30_000 });
   await vi.advanceTimersByTimeAsync(5000);
   expect(socket.sent.at(-1)).toEqual({ type: 'authenticate', token: 'lvt_2' });
   expect(FakeSocket.last).toBe(socket);
@@ -120,13 +127,13 @@ test('after a failed renewal it reads until the end of the login, and resumes wi
   const warn = vi.spyOn(console, 'warn').mockReturnValue();
   const ticket = tickets();
   subscribe({ ...OPTIONS, ticket });
-  const first = await acceptWithTicket();
+  const first = await accept();
   ticket.mockRejectedValueOnce(new Error('the server is down')).mockResolvedValueOnce('<html>');
-  first.receive({ type: 'expiring', expires_in_ms: 30_000 });
+  first.receive({ type: 'expiring', id: undefined, expires_in_ms: 30_000 });
   await vi.advanceTimersByTimeAsync(5000);
   first.receive({ type: 'records', records: [{}], cursor: 'one', lag: 0 });
   first.receive({ type: 'error', id: null, problem: { status: 401, retryable: false } });
-  const second = await acceptWithTicket();
+  const second = await accept();
   expect(second.protocols[1]).toBe('levada.token.lvt_2');
   expect(second.sent[0]).toMatchObject({ cursor: 'one' });
   expect(warn).toHaveBeenCalledTimes(2);
@@ -139,19 +146,20 @@ test('a lost permission ends it, and so does an ended login without tickets', as
   ] as const) {
     const onError = vi.fn();
     subscribe({ ...OPTIONS, ticket, onError });
-    (await acceptWithTicket()).receive({ type: 'error', problem: { status, retryable: false } });
+    (await accept()).receive({ type: 'error', problem: { status, retryable: false } });
     expect(onError).toHaveBeenCalledExactlyOnceWith({ status, retryable: false });
     expect(vi.getTimerCount()).toBe(0);
   }
 });
 
-test('a socket that does not open is retried, unless the broker rejects the login', async () => {
+test('a socket that does not open is retried, until the broker rejects two new tickets', async () => {
   const fetch = vi.fn().mockRejectedValueOnce(new TypeError('the broker is down'));
-  for (const status of [426, 401]) fetch.mockResolvedValueOnce({ json: () => Promise.resolve({ status }) });
+  for (const status of [426, 401, 401, 401])
+    fetch.mockResolvedValueOnce({ json: () => Promise.resolve({ status }) });
   vi.stubGlobal('fetch', fetch);
   const [ticket, onError] = [tickets(), vi.fn()];
   subscribe({ ...OPTIONS, ticket, onError });
-  for (let attempt = 0; attempt < 4; attempt++) {
+  for (let attempt = 0; attempt < 6; attempt++) {
     await vi.advanceTimersByTimeAsync(5000);
     FakeSocket.last.close();
   }
@@ -173,28 +181,34 @@ test('it ends if the server responds and no socket opens, but not while the brok
     const details: string[] = [];
     const subscription = subscribe({ ...OPTIONS, onError: ({ detail }) => details.push(detail) });
     for (let attempt = 0; attempt < 9; attempt++) {
-      FakeSocket.last.close();
       await vi.advanceTimersByTimeAsync(5000);
+      FakeSocket.last.close();
     }
     subscription.close();
     expect(details).toEqual(cause ? [expect.stringContaining(cause)] : []);
   }
 });
 
-test('the socket is below the path of the URL', () => {
+test('the socket is below the path of the URL', async () => {
+  vi.stubGlobal('location', { href: 'https://127.0.0.1/shop/' });
   for (const [url, expected] of [
+    ['/broker', 'wss://127.0.0.1/broker/v1/ws'],
     ['https://127.0.0.1/levada', 'wss://127.0.0.1/levada/v1/ws'],
     ['https://127.0.0.1/a/b/?c', 'wss://127.0.0.1/a/b/v1/ws'],
     ['ws://127.0.0.1:1/v1/ws', 'ws://127.0.0.1:1/v1/ws'],
   ]) {
-    subscribe({ ...OPTIONS, url }).close();
-    expect(FakeSocket.last.url).toBe(expected);
+    subscribe({ ...OPTIONS, url });
+    expect((await accept()).url).toBe(expected);
   }
 });
 
 test('no socket is opened with a ticket that arrives after close', async () => {
   const before = FakeSocket.last;
-  subscribe({ ...OPTIONS, ticket: tickets() }).close();
+  const ticket = tickets();
+  const subscription = subscribe({ ...OPTIONS, ticket });
+  await Promise.resolve();
+  expect(ticket).toHaveBeenCalledOnce();
+  subscription.close();
   await vi.advanceTimersByTimeAsync(5000);
   expect(FakeSocket.last).toBe(before);
 });
@@ -206,8 +220,8 @@ function startQuery(options: Partial<QueryOptions> = {}): unknown[][] {
   return onRows.mock.calls;
 }
 
-function acceptQuery(columns: object): FakeSocket {
-  vi.advanceTimersByTime(5000);
+async function acceptQuery(columns: object): Promise<FakeSocket> {
+  await vi.advanceTimersByTimeAsync(5000);
   FakeSocket.last.onopen?.();
   send({ type: 'columns', push: true, resumed: false, ...columns });
   return FakeSocket.last;
@@ -223,7 +237,7 @@ function row(n: number, key?: string) {
 
 test('a table arrives whole, and after a lost connection its missing rows are deleted', async () => {
   const calls = startQuery();
-  const first = acceptQuery({ kind: 'table' });
+  const first = await acceptQuery({ kind: 'table' });
   send(row(1, 'a'), row(2, 'b'), { type: 'progress', cursor: null });
   await vi.advanceTimersByTimeAsync(0);
   expect(calls).toEqual([]);
@@ -232,7 +246,7 @@ test('a table arrives whole, and after a lost connection its missing rows are de
   send({ type: 'delete', key: 'c' });
   send({ type: 'progress', cursor: null });
   first.close();
-  acceptQuery({ kind: 'table' });
+  await acceptQuery({ kind: 'table' });
   send(row(5, 'b'));
   send({ type: 'caught_up' });
   expect(calls[0]?.[0]).toEqual([{ n: 4 }, { n: 2 }, { n: 3 }]);
@@ -248,14 +262,14 @@ test('a table arrives whole, and after a lost connection its missing rows are de
   ]);
 });
 
-test('a stream continues at its cursor without a repeated row, and keeps the newest rows', () => {
+test('a stream continues at its cursor without a repeated row, and keeps the newest rows', async () => {
   const calls = startQuery({ keep: 2 });
-  const first = acceptQuery({ kind: 'stream' });
+  const first = await acceptQuery({ kind: 'stream' });
   send({ type: 'progress', cursor: 'start' }, row(1), { type: 'progress', cursor: 'one' }, row(2));
   first.close();
-  const second = acceptQuery({ kind: 'stream', resumed: true });
+  const second = await acceptQuery({ kind: 'stream', resumed: true });
   send(row(2), row(3), { type: 'progress', cursor: 'three' });
-  expect(second.sent[0]).toEqual({ type: 'subscribe', id: 0, sql: 'SELECT', cursor: 'one' });
+  expect(second.sent[0]).toEqual({ type: 'subscribe', id: 1, sql: 'SELECT', versions: true, cursor: 'one' });
   expect(calls.slice(1)).toEqual([
     [[{ n: 1 }], [{ row: { n: 1 } }]],
     [
@@ -265,13 +279,13 @@ test('a stream continues at its cursor without a repeated row, and keeps the new
   ]);
 });
 
-test('a bounded query delivers all its rows once, also after a lost connection, and then closes', () => {
+test('a bounded query delivers all its rows once, also after a lost connection, and then closes', async () => {
   const onEnd = vi.fn();
   const calls = startQuery({ keep: 1, onEnd });
-  acceptQuery({ kind: 'stream', push: false });
+  await acceptQuery({ kind: 'stream', push: false });
   send(row(1), { type: 'progress', cursor: null });
   FakeSocket.last.close();
-  acceptQuery({ kind: 'stream', push: false });
+  await acceptQuery({ kind: 'stream', push: false });
   send(row(1), row(2), { type: 'end' });
   expect(calls.map(([rows]) => rows)).toEqual([[{ n: 1 }, { n: 2 }]]);
   expect(onEnd).toHaveBeenCalledOnce();
@@ -281,10 +295,10 @@ test('a bounded query delivers all its rows once, also after a lost connection, 
 test.each([
   [{ kind: 'table', push: true }, 'caught_up', [4, 5]],
   [{ kind: 'table', push: false }, 'end', [1, 2]],
-])('a result %j has at most `rowsMax` rows', (header, last, expected) => {
+])('a result %j has at most `rowsMax` rows', async (header, last, expected) => {
   const onRows = vi.fn();
   const live = query({ url: 'http://127.0.0.1', sql: 'SELECT', rowsMax: 2, onRows });
-  acceptQuery(header);
+  await acceptQuery(header);
   send(row(1, 'a'), row(2, 'b'));
   expect([live.header?.push, live.isCut]).toEqual([header.push, false]);
   send(row(3, 'c'));
@@ -308,18 +322,146 @@ test('a named query begins again when a renewed ticket has other parameters', as
     await vi.advanceTimersByTimeAsync(5000);
     const socket = FakeSocket.last;
     socket.onopen?.();
-    requests.push(socket.sent[0]);
+    requests.push(socket.requests.at(-1));
     socket.receive(answer);
     if (requests.length > 1) continue;
-    socket.receive({ type: 'expiring' });
+    socket.receive({ type: 'expiring', id: undefined });
     await vi.advanceTimersByTimeAsync(0);
     socket.receive({ type: 'authenticated' });
     socket.receive({ type: 'error', problem: { status: 403, code: 'denied' } });
   }
-  const request = { type: 'subscribe', id: 0, name: 'orders', params: [1] };
+  const request = { type: 'subscribe', id: expect.any(Number), versions: true, name: 'orders', params: [1] };
   expect(requests).toEqual([request, { ...request, cursor: 'old' }, request]);
   expect(onRows.mock.calls.map(([rows]) => rows)).toEqual([[{ n: 1 }], [{ n: 2 }]]);
   expect(onError).not.toHaveBeenCalled();
   FakeSocket.last.receive({ type: 'error', problem: { status: 403, code: 'denied' } });
   expect(onError).toHaveBeenCalledOnce();
+});
+
+const LIVE = { kind: 'table', live: true };
+
+function version(order?: string[], warnings: string[] = []) {
+  return { type: 'caught_up', as_of: 7000, order, warnings };
+}
+
+function startStore(options: Partial<QueryOptions> = {}) {
+  const store = query({ url: OPTIONS.url, sql: 'LIVE SELECT', ...options });
+  const listener = vi.fn();
+  return { store, listener, stop: store.subscribe(listener) };
+}
+
+test('the page gets only whole versions, in their order, and half a version gets its credit', async () => {
+  const calls = startQuery({ rowsMax: 2 });
+  const socket = await acceptQuery(LIVE);
+  send(row(1, 'a'), row(2, 'b'), row(3, 'c'), version(['c', 'b', 'a']), { type: 'delete', key: 'c' });
+  send(row(4, 'b'), { type: 'progress', age_ms: 0 });
+  await vi.advanceTimersByTimeAsync(0);
+  expect(socket.sent.slice(1)).toMatchObject([{ records: 10 }, { records: 4 }, { records: 1 }]);
+  send(version(['b', 'a']));
+  send(version(['a', 'b']));
+  expect(calls.map(([rows]) => (rows as { n: number }[]).map(({ n }) => n).join())).toEqual([
+    '3,2',
+    '4,1',
+    '1,4',
+  ]);
+});
+
+test('other columns appear together with their rows', async () => {
+  const { store } = startStore();
+  await acceptQuery({ ...LIVE, columns: [{ name: 'n' }] });
+  const columns = { type: 'columns', push: true, ...LIVE, columns: [{ name: 'm' }] };
+  send(row(1, 'a'), version(), columns, { type: 'row', key: 'b', row: { m: 1 } });
+  expect([store.header?.columns, store.state.rows]).toEqual([[{ name: 'n' }], [{ n: 1 }]]);
+  send(version());
+  expect([store.header?.columns, store.state.rows]).toEqual([[{ name: 'm' }], [{ m: 1 }]]);
+});
+
+test('an unchanged row keeps its object, also with the keys of a new connection', async () => {
+  const { store } = startStore();
+  const socket = await acceptQuery(LIVE);
+  send(row(1, 'a'), row(1, 'b'), row(2, 'c'), version());
+  const before = store.state.rows;
+  socket.close();
+  await acceptQuery(LIVE);
+  expect(store.state).toMatchObject({ rows: before, isFresh: false });
+  send(row(3, 'x'), row(1, 'y'), row(1, 'z'), version());
+  expect(store.state.rows.map((it) => before.indexOf(it))).toEqual([-1, 0, 1]);
+});
+
+test('a store has the warnings and the age of its version, and its error', async () => {
+  const onWarning = vi.fn();
+  const { listener } = startStore({ onWarning });
+  const socket = await acceptQuery(LIVE);
+  send(version([], ['paused']));
+  send({ type: 'progress', age_ms: 0 });
+  send({ type: 'progress', age_ms: 9000 });
+  send(row(1, 'a'), version(['a'], ['paused']));
+  send(version());
+  socket.receive({ type: 'error', problem: { status: 404 } });
+  expect(listener.mock.calls.flat()).toMatchObject([
+    { isLoading: true, isFresh: false },
+    { isLoading: false, isFresh: true, asOf: 7000, warnings: ['paused'] },
+    { isFresh: false, ageMs: 9000 },
+    { isFresh: true, ageMs: 0 },
+    { warnings: [] },
+    { isFresh: false, rows: [{ n: 1 }], error: { status: 404 } },
+  ]);
+  expect(onWarning).toHaveBeenCalledOnce();
+});
+
+test('queries share a socket and a ticket, and the end of one leaves the others alone', async () => {
+  const ticket = tickets();
+  startStore({ ticket }).stop();
+  const [failing, stopped] = [startStore({ ticket }), startStore({ ticket })];
+  const { store } = startStore({ ticket, url: `${OPTIONS.url}/` });
+  produce({ url: OPTIONS.url, ticket, topic: 't' });
+  const socket = await acceptQuery(LIVE);
+  socket.receive({ type: 'error', id: 0, problem: { status: 422 } });
+  stopped.stop();
+  expect(socket.sent.at(-1)).toEqual({ type: 'unsubscribe', id: 1 });
+  send(row(1, 'a'), version());
+  expect([failing.store.state.error, store.state.rows]).toEqual([{ status: 422 }, [{ n: 1 }]]);
+  socket.close();
+  await vi.advanceTimersByTimeAsync(500);
+  expect(FakeSocket.last).not.toBe(socket);
+  expect(ticket).toHaveBeenCalledOnce();
+});
+
+test('a query gets another socket if it has another ticket, or if the socket is full', async () => {
+  for (let count = 0; count < 52; count++) startStore();
+  expect((await acceptQuery(LIVE)).requests).toHaveLength(2);
+  startStore({ ticket: tickets() });
+  expect((await acceptQuery(LIVE)).requests).toHaveLength(1);
+});
+
+test('a query that the shared ticket lacks asks once for a new one', async () => {
+  const ticket = tickets();
+  startStore({ ticket });
+  const socket = await acceptQuery(LIVE);
+  const { store } = startStore({ ticket });
+  for (let attempt = 0; attempt < 2; attempt++) {
+    await vi.advanceTimersByTimeAsync(0);
+    socket.receive({ type: 'error', problem: { status: 403 } });
+  }
+  expect(socket.sent.slice(2)).toMatchObject([{ id: 1 }, { token: 'lvt_2' }, { id: 2 }]);
+  expect(store.state.error).toEqual({ status: 403 });
+});
+
+test.each([
+  [{ ticket: () => null }, 401],
+  [{ url: 'http://' }, 404],
+  [{ params: [1n] }, 400],
+])('the options %o end a query with the status %i', async (options, status) => {
+  const { store } = startStore(options);
+  await vi.advanceTimersByTimeAsync(0);
+  FakeSocket.last.onopen?.();
+  expect(store.state.error?.status).toBe(status);
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test('a node that does not know versions gets the query without that field', async () => {
+  startStore();
+  const socket = await accept();
+  socket.receive({ type: 'error', problem: { status: 422, detail: '/versions: unknown field' } });
+  expect(socket.requests.map((request) => 'versions' in request)).toEqual([true, false]);
 });

@@ -61,7 +61,7 @@ test('a rejected record loses no other record of its batch', async () => {
   expect(() => producer.send('e')).toThrow('closed');
 });
 
-test('a ticket is renewed before it expires, and once after a rejection', async () => {
+test('a ticket is renewed before it expires, and twice after a rejection', async () => {
   let status = 200;
   serve(() => status);
   const ticket = vi.fn(() => ticketUntil(Date.now() + 600_000));
@@ -74,7 +74,7 @@ test('a ticket is renewed before it expires, and once after a rejection', async 
   status = 401;
   producer.send('b');
   await vi.advanceTimersByTimeAsync(10_000);
-  expect(ticket).toHaveBeenCalledTimes(3);
+  expect(ticket).toHaveBeenCalledTimes(4);
   expect(onError.mock.calls).toEqual([[{ status: 401, retryable: false }, ['b']]]);
 });
 
@@ -99,4 +99,23 @@ test('close gives up when the broker stays away, and reports the records', async
   await closed;
   expect(onError.mock.calls).toMatchObject([[{ code: 'unconfirmed' }, ['a']]]);
   expect(vi.getTimerCount()).toBe(0);
+});
+
+test('after a logout, the records go to onError, and the page is not asked again', async () => {
+  const onError = vi.fn();
+  produce({ ...OPTIONS, ticket: () => null, onError }).send('a');
+  await vi.advanceTimersByTimeAsync(100);
+  expect(onError.mock.calls).toMatchObject([[{ status: 401 }, ['a']]]);
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test('a page that closes tries its failed batch once more, with the same key', async () => {
+  const page = new EventTarget();
+  vi.stubGlobal('document', page);
+  vi.stubGlobal('addEventListener', page.addEventListener.bind(page));
+  serve(() => 503);
+  produce(OPTIONS).send('a');
+  await vi.advanceTimersByTimeAsync(100);
+  page.dispatchEvent(new Event('pagehide'));
+  expect(requests).toEqual([requests[0], requests[0]]);
 });

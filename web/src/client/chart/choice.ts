@@ -19,8 +19,10 @@ export interface Data {
   columns: Column[];
   /** In the order of their arrival. */
   rows: Cells[];
-  /** `fixed`: the query has no `EMIT`, and `sorted`: it also has `ORDER BY`. The rows of the other two change. */
+  /** `fixed`: the query has no `EMIT`, and `sorted`: it also has `ORDER BY`. The other two have `EMIT`. */
   form: 'fixed' | 'sorted' | 'table' | 'stream';
+  /** The number of rows can change, and the chart should keep its kind then. */
+  isLive?: boolean;
 }
 
 /** What the user has asked for. A wish that does not fit the result is ignored. */
@@ -60,9 +62,9 @@ const ISO_TIME = /^"(\d{4}-\d\d(?:-\d\d)?)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)
 /** The text of a named query is unknown, so its rows keep their order. */
 export function formOf(
   sql: string | undefined,
-  { push, kind }: { push?: boolean; kind?: string },
+  { push, live, kind }: { push?: boolean; live?: boolean; kind?: string },
 ): Data['form'] {
-  if (push) return kind === 'table' ? 'table' : 'stream';
+  if (push && !live) return kind === 'table' ? 'table' : 'stream';
   return sql === undefined || /\border\s+by\b/i.test(sql) ? 'sorted' : 'fixed';
 }
 
@@ -100,6 +102,11 @@ export function choose(data: Data, wishes: Wishes = {}): Choice {
   return { ...choice, values: drawn, labels: data.columns.filter((it) => it !== drawn[0]).slice(0, 1) };
 }
 
+/** Whether each row is about a period that this column names, such as a window. */
+export function isPeriod(time: Column): boolean {
+  return time.key || WINDOW_NAME.test(time.name);
+}
+
 /** NaN if the value is no number, or is beyond the range of a drawing. */
 export function readNumber(json: string): number {
   const number = Number(json);
@@ -131,20 +138,20 @@ function roleOf(column: Column, sample: Cells[]): Role {
 }
 
 function usualKind(
-  { rows, form }: Data,
+  { rows, form, isLive }: Data,
   sample: Cells[],
   time: Column | undefined,
   labels: Column[],
 ): Kind | undefined {
   if (labels.filter(({ key }) => !key).length > LABELS_MAX) return undefined;
-  const isFixed = form === 'fixed' || form === 'sorted';
+  const isFixed = !isLive && (form === 'fixed' || form === 'sorted');
   if (isFixed && rows.length < 2) return rows.length === 1 ? 'number' : undefined;
   if (labels.length === 0) {
     if (time) return 'lines';
-    return form === 'table' && rows.length < 2 ? 'number' : undefined;
+    return form !== 'stream' && rows.length < 2 ? 'number' : undefined;
   }
   if (!time) return 'bars';
-  if (form === 'stream' || time.key || WINDOW_NAME.test(time.name)) return 'lines';
+  if (form === 'stream' || isPeriod(time)) return 'lines';
   // With one row for each key, as after `MAX(time)`, each line would be a point.
   const keys = new Set(sample.map((cells) => labels.map(({ name }) => cells(name)).join()));
   return keys.size === sample.length ? 'bars' : 'lines';

@@ -2,7 +2,8 @@
 
 import { formatCount, formatList, plural } from '../../format';
 import { unquote } from '../../records/json';
-import { readNumber, readTime, type Cells, type Choice, type Column, type Data } from './choice';
+import { isPeriod, readNumber, readTime, type Cells, type Choice, type Column, type Data } from './choice';
+import { findPeriod, longestStep } from './gaps';
 
 /** There is a colour for each. */
 export const LINES_MAX = 8;
@@ -26,6 +27,8 @@ export interface Line {
   label: string;
   /** In the order of time. There is at least one. */
   points: Point[];
+  /** Between two points that are further apart, the line has a gap. */
+  stepMsMax: number;
 }
 
 export interface Bar extends Value {
@@ -67,9 +70,11 @@ export function formatTime(time: number): string {
 
 function buildLines({ rows }: Data, { labels, values }: Choice, timeColumn: Column): Figure {
   const found = new Map<string, { cells: Cells; name: string; points: Point[]; size: number }>();
+  const times = [];
   let missing = 0;
   for (const cells of rows) {
     const time = readTime(cells(timeColumn.name), timeColumn);
+    if (!Number.isNaN(time)) times.push(time);
     for (const { name } of values) {
       const json = cells(name);
       const value = readNumber(json);
@@ -84,6 +89,7 @@ function buildLines({ rows }: Data, { labels, values }: Choice, timeColumn: Colu
       line.size += Math.abs(value);
     }
   }
+  const periodMs = findPeriod(times, isPeriod(timeColumn));
   const lines = [...found]
     .sort(([, a], [, b]) => b.size - a.size)
     .slice(0, LINES_MAX)
@@ -91,6 +97,10 @@ function buildLines({ rows }: Data, { labels, values }: Choice, timeColumn: Colu
       id,
       label: labels.length > 0 ? labelOf(cells, labels) : name,
       points: points.sort((a, b) => a.time - b.time),
+      stepMsMax: longestStep(
+        points.map(({ time }) => time),
+        periodMs,
+      ),
     }))
     .sort((a, b) => a.label.localeCompare(b.label, 'en', { numeric: true }));
   const notes = [];

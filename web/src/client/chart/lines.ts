@@ -2,6 +2,7 @@
 
 import { html, List, setAttributes, setText, svg } from './elements';
 import { formatTime, formatValue, LINES_MAX, type Line, type Point } from './figure';
+import { splitAtGaps } from './gaps';
 import { thinOut, timeTicks, valueTicks, type Tick } from './scales';
 
 const HEIGHT = 240;
@@ -103,24 +104,34 @@ export class LinesView {
   }
 
   #drawLine(line: Line): SVGElement {
-    const points = thinOut(line.points, this.#x);
-    const places = points.map(
-      ({ time, value }) => `${this.#x(time).toFixed(1)} ${this.#y(value).toFixed(1)}`,
+    // A gap of less than two pixels would not be seen.
+    const pixelMs = ((this.#times.at(-1) ?? 0) - (this.#times[0] ?? 0)) / this.#width;
+    const parts = splitAtGaps(line.points, Math.max(line.stepMsMax, 2 * pixelMs)).map((part) =>
+      thinOut(part, this.#x),
     );
-    const path = `M${places.join('L')}`;
+    const points = parts.flat();
+    const d = parts.map((part) => this.#pathOf(part)).join('');
     const group = svg(
       'g',
       {},
-      svg('path', { class: points.length > this.#width / 2 ? 'line dense' : 'line', d: path }),
+      svg('path', { class: points.length > this.#width / 2 ? 'line dense' : 'line', d }),
     );
     group.style.color = this.#colourOf(line);
     if (this.#lines.length === 1) {
       const base = Math.max(TOP, Math.min(BOTTOM, this.#y(0)));
-      group.prepend(svg('path', { class: 'area', d: `${path}V${base}H${this.#x(this.#times[0] ?? 0)}z` }));
+      const areas = parts.map((part) => `${this.#pathOf(part)}V${base}H${this.#x(part[0]?.time ?? 0)}z`);
+      group.prepend(svg('path', { class: 'area', d: areas.join('') }));
     }
-    const dotted = this.#times.length * DOT_DISTANCE < this.#width ? places : places.slice(-1);
-    group.append(svg('path', { class: 'dots', d: dotted.map((place) => `M${place}h0`).join('') }));
+    const lone = parts.filter((part) => part.length === 1).flat();
+    const dotted = this.#times.length * DOT_DISTANCE < this.#width ? points : [...lone, ...points.slice(-1)];
+    group.append(
+      svg('path', { class: 'dots', d: dotted.map((point) => `${this.#pathOf([point])}h0`).join('') }),
+    );
     return group;
+  }
+
+  #pathOf(points: Point[]): string {
+    return `M${points.map(({ time, value }) => `${this.#x(time).toFixed(1)} ${this.#y(value).toFixed(1)}`).join('L')}`;
   }
 
   #moveCursor(cursor: number | undefined) {

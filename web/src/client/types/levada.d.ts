@@ -4,7 +4,7 @@
 export function subscribe(options: Options): Subscription;
 
 /** Keeps the result of a query up to date, also across lost connections, until it ends or `close` is called. */
-export function query(options: QueryOptions): Query;
+export function query<R = Row>(options: QueryOptions<R>): Query<R>;
 
 /** Writes records to a topic, in batches and in order, and retries until each batch is stored or rejected. */
 export function produce(options: ProduceOptions): Producer;
@@ -14,8 +14,15 @@ export class Subscription {
   close(): void;
 }
 
-export class Query {
-  constructor(options: QueryOptions);
+export class Query<R = Row> {
+  constructor(options: QueryOptions<R>);
+  /** A new object after each change. */
+  get state(): QueryState<R>;
+  /**
+   * Calls the listener with the state, now and after each change, as a store of Svelte does. Returns the function that
+   * removes the listener. A query without `onRows` runs only while it has a listener.
+   */
+  readonly subscribe: (listener: (state: QueryState<R>) => void) => () => void;
   /** What the broker says about the result, as soon as it has planned the query. */
   get header(): Header | undefined;
   /** Whether rows were dropped because of `keep` or `rowsMax`. */
@@ -33,6 +40,23 @@ export class Producer {
   close(): Promise<void>;
 }
 
+export interface QueryState<R = Row> {
+  /** The last whole result. An unchanged row keeps its object. */
+  readonly rows: readonly R[];
+  /** With `LIVE`, a warning ends with its cause. */
+  readonly warnings: readonly string[];
+  /** Why the query has ended. */
+  readonly error?: Problem;
+  /** True until the first result or error. */
+  readonly isLoading: boolean;
+  /** False while the query has no result or no connection, and while `ageMs` is above 0. */
+  readonly isFresh: boolean;
+  /** With `LIVE`: the value of `NOW()` in this version, in milliseconds since 1970. */
+  readonly asOf?: number;
+  /** With `LIVE`: for how long a busy broker has owed the next version. */
+  readonly ageMs: number;
+}
+
 export interface Progress {
   /** The position after the delivered records. Use it as `from` to continue later. */
   cursor: string;
@@ -43,13 +67,15 @@ export interface Progress {
 }
 
 export interface BrokerOptions {
-  /** The broker, with the path that a proxy gives it. Default: the origin of the page. */
+  /** The broker, with the path that a proxy gives it. It may be relative to the page. Default: the origin of the page. */
   url?: string;
   /**
-   * A function that gets a new ticket from the page's own server. The module calls the function for each connection,
-   * before a ticket expires, and again after a failure. A fixed ticket works until it expires.
+   * A function that gets a new ticket from the page's own server, or a fixed ticket. The module calls the function before a
+   * ticket expires, and again after a failure. After a logout, return null: that ends the queries with the status 401.
+   *
+   * All calls with the same `url` and `ticket` share one ticket and one WebSocket. For another user, pass another function.
    */
-  ticket?: string | (() => string | Promise<string>);
+  ticket?: string | (() => string | null | Promise<string | null>);
 }
 
 export interface ConnectionOptions extends BrokerOptions {
@@ -58,7 +84,7 @@ export interface ConnectionOptions extends BrokerOptions {
   onConnection?: (connected: boolean) => void;
   /**
    * The subscription has ended, because a retry cannot help. The status is 401 if the broker rejects the login, and 403 if a
-   * permission is missing. Default: an uncaught error.
+   * permission is missing. Default: an uncaught error, unless a query has a listener.
    */
   onError?: (problem: Problem) => void;
 }
@@ -84,13 +110,13 @@ export interface Options extends ConnectionOptions {
 export type Row = Record<string, unknown>;
 
 /** Only the rows of a table have a key. `row` is null if it was deleted. */
-export interface Change {
+export interface Change<R = Row> {
   key?: string;
-  row: Row | null;
+  row: R | null;
 }
 
-export interface QueryOptions extends ConnectionOptions {
-  /** One `SELECT`. With `EMIT CHANGES` it continues. Give either `sql` or `name`. */
+export interface QueryOptions<R = Row> extends ConnectionOptions {
+  /** One `SELECT`. With `LIVE` or `EMIT CHANGES` it continues. Give either `sql` or `name`. */
   sql?: string;
   /** The name of a query in the ticket. The ticket then also sets `from` and `idleMs`. */
   name?: string;
@@ -98,7 +124,7 @@ export interface QueryOptions extends ConnectionOptions {
   params?: unknown[];
   /** Where it begins to read streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. */
   from?: string;
-  /** The broker sends at most one change for each key in this time. */
+  /** The broker sends at most one version, or one change for each key, in this time. */
   intervalMs?: number;
   /** After this time without records, stream time follows the clock, so that windows close. */
   idleMs?: number;
@@ -110,7 +136,7 @@ export interface QueryOptions extends ConnectionOptions {
    * Gets the whole result as soon as it is complete, and again after changes. `changes` are those since the last call.
    * If it returns a promise, their credit is granted again when that settles.
    */
-  onRows: (rows: Row[], changes: Change[]) => unknown;
+  onRows?: (rows: R[], changes: Change<R>[]) => unknown;
   /** Default: a warning in the console. */
   onWarning?: (detail: string) => void;
   /** The query has sent its last row. */
@@ -119,7 +145,7 @@ export interface QueryOptions extends ConnectionOptions {
 
 export interface ProduceOptions extends BrokerOptions {
   topic: string;
-  /** How long a record waits for others of its batch. Default: 100. */
+  /** How long a record waits for others of its batch, while the page is visible. Default: 100. */
   lingerMs?: number;
   /** Gets the values that the producer has given up. Default: an error in the console. */
   onError?: (problem: Problem, values: unknown[]) => void;
@@ -130,6 +156,8 @@ export interface Header {
   kind?: 'stream' | 'table';
   /** Whether the query continues after its present rows. */
   push?: boolean;
+  /** Whether the query begins with `LIVE`. */
+  live?: boolean;
 }
 
 export interface TopicRecord {

@@ -109,6 +109,10 @@ export class Broker {
     return JSON.parse(text || 'null') as T;
   }
 
+  async runSql(sql: string): Promise<void> {
+    await this.request('POST', '/v1/sql', { sql }, { Accept: 'application/json' });
+  }
+
   async createTopic(name: string, partitions = 1, config = {}): Promise<void> {
     await this.request('POST', '/v1/topics', { name, partitions, config });
   }

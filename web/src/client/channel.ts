@@ -1,0 +1,148 @@
+// One subscription on a shared socket: its credit, and its retries, which do not disturb the others.
+
+import { addressOf, backoffMs, callPage, noBroker } from './broker';
+import { Socket, type Frame, type Member } from './socket';
+import { Tickets } from './tickets';
+import type { ConnectionOptions, Problem } from './types/levada';
+
+/** What differs between topics and queries. */
+export interface Reader {
+  /** The text of the `subscribe` frame. It throws if the options are not JSON. */
+  request(id: number, knowsVersions: boolean): string;
+  handle(frame: Frame): void;
+  /** Whether a new `request` can avoid a problem that a retry cannot. */
+  canStartAgain?(problem: Problem): boolean;
+}
+
+export class Channel implements Member {
+  id?: number;
+  readonly #options: ConnectionOptions;
+  readonly #reader: Reader;
+  readonly #socket?: Socket;
+  #isClosed = false;
+  #hasBegun = false;
+  /** Whether the ticket is older than this subscription, so that it may lack what the page has come to need. */
+  #hasOlderTicket = false;
+  /** The state of the socket at the last `subscribe`. */
+  #requested = { renewals: 0, knowsVersions: true };
+  #retry?: ReturnType<typeof setTimeout>;
+  #unhandled = 0;
+  #failures = 0;
+
+  constructor(options: ConnectionOptions, reader: Reader) {
+    this.#options = options;
+    this.#reader = reader;
+    let address: string;
+    try {
+      address = addressOf(options, 'ws');
+    } catch {
+      queueMicrotask(() => this.end(noBroker(String(options.url))));
+      return;
+    }
+    const tickets = Tickets.acquire(options, 'reader');
+    this.#hasOlderTicket = tickets.isRenewable && tickets.current !== undefined;
+    this.#socket = Socket.join(this, address, tickets);
+    queueMicrotask(() => this.subscribe());
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    if (this.id !== undefined) this.#socket?.send({ type: 'unsubscribe', id: this.id });
+    this.forget();
+    this.#socket?.leave(this);
+    this.#socket?.tickets.release('reader');
+  }
+
+  /** The broker no longer has the subscription. */
+  forget(): void {
+    this.id = undefined;
+    this.#hasBegun = false;
+    clearTimeout(this.#retry);
+  }
+
+  /** The broker has accepted the subscription. */
+  begin(): void {
+    if (this.#hasBegun || this.#isClosed) return;
+    this.#hasBegun = true;
+    this.#hasOlderTicket = false;
+    this.#grant((this.#options.credit ?? 1000) - this.#unhandled);
+    callPage(() => this.#options.onConnection?.(true));
+  }
+
+  /** The subscription works, so the next backoff is the shortest. */
+  resetBackoff(): void {
+    this.#failures = 0;
+    this.#socket?.resetBackoff();
+  }
+
+  /** Grants the credit for `count` records again after `use` has settled. */
+  async deliver(count: number, use: () => unknown): Promise<void> {
+    this.#unhandled += count;
+    try {
+      await use();
+    } finally {
+      this.#unhandled -= count;
+      this.#grant(count);
+    }
+  }
+
+  subscribe(): void {
+    const socket = this.#socket;
+    if (this.#isClosed || this.id !== undefined || !socket?.isOpen) return;
+    const id = socket.takeId();
+    try {
+      socket.send(this.#reader.request(id, socket.knowsVersions));
+    } catch (error) {
+      const detail = `\`params\` and \`filterConfig\` must be JSON: ${String(error)}`;
+      return this.end({ status: 400, code: 'invalid-json', detail, retryable: false });
+    }
+    this.id = id;
+    this.#requested = { renewals: socket.renewals, knowsVersions: socket.knowsVersions };
+  }
+
+  receive(frame: Frame): void {
+    if (frame.type !== 'error') callPage(() => this.#reader.handle(frame));
+    else if (this.#socket) this.#fail(frame.problem, this.#socket);
+  }
+
+  interrupt(): void {
+    this.forget();
+    if (!this.#isClosed) callPage(() => this.#options.onConnection?.(false));
+  }
+
+  end(problem: Problem): void {
+    if (this.#isClosed) return;
+    this.close();
+    callPage(() => (this.#options.onError ?? throwProblem)(problem));
+  }
+
+  #grant(records: number) {
+    if (this.#hasBegun && records > 0) this.#socket?.send({ type: 'credit', id: this.id, records });
+  }
+
+  #fail(problem: Problem, socket: Socket) {
+    // A `credit` has crossed the end of the subscription, whose last frames are still to come.
+    if (problem.code === 'unknown-subscription') return;
+    this.forget();
+    // A renewed ticket ends a query whose parameters have changed. If the cause is a lost permission, the 403 comes again.
+    if (problem.status === 403 && this.#requested.renewals !== socket.renewals) {
+      this.subscribe();
+    } else if (problem.status === 403 && this.#hasOlderTicket) {
+      this.#hasOlderTicket = false;
+      void socket.renewTicket().then(() => this.subscribe());
+    } else if (this.#requested.knowsVersions && /^\/versions: unknown/.test(problem.detail)) {
+      socket.knowsVersions = false;
+      this.subscribe();
+    } else if (problem.retryable || this.#reader.canStartAgain?.(problem)) {
+      this.#retry = setTimeout(() => this.subscribe(), backoffMs(this.#failures++));
+      callPage(() => this.#options.onConnection?.(false));
+    } else {
+      this.end(problem);
+    }
+  }
+}
+
+export function throwProblem({ status, code, detail }: Problem): never {
+  throw new Error(`${status} ${code}: ${detail}`);
+}

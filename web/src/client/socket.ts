@@ -1,0 +1,222 @@
+// The WebSocket that all subscriptions with the same `url` and `ticket` share: its login, and a new socket when one is
+// lost. The protocol is in broker/docs/internals/formats/websocket.md.
+
+import type { components } from '../api/schema';
+import { backoffMs, noBroker, RETRY_MS_MAX } from './broker';
+import { LOGGED_OUT, REJECTIONS_MAX, type Tickets } from './tickets';
+import type { Problem } from './types/levada';
+
+type Schemas = components['schemas'];
+
+type ReadRecord = Schemas['ReadRecord'] & { topic: string };
+
+export type SqlLine = Schemas['SqlLine'];
+
+export type Frame = { id?: number | null } & (
+  | { type: 'subscribed' | 'caught_up' | 'progress'; cursor: string; lag?: number; dropped?: number }
+  | { type: 'records'; cursor: string; lag: number; dropped?: number; records: ReadRecord[] }
+  | ({ type: 'gap' } & Schemas['GroupGap'])
+  | { type: 'sql'; lines: SqlLine[] }
+  | { type: 'error'; problem: Schemas['Problem'] }
+  | { type: 'welcome' | 'goaway' | 'pong' | 'expiring' | 'authenticated' | 'unsubscribed' }
+);
+
+/** What a socket needs of a subscription. None of these methods throws. */
+export interface Member {
+  /** Set while the broker has the subscription. */
+  readonly id?: number;
+  /** The socket has opened. */
+  subscribe(): void;
+  receive(frame: Frame): void;
+  /** The socket is lost, and opens again later. */
+  interrupt(): void;
+  end(problem: Problem): void;
+}
+
+/** The broker allows twice as many, and counts those that are still ending. */
+const MEMBERS_MAX = 50;
+/** After so many sockets in a row that did not open although the server responds, the cause is taken to last. */
+const REFUSALS_MAX = 5;
+const REFUSED =
+  'the server responds, but no WebSocket opens. A proxy must pass the headers Upgrade and Connection, and Host with its ' +
+  "port; if it changes Host, set --public-url. See 'Behind a proxy' in the manual's page on security";
+const PING_MS = 20_000;
+
+export class Socket {
+  static readonly #inUse = new Set<Socket>();
+
+  /** False after a node of an earlier release has rejected the field `versions`. */
+  knowsVersions = true;
+  readonly tickets: Tickets;
+  readonly #address: string;
+  readonly #members = new Set<Member>();
+  #socket?: WebSocket;
+  #isOpen = false;
+  #ticket?: string;
+  #timer?: ReturnType<typeof setTimeout>;
+  /** Counts the closed connections, so that a response is ignored if its connection was closed meanwhile. */
+  #closes = 0;
+  #nextId = 0;
+  #renewals = 0;
+  #failures = 0;
+  #refusals = 0;
+  #rejections = 0;
+
+  static join(member: Member, address: string, tickets: Tickets): Socket {
+    const socket =
+      [...Socket.#inUse].find((it) => it.tickets === tickets && it.#members.size < MEMBERS_MAX) ??
+      new Socket(address, tickets);
+    Socket.#inUse.add(socket);
+    socket.#members.add(member);
+    return socket;
+  }
+
+  private constructor(address: string, tickets: Tickets) {
+    this.#address = address;
+    this.tickets = tickets;
+    // React's StrictMode closes each subscription at once, and begins it again. That must cost no ticket.
+    queueMicrotask(() => this.#members.size > 0 && void this.#connect());
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /** How often an open connection has got another ticket. */
+  get renewals(): number {
+    return this.#renewals;
+  }
+
+  /** No id is used twice, so the late frames of an ended subscription reach no other. */
+  takeId(): number {
+    return this.#nextId++;
+  }
+
+  send(frame: object | string): void {
+    if (this.#isOpen) this.#socket?.send(typeof frame === 'string' ? frame : JSON.stringify(frame));
+  }
+
+  leave(member: Member): void {
+    this.#members.delete(member);
+    if (this.#members.size > 0) return;
+    Socket.#inUse.delete(this);
+    this.#close();
+  }
+
+  /** A subscription works, so the next backoff is the shortest. */
+  resetBackoff(): void {
+    this.#failures = 0;
+  }
+
+  /** If the page gives no new ticket, the connection continues until its ticket expires. */
+  async renewTicket(): Promise<void> {
+    const closes = this.#closes;
+    const renewals = this.#renewals;
+    const token = await this.tickets.get(this.#ticket);
+    if (closes !== this.#closes || renewals !== this.#renewals || token === undefined) return;
+    if (token === null) return this.#end(LOGGED_OUT);
+    this.#ticket = token;
+    this.#renewals++;
+    this.send({ type: 'authenticate', token });
+  }
+
+  async #connect() {
+    if (!this.tickets.isNeeded) return this.#open(false);
+    const closes = this.#closes;
+    const isTicketNew = !this.tickets.current;
+    const ticket = await this.tickets.get();
+    if (closes !== this.#closes) return;
+    if (ticket === null) return this.#end(LOGGED_OUT);
+    if (ticket === undefined) return this.#reconnect();
+    this.#ticket = ticket;
+    this.#open(isTicketNew);
+  }
+
+  #open(isTicketNew: boolean) {
+    // Unlike a query, a protocol does not appear in the logs of proxies.
+    const protocols = this.#ticket ? ['levada.v1', `levada.token.${this.#ticket}`] : ['levada.v1'];
+    let socket: WebSocket;
+    try {
+      socket = new WebSocket(this.#address.replace(/^http/, 'ws'), protocols);
+    } catch (error) {
+      // For example, a page with HTTPS may not use a broker without it.
+      return this.#end({
+        ...noBroker(this.#address),
+        detail: `cannot open ${this.#address}: ${String(error)}`,
+      });
+    }
+    socket.onopen = () => {
+      this.#isOpen = this.knowsVersions = true;
+      this.#refusals = this.#rejections = 0;
+      socket.onclose = () => this.#reconnect();
+      for (const member of [...this.#members]) member.subscribe();
+    };
+    socket.onmessage = ({ data }: MessageEvent<string>) => this.#receive(JSON.parse(data) as Frame);
+    socket.onclose = () => void this.#explainRejection(isTicketNew);
+    this.#socket = socket;
+  }
+
+  /** A browser hides why a socket did not open. The same request without the upgrade gets the same problem. */
+  async #explainRejection(isTicketNew: boolean) {
+    const closes = this.#closes;
+    const headers: HeadersInit = this.#ticket ? { authorization: `Bearer ${this.#ticket}` } : {};
+    const problem = await fetch(this.#address, { headers, signal: AbortSignal.timeout(RETRY_MS_MAX) })
+      .then((response) =>
+        response.status === 404 ? noBroker(this.#address) : (response.json() as Promise<Problem>),
+      )
+      .catch(() => undefined);
+    if (closes !== this.#closes) return;
+    // 426 is the response of a broker that would accept the socket.
+    this.#refusals = problem?.status === 426 || problem?.status === 404 ? this.#refusals + 1 : 0;
+    if (problem?.status === 401 && isTicketNew) this.#rejections++;
+    if (problem?.status === 401 || problem?.status === 403) this.#fail(problem);
+    else if (!problem || this.#refusals < REFUSALS_MAX) this.#reconnect();
+    else this.#end(problem.status === 426 ? { ...problem, detail: REFUSED } : problem);
+  }
+
+  #receive(frame: Frame) {
+    this.#watchSilence();
+    if (frame.type === 'error' && (frame.id == null || frame.problem.status === 401))
+      this.#fail(frame.problem);
+    else if (frame.id != null) [...this.#members].find(({ id }) => id === frame.id)?.receive(frame);
+    else if (frame.type === 'expiring' && this.tickets.isRenewable) void this.renewTicket();
+  }
+
+  /** A browser does not notice a dead network by itself, and it hides the pings of the server. */
+  #watchSilence() {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => {
+      this.send({ type: 'ping' });
+      this.#timer = setTimeout(() => this.#reconnect(), PING_MS);
+    }, PING_MS);
+  }
+
+  #fail(problem: Problem) {
+    const needsTicket = problem.status === 401 && this.tickets.isRenewable;
+    if (needsTicket) this.tickets.discard(this.#ticket);
+    if (needsTicket ? this.#rejections < REJECTIONS_MAX : problem.retryable) this.#reconnect();
+    else this.#end(problem);
+  }
+
+  #reconnect() {
+    this.#close();
+    this.#timer = setTimeout(() => void this.#connect(), backoffMs(this.#failures++));
+    for (const member of [...this.#members]) member.interrupt();
+  }
+
+  #end(problem: Problem) {
+    // A subscription that the page begins in `onError` gets a new socket.
+    Socket.#inUse.delete(this);
+    this.#close();
+    for (const member of [...this.#members]) member.end(problem);
+  }
+
+  #close() {
+    this.#closes++;
+    this.#isOpen = false;
+    clearTimeout(this.#timer);
+    if (!this.#socket) return;
+    this.#socket.onopen = this.#socket.onmessage = this.#socket.onclose = null;
+    this.#socket.close();
+  }
+}
