@@ -4,8 +4,7 @@ import type { Page } from '@playwright/test';
 import { expect, expectAccessible } from './harness';
 import { createToken, logIn, testWithSite } from './harness/logins';
 
-const TOTALS =
-  "SELECT shop, SUM(n) AS sold FROM sales\nWHERE shop <> '</script>é' GROUP BY shop EMIT CHANGES";
+const TOTALS = "SELECT shop, SUM(n) AS sold FROM sales\nWHERE shop <> '</script>é' GROUP BY shop";
 
 const test = testWithSite.extend({ serve: ({ site }, use) => use(`--allowed-origins ${site.url}`) });
 const testWithLogin = testWithSite.extend({ serve: '--auth=on' });
@@ -19,8 +18,9 @@ async function run(page: Page, sql: string) {
   await page.keyboard.press('Control+Enter');
 }
 
-async function readEmbedding(page: Page): Promise<string[]> {
-  await run(page, TOTALS);
+async function readEmbedding(page: Page, sql = TOTALS): Promise<string[]> {
+  await run(page, sql);
+  await page.getByRole('button', { name: 'Bars' }).click();
   await page.getByRole('button', { name: 'Show on your page' }).click();
   await expect(page.getByRole('dialog')).toContainText('chart.js');
   return page.getByRole('dialog').locator('pre').allInnerTexts();
@@ -45,7 +45,7 @@ test('each kind of chart follows its query, and the address keeps the choice', a
   );
   await expect(items).toHaveText([/<img/, 'figs 7']);
 
-  await run(page, 'SELECT COUNT(*) AS sales FROM sales EMIT CHANGES');
+  await run(page, 'LIVE SELECT COUNT(*) AS sales FROM sales');
   await expect(figure).toHaveText('sales3');
   await broker.produce('sales', [sale('b', 4, 20)]);
   await expect(figure).toHaveText('sales4');
@@ -55,6 +55,9 @@ test('each kind of chart follows its query, and the address keeps the choice', a
     'SELECT WINDOWSTART, shop, SUM(n) AS sold FROM sales WINDOW TUMBLING (SIZE 10 SECONDS) GROUP BY shop EMIT CHANGES',
   );
   await expect(items).toHaveText(['a 3', 'b 4']);
+  // The shop b has no row for the second window.
+  await expect(figure.locator('.line').first()).toHaveAttribute('d', /L/);
+  await expect(figure.locator('.line').last()).not.toHaveAttribute('d', /L/);
   const time = page.getByRole('slider', { name: 'Time' });
   await time.press('Home');
   await expect(time).toHaveAttribute('aria-valuetext', '2026-01-01 12:00 UTC: a 1, b 2');
@@ -94,7 +97,8 @@ testWithLogin(
     const { token } = await createToken(broker, 'website', 'consume', 'sales');
     await page.goto('/ui/sql');
     await logIn(page, token, 'website');
-    const [html, route = ''] = await readEmbedding(page);
+    const [html, route = ''] = await readEmbedding(page, `LIVE ${TOTALS} HAVING shop = NULL OR SUM(n) > 0`);
+    await expect(page.getByRole('dialog').getByRole('listitem')).toContainText('NULL');
     await expectAccessible(page);
     // The printed route runs as it is. These objects are the parts of Express that it uses.
     const app = {

@@ -3,6 +3,7 @@ import { expect, expectAccessible, test } from './harness';
 
 const OWN_ROWS = 'SELECT * FROM orders WHERE shop = ? EMIT CHANGES';
 const OWN_SUMS = 'SELECT day, SUM(total) AS total FROM sales WHERE shop = ? GROUP BY day EMIT CHANGES';
+const OWN_COUNT = 'LIVE SELECT COUNT(*) FROM orders WHERE shop = ?';
 
 test('the page shows who watches what, and how a costly query becomes cheap', async ({ page, broker }) => {
   const sql = `CREATE STREAM sales (shop INT, day INT, total INT); INSERT INTO sales VALUES (7, 1, 5);
@@ -18,6 +19,7 @@ test('the page shows who watches what, and how a costly query becomes cheap', as
     [OWN_ROWS, 7],
     [OWN_ROWS, 8],
     [OWN_SUMS, 7],
+    [OWN_COUNT, 7],
   ] as const) {
     const query = new URLSearchParams({ sql: text, params: `[${shop}]` });
     responses.push(await fetch(`${broker.url}/v1/sql?${query}`, { signal: leave.signal }));
@@ -25,6 +27,9 @@ test('the page shows who watches what, and how a costly query becomes cheap', as
   await expect(page.getByRole('heading', { level: 1 })).toHaveText(`${responses.length} viewers`);
   const cells = page.getByRole('row').filter({ hasText: OWN_ROWS }).getByRole('cell');
   await expect(cells).toContainText(['orders', 'anonymous', /routed\s*shared\s*indexed/, '3', '2']);
+  await expect(page.getByRole('row').filter({ hasText: OWN_COUNT })).toContainText(
+    /after a write:[^]*1 version/,
+  );
   await expectAccessible(page);
   await page.getByRole('button', { name: 'Make it cheap' }).click();
   await expect(page.getByRole('dialog')).toContainText(/CREATE TABLE sales_by_shop AS .* GROUP BY shop, day/);

@@ -79,6 +79,29 @@ function collect(kind: string, push: boolean, lines: object[]) {
   return builder.build();
 }
 
+test('a live result has the rows, order, columns and warnings of its last whole version', () => {
+  const lines = [
+    { type: 'columns', kind: 'table', push: true, live: true },
+    ...['a', 'b'].map((key) => ({ type: 'row', key, row: { n: 1 } })),
+    { type: 'caught_up', order: ['b', 'a'], warnings: ['paused'] },
+    { type: 'progress', age_ms: 9000 },
+    { type: 'columns', kind: 'table', push: true, live: true },
+    { type: 'row', key: 'c', row: { m: 1 } },
+  ];
+  expect(collect('table', true, lines)).toMatchObject({
+    rows: [{ id: 'b' }, { id: 'a' }],
+    columns: [{ name: 'n' }],
+    warnings: ['paused'],
+    ageMs: 9000,
+  });
+  expect(collect('table', true, [...lines, { type: 'caught_up', warnings: [] }])).toMatchObject({
+    rows: [{ id: 'c' }],
+    columns: [{ name: 'm' }],
+    warnings: [],
+    ageMs: 0,
+  });
+});
+
 test('a row of a table changes in its place, and brings its new fields', () => {
   const { rows, columns } = collect('table', true, [
     ...['a', 'b', 'c'].map((key) => ({ type: 'row', key, row: { n: 1 } })),

@@ -81,7 +81,7 @@
 {#if embedding}
   <EmbedDialog
     chart={{ sql, from, kind, value: choice.numbers.length > 1 ? value : undefined }}
-    isLive={result.push}
+    runsOnce={!result.push}
     onclose={() => (embedding = false)}
   />
 {/if}

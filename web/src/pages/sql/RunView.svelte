@@ -3,8 +3,9 @@
   import Notice from '../../components/Notice.svelte';
   import Problem from '../../components/Problem.svelte';
   import Status from '../../components/Status.svelte';
+  import Time from '../../components/Time.svelte';
   import Warnings from '../../components/Warnings.svelte';
-  import { formatCount, plural } from '../../format';
+  import { formatCount, formatSpan, plural } from '../../format';
   import DoneList from './DoneList.svelte';
   import PlanList from './PlanList.svelte';
   import { isNewestFirst, type Result } from './result';
@@ -15,16 +16,17 @@
 
   let { run, isPlan }: { run: Run; isPlan: boolean } = $props();
 
-  /** A live query is often a few records behind, and the bar would flicker. */
+  /** A push query is often a few records behind, and the bar would flicker. */
   const LIVE_LAG_MAX = 1000;
 
   const { result, error, state } = $derived(run);
   const statement = $derived(lastStatement(run.request.sql));
-  const empty = $derived(state === 'running' ? 'No rows yet' : 'No rows');
+  const empty = $derived(state === 'running' && !result?.asOf ? 'No rows yet' : 'No rows');
   const status = $derived.by(() => {
     if (error) return { kind: 'failed', text: 'Failed' } as const;
     if (state !== 'running') return { kind: 'idle', text: state === 'ended' ? 'Done' : 'Stopped' } as const;
-    return result?.isLive
+    if (result?.ageMs) return { kind: 'waiting', text: `${formatSpan(result.ageMs)} behind` } as const;
+    return result?.hasCaughtUp
       ? ({ kind: 'running', text: 'Live' } as const)
       : ({ kind: 'waiting', text: 'Running' } as const);
   });
@@ -41,9 +43,10 @@
   <b role="status"><Status {...status} /></b>
   {#if result?.kind && !isPlan}
     <span>{plural(result.rows.length, 'row')}{isNewestFirst(result) ? ', newest first' : ''}</span>
+    {#if result.asOf}<span>last change <Time ms={result.asOf} /></span>{/if}
     {#if result.read > 0}<span>{plural(result.read, 'record')} read</span>{/if}
     {#if result.skipped > 0}<span class="wait">{formatCount(result.skipped)} skipped</span>{/if}
-    {#if state === 'running' && result.lag > (result.isLive ? LIVE_LAG_MAX : 0)}
+    {#if state === 'running' && result.lag > (result.hasCaughtUp ? LIVE_LAG_MAX : 0)}
       <span class="actions">
         <progress aria-label="Records read" value={result.read} max={result.read + result.lag}></progress>
         {formatCount(result.lag)} to go

@@ -18,7 +18,7 @@
   import { Run } from './run.svelte';
   import RunView from './RunView.svelte';
   import SaveDialog from './SaveDialog.svelte';
-  import { isQuery, lastStatement, rangeOf } from './text';
+  import { isQuery, lastStatement, rangeOf, withoutLive } from './text';
 
   const STARTS = { earliest: 'the beginning', 'tail:100': 'the last 100 records', latest: 'now' };
   /** Proxies reject longer addresses. */
@@ -118,7 +118,8 @@
 
 <PageTitle title="SQL">
   <p>
-    Query any topic, and join streams and tables. With <code>EMIT CHANGES</code>, the result stays up to date.
+    Query any topic, and join streams and tables. With <code>LIVE</code> before a query, its result stays up to
+    date.
   </p>
 </PageTitle>
 
@@ -175,9 +176,10 @@
 </div>
 
 {#if saving}
-  {const kind = $derived(current?.text === text && !current.isPlan ? current.run.result?.kind : undefined)}
+  {const result = $derived(current?.text === text && !current.isPlan ? current.run.result : undefined)}
+  {const kind = $derived(result?.live ? undefined : result?.kind)}
   <SaveDialog
-    query={last.text}
+    query={withoutLive(last.text)}
     kind={kind ?? (last.words.includes('GROUP') ? 'table' : 'stream')}
     {from}
     {onsaved}

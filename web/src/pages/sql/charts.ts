@@ -24,6 +24,7 @@ export function chartData(result: Result, sql: string): Data {
     columns: result.columns,
     rows: isNewestFirst(result) ? rows.reverse() : rows,
     form: formOf(sql, result),
+    isLive: result.live,
   };
 }
 
@@ -60,7 +61,9 @@ export function ticketRoute(embedding: Embedding): string {
     "    headers: { authorization: `Bearer ${process.env.LEVADA_TOKEN}`, 'content-type': 'application/json' },",
     '    body: JSON.stringify({ subject: String(request.user.id), queries }),',
     '  });',
-    '  response.status(answer.status).json(await answer.json());',
+    '  const { ticket, detail, warnings } = await answer.json();',
+    '  if (detail || warnings) console.warn(detail ?? warnings);',
+    '  response.status(answer.status).json({ ticket });',
     '});',
   ].join('\n');
 }

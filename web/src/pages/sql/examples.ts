@@ -9,18 +9,21 @@ const DEMO = [
     sql: 'SELECT place, magnitude, depth_km\nFROM earthquakes\nORDER BY magnitude DESC\nLIMIT 10;',
   },
   {
-    title: 'New earthquakes, live',
-    sql: 'SELECT place, magnitude, network\nFROM earthquakes\nEMIT CHANGES;',
+    title: 'The last five minutes, live',
+    sql: "LIVE SELECT COUNT(*) AS quakes\nFROM earthquakes\nWHERE ROWTIME > NOW() - INTERVAL '5' MINUTE;",
   },
   {
     title: 'Totals by network, live',
-    sql: 'SELECT network, COUNT(*) AS quakes, MAX(magnitude) AS strongest,\n  LATEST_BY_OFFSET(place) AS newest\nFROM earthquakes\nGROUP BY network\nEMIT CHANGES;',
+    sql: 'LIVE SELECT network, COUNT(*) AS quakes, MAX(magnitude) AS strongest\nFROM earthquakes\nGROUP BY network\nORDER BY quakes DESC, network;',
   },
   {
     title: 'Lines over time, live',
-    sql: "SELECT WINDOWSTART, network, COUNT(*) AS quakes\nFROM earthquakes\nWINDOW TUMBLING (SIZE 30 SECONDS)\nWHERE network IN ('ak', 'ci', 'us')\nGROUP BY network\nEMIT CHANGES;",
+    sql: "LIVE SELECT WINDOWSTART, network, COUNT(*) AS quakes\nFROM earthquakes\nWINDOW TUMBLING (SIZE 30 SECONDS)\nWHERE network IN ('ak', 'ci', 'us') AND ROWTIME > NOW() - INTERVAL '15' MINUTE\nGROUP BY network;",
   },
-  { title: 'A count, live', sql: 'SELECT COUNT(*) AS quakes\nFROM earthquakes\nEMIT CHANGES;' },
+  {
+    title: 'Each new earthquake',
+    sql: 'SELECT place, magnitude, network\nFROM earthquakes\nEMIT CHANGES;',
+  },
   {
     title: 'Windows of six hours',
     sql: 'SELECT FROM_UNIXTIME(WINDOWSTART) AS since, COUNT(*) AS quakes\nFROM earthquakes\nWINDOW TUMBLING (SIZE 6 HOURS)\nORDER BY since;',
@@ -29,7 +32,7 @@ const DEMO = [
 
 const DEMO_JOIN = {
   title: 'A join with a table, live',
-  sql: 'SELECT n.name, COUNT(*) AS quakes, MAX(q.magnitude) AS strongest,\n  LATEST_BY_OFFSET(q.place) AS newest\nFROM earthquakes q\nJOIN networks n ON q.network = n.code\nGROUP BY n.name\nEMIT CHANGES;',
+  sql: 'LIVE SELECT n.name, COUNT(*) AS quakes, MAX(q.magnitude) AS strongest,\n  LATEST_BY_OFFSET(q.place) AS newest\nFROM earthquakes q\nJOIN networks n ON q.network = n.code\nGROUP BY n.name\nORDER BY quakes DESC, n.name;',
 };
 
 export function examplesFor(names: string[]): { title: string; sql: string }[] {
@@ -44,7 +47,7 @@ export function examplesFor(names: string[]): { title: string; sql: string }[] {
     ];
   return [
     { title: 'The first rows', sql: selectAll(name) },
-    { title: 'New rows, live', sql: `SELECT *\nFROM ${quoteName(name)}\nEMIT CHANGES;` },
-    { title: 'A count, live', sql: `SELECT COUNT(*) AS total\nFROM ${quoteName(name)}\nEMIT CHANGES;` },
+    { title: 'A count, live', sql: `LIVE SELECT COUNT(*) AS total\nFROM ${quoteName(name)};` },
+    { title: 'Each new row', sql: `SELECT *\nFROM ${quoteName(name)}\nEMIT CHANGES;` },
   ];
 }

@@ -22,13 +22,19 @@ export interface Result {
   /** Absent if no statement returns rows. */
   kind?: Schemas['SqlKind'];
   push: boolean;
+  /** Whether the query begins with `LIVE`, so that its rows come in versions. */
+  live: boolean;
+  /** The value of `NOW()` in the version. */
+  asOf?: number;
+  /** For how long the next version has been due. */
+  ageMs: number;
   columns: Schemas['SqlColumn'][];
-  /** In the order of their arrival. A push query of a stream has the newest first. */
+  /** In the order of their arrival, or of their version. A push query of a stream has the newest first. */
   rows: Row[];
   /** Whether rows are missing because of the limits. */
   isCut: boolean;
   /** Whether a push query has sent the rows that were stored. */
-  isLive: boolean;
+  hasCaughtUp: boolean;
   hasEnded: boolean;
   read: number;
   lag: number;
@@ -37,20 +43,24 @@ export interface Result {
 }
 
 export class ResultBuilder {
-  readonly #rows = new Map<Row['id'], Row>();
+  #rows = new Map<Row['id'], Row>();
   readonly #names = new Set<string>();
   readonly #facts: Omit<Result, 'rows'> = {
     done: [],
     push: false,
+    live: false,
+    ageMs: 0,
     columns: [],
     isCut: false,
-    isLive: false,
+    hasCaughtUp: false,
     hasEnded: false,
     read: 0,
     lag: 0,
     skipped: 0,
     warnings: [],
   };
+  /** The lines of a version that is not yet complete. */
+  #unfinished: [Schemas['SqlLine'], string][] = [];
   #characters = 0;
   #next = 0;
   #oldest = 0;
@@ -58,7 +68,19 @@ export class ResultBuilder {
   /** Throws the problem of a `problem` line. */
   add(text: string, now: number): void {
     const line = JSON.parse(text) as Schemas['SqlLine'];
+    if (this.#facts.live && ['columns', 'row', 'delete'].includes(line.type))
+      this.#unfinished.push([line, text]);
+    else this.#apply(line, text, now);
+  }
+
+  build(): Result {
+    const rows = [...this.#rows.values()];
+    return { ...this.#facts, rows: isNewestFirst(this.#facts) ? rows.reverse() : rows };
+  }
+
+  #apply(line: Schemas['SqlLine'], text: string, now: number): void {
     const facts = this.#facts;
+    facts.ageMs = line.age_ms ?? facts.ageMs;
     facts.read = line.read ?? facts.read;
     facts.lag = line.lag ?? facts.lag;
     switch (line.type) {
@@ -67,15 +89,18 @@ export class ResultBuilder {
       case 'delete':
         return this.#remove(line.key ?? '');
       case 'columns':
+        if (facts.live) this.#clear();
+        facts.live = line.live ?? false;
         facts.kind = line.kind;
         facts.push = line.push ?? false;
-        facts.isLive = facts.push && line.kind === 'stream';
+        facts.hasCaughtUp = facts.push && line.kind === 'stream';
         return line.columns?.forEach((column) => this.#addColumn(column));
       case 'done':
         facts.done = [...facts.done, line];
         return;
       case 'caught_up':
-        facts.isLive = true;
+        if (facts.live) this.#finishVersion(line, now);
+        facts.hasCaughtUp = true;
         return;
       case 'warning':
         facts.warnings = [...facts.warnings, line.detail ?? ''].slice(-WARNINGS_MAX);
@@ -89,9 +114,20 @@ export class ResultBuilder {
     }
   }
 
-  build(): Result {
-    const rows = [...this.#rows.values()];
-    return { ...this.#facts, rows: isNewestFirst(this.#facts) ? rows.reverse() : rows };
+  #finishVersion({ as_of, order, warnings }: Schemas['SqlLine'], now: number) {
+    for (const [line, text] of this.#unfinished.splice(0)) this.#apply(line, text, now);
+    if (order)
+      this.#rows = new Map(order.flatMap((key) => this.#rows.get(key) ?? []).map((row) => [row.id, row]));
+    this.#facts.asOf = as_of ?? undefined;
+    this.#facts.ageMs = 0;
+    this.#facts.warnings = warnings ?? [];
+  }
+
+  #clear() {
+    this.#rows.clear();
+    this.#names.clear();
+    this.#characters = 0;
+    this.#facts.columns = [];
   }
 
   #addRow({ key, row }: Schemas['SqlLine'], line: string, now: number) {
@@ -101,7 +137,7 @@ export class ResultBuilder {
     }
     const id = this.#facts.push && key !== undefined ? key : this.#next++;
     this.#characters += line.length - (this.#rows.get(id)?.line.length ?? 0);
-    this.#rows.set(id, { id, line, arrivedAt: this.#facts.isLive ? now : undefined });
+    this.#rows.set(id, { id, line, arrivedAt: this.#facts.hasCaughtUp ? now : undefined });
     while (this.#rows.size > ROWS_MAX || this.#characters > CHARACTERS_MAX) {
       this.#facts.isCut = true;
       this.#remove(this.#idToDrop(id));

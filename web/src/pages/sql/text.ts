@@ -56,7 +56,12 @@ export function lastStatement(text: string): { from: number; text: string; words
 }
 
 export function isQuery({ words }: { words: string[] }): boolean {
-  return words[0] === 'SELECT' || words[0] === 'WITH';
+  return ['SELECT', 'WITH', 'LIVE'].includes(words[0] ?? '');
+}
+
+/** The text of a query, which must begin with its first word. */
+export function withoutLive(query: string): string {
+  return query.replace(/^live\b\s*/i, '');
 }
 
 /** The names after FROM and JOIN. A source without an alias has its name as alias. */
