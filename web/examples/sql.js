@@ -4,9 +4,8 @@ const chart = document.querySelector('canvas').getContext('2d');
 const caption = document.querySelector('p');
 
 query({
-  sql: 'SELECT network, COUNT(*) AS quakes FROM earthquakes GROUP BY network EMIT CHANGES',
+  sql: 'LIVE SELECT network, COUNT(*) AS quakes FROM earthquakes GROUP BY network ORDER BY quakes DESC',
   onRows(rows) {
-    rows.sort((a, b) => b.quakes - a.quakes);
     chart.reset();
     chart.font = '16px sans-serif';
     chart.fillStyle = 'teal';

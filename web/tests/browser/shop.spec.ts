@@ -1,9 +1,10 @@
-// The example shop with its own server, and what else a page does with a ticket that names queries and writes.
+// The example shop with its own server.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test as base, type Broker } from './harness';
+import type { Page } from '@playwright/test';
+import { expect, expectAccessible, test as base } from './harness';
 import { ROOT } from './harness/broker';
 import { createToken } from './harness/logins';
 
@@ -12,84 +13,79 @@ const SHOP = join(ROOT, 'web/examples/shop');
 const test = base.extend<{ shop: string }>({
   serve: '--auth=on',
   shop: async ({ broker }, use) => {
-    await runSql(broker, readFileSync(join(SHOP, 'shop.sql'), 'utf8'));
-    await createToken(broker, 'shop', 'produce', 'shop_clicks');
+    await broker.runSql(readFileSync(join(SHOP, 'shop.sql'), 'utf8'));
+    await createToken(broker, 'shop', 'produce', 'shop_hits');
     const { token } = await createToken(broker, 'shop', 'consume', 'shop_');
     const env = { LEVADA_URL: broker.url, LEVADA_TOKEN: token, PORT: '0' };
     const server = spawn(process.execPath, [join(SHOP, 'server.js')], { env });
+    let warnings = '';
+    server.stderr.on('data', (chunk: Buffer) => (warnings += chunk.toString()));
     const [address] = (await once(server.stdout, 'data')) as [Buffer];
     await use(address.toString().trim());
     server.kill();
+    expect(warnings).toBe('');
   },
   otherOrigins: ({ shop }, use) => use([shop]),
 });
 
-async function runSql(broker: Broker, sql: string): Promise<string> {
-  return JSON.stringify(await broker.request('POST', '/v1/sql', { sql }, { Accept: 'application/json' }));
+async function expectOrders(page: Page, ...ids: number[]) {
+  await expect(page.locator('td:first-child')).toHaveText(ids.map(String));
 }
 
-async function readClicks(broker: Broker): Promise<string[]> {
-  type Page = { records: { key: string; value: { product: string } }[] };
-  const { records } = await broker.request<Page>('GET', '/v1/topics/shop_clicks/records?from=earliest');
-  return records.map(({ key, value }) => `${key}: ${value.product}`).sort();
-}
-
-test('two customers see only their own live orders, and write clicks', async ({
-  page,
+test('each seller sees only their own rows, over a filter, pages, a reload and a restart', async ({
+  page: ana,
   context,
   broker,
   shop,
 }) => {
-  const ana = page;
+  const opened: string[] = [];
+  ana.on('request', (request) => request.url().includes('/ticket') && opened.push('ticket'));
+  ana.on('websocket', () => opened.push('socket'));
   const ben = await context.newPage();
-  await ana.goto(`${shop}/?customer=ana`);
-  await ben.goto(`${shop}/?customer=ben`);
-  await expect(ana.locator('#orders li')).toHaveText(['o-1: figs, packed']);
-  await expect(ben.locator('#orders li')).toHaveText(['o-2: kiwis, packed']);
+  await ana.goto(`${shop}/?shop=ana`);
+  await ben.goto(`${shop}/?shop=ben`);
+  await expectOrders(ana, 8, 7, 6, 5, 4);
+  await expect(ben.locator('td')).toHaveText(['2', 'kiwis', 'packed', '€4.20']);
 
-  await runSql(
-    broker,
-    "INSERT INTO shop_orders VALUES ('o-1', 'ben', 'figs', 'a gift'), ('o-3', 'ana', 'plums', 'new')",
-  );
-  await expect(ana.locator('#orders li')).toHaveText(['o-3: plums, new']);
-  await expect(ben.locator('#orders li')).toHaveText(['o-2: kiwis, packed', 'o-1: figs, a gift']);
+  for (const name of ['/figs', '/plums', '/plums']) await ana.getByRole('button', { name }).click();
+  await broker.runSql("INSERT INTO shop_orders VALUES (7, 'ben', 2, 'new', 16.80)");
+  await expect(ana.locator('#pages li')).toHaveText(['/plums 2', '/figs 1']);
+  await expect(ana.locator('#visitors, #revenue')).toHaveText(['1', '€63.85']);
+  await expect(ben.locator('#visitors, #revenue')).toHaveText(['0', '€21.00']);
+  await expectOrders(ana, 8, 6, 5, 4, 3);
+  await ana.getByRole('button', { name: 'Older' }).click();
+  await expectOrders(ana, 1);
+  await ana.getByLabel('shipped').uncheck();
+  await expectOrders(ana, 8, 6, 5);
+  expect(opened).toEqual(['ticket', 'socket']);
+  await expectAccessible(ana);
 
-  await ana.getByRole('button', { name: 'figs' }).click();
-  await ben.getByRole('button', { name: 'plums' }).click();
-  await expect.poll(() => readClicks(broker)).toEqual(['ana: figs', 'ben: plums']);
+  await ana.reload();
+  await expectOrders(ana, 8, 6, 5);
+  await expect(ana.locator('#pages li')).toHaveText(['/plums 2', '/figs 1']);
 
   await broker.stop();
-  await ana.getByRole('button', { name: 'kiwis' }).click();
+  await expect(ana.getByRole('status')).toHaveText('Connecting');
+  await ana.getByRole('button', { name: '/kiwis' }).click();
   await broker.start();
-  await runSql(broker, "DELETE FROM shop_orders WHERE id = 'o-2'");
-  await expect(ben.locator('#orders li')).toHaveText(['o-1: figs, a gift']);
-  await expect.poll(() => readClicks(broker)).toEqual(['ana: figs', 'ana: kiwis', 'ben: plums']);
-  await expect(ana.locator('#clicks li').last()).toHaveText('kiwis');
-  await expect(ana.locator('#clicks')).not.toContainText('plums');
+  await expect(ana.locator('#pages li')).toHaveText(['/plums 2', '/figs 1', '/kiwis 1']);
+  await broker.runSql("DELETE FROM shop_orders WHERE id = 2; INSERT INTO shop_products VALUES (2, 'limes')");
+  await expect(ben.locator('td')).toHaveText(['7', 'limes', 'new', '€16.80']);
+  await expect(ana.getByRole('status')).toHaveText('Live');
+  expect(opened.filter((what) => what === 'ticket')).toHaveLength(2);
 });
 
-test('a page that closes sends the records that wait', async ({ page, broker, shop }) => {
+test('a hit leaves the tiles when it is 15 minutes old, without a write', async ({ page, broker, shop }) => {
   await page.goto(shop);
-  await page.evaluate(async (url) => {
-    const { produce } = await import(`${url}/client/levada.js`);
-    const { ticket } = await (await fetch('/ticket?customer=ben')).json();
-    const clicks = produce({ url, ticket, topic: 'shop_clicks', lingerMs: 3_600_000 });
-    clicks.send({ product: 'first' });
-    await clicks.flush();
-    clicks.send({ product: 'last' });
-  }, broker.url);
-  await page.goto('about:blank');
-  await expect.poll(() => readClicks(broker)).toEqual(['ben: first', 'ben: last']);
-});
-
-test('an EventSource runs a named query without a library', async ({ page, broker, shop }) => {
-  await page.goto(shop);
-  const line = await page.evaluate(async (url) => {
-    const { ticket } = await (await fetch('/ticket?customer=ben')).json();
-    const events = new EventSource(`${url}/v1/sql?${new URLSearchParams({ ticket, name: 'orders' })}`);
-    return new Promise((resolve) => {
-      events.onmessage = ({ data }) => JSON.parse(data).type === 'row' && resolve(JSON.parse(data));
-    });
-  }, broker.url);
-  expect(line).toMatchObject({ row: { id: 'o-2', product: 'kiwis' } });
+  await expect(page.getByRole('slider')).toHaveAttribute('aria-valuemax', '14');
+  await expect(page.locator('#minutes li')).toHaveText(['hits 0']);
+  // On a busy machine, a hit can be too old before the page shows it. The next one then has more time.
+  let timeout = 1500;
+  await expect(async () => {
+    timeout *= 2;
+    const timestamp = Date.now() - 15 * 60_000 + timeout;
+    await broker.produce('shop_hits', [{ key: 'ana', value: { visitor: 'v', page: '/old' }, timestamp }]);
+    await expect(page.locator('#visitors, #pages li')).toHaveText(['1', '/old 1'], { timeout });
+  }).toPass({ timeout: 100_000 });
+  await expect(page.locator('#visitors, #pages li')).toHaveText(['0']);
 });
