@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use levada_model::{Counting, Timestamp};
 
 use crate::faults::Faults;
+use crate::formats::write_text_key;
 use crate::time_order::has_iso_day;
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
@@ -20,6 +21,8 @@ pub(crate) enum Conversion {
     Text,
     /// From JSON to a text that is compared with a day such as `'2026-01-31'`. A time in another form gets the form of that day.
     Day,
+    /// To the text by which a join compares JSON. `7`, `7.0` and `"7"` have the same one, and `"007"` has another.
+    Key,
     Implicit(Type),
     Cast(Type),
 }
@@ -43,6 +46,8 @@ impl Conversion {
                 Some(ty) => day_text(change_type(value, &ty, false, doubts)?),
                 None => Self::Text.apply(value, doubts),
             },
+            Self::Key if value.is_null() => Ok(value),
+            Self::Key => Ok(Value::String(key_text(value.convert(&Type::Json)?).into())),
             Self::Implicit(ty) => change_type(value, ty, false, doubts),
             Self::Cast(ty) => change_type(value, ty, true, doubts),
         }
@@ -67,6 +72,13 @@ impl Conversion {
             Value::Null
         })
     }
+}
+
+/// See [`Conversion::Key`].
+pub(crate) fn key_text(json: Value<'_>) -> String {
+    let mut text = Vec::new();
+    write_text_key(&[json], &mut text);
+    String::from_utf8(text).expect("JSON is UTF-8")
 }
 
 /// The type of a number beside a day. Milliseconds that are small enough to be days would be in the first hour of 1970.

@@ -2,14 +2,15 @@
 
 use std::borrow::Cow;
 
-use levada_model::{Feature, Needs};
+use levada_model::{Feature, Needs, Timestamp};
 
 use crate::arithmetic;
 use crate::call::Function;
-use crate::coercion::{Operand, Typed, number, unify};
+use crate::coercion::{Operand, Typed, comparison_type, number, unify};
+use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::expression::{Arithmetic, Bound, Node, Test};
-use crate::faults::excerpt;
+use crate::faults::{Faults, excerpt};
 use crate::intervals::{INTERVAL, TimeOperation, is_comparison};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
@@ -50,6 +51,7 @@ pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_inter
             Ok(condition(Node::IsNull(operands.take().bound.into()), *is_negated, expr))
         }
         ExprKind::Between { is_negated, .. } => Ok(condition(between(operands)?, *is_negated, expr)),
+        ExprKind::In { list, is_negated: false, .. } if list.iter().all(Expr::is_join_key) => partner_of(operands),
         ExprKind::In { is_negated, .. } => Ok(condition(member_of(operands, needs)?, *is_negated, expr)),
         ExprKind::Like { escape, is_negated, .. } => Ok(condition(like(operands, *escape, needs)?, *is_negated, expr)),
         ExprKind::Case { operand, branches, .. } => case(operands, operand.is_some(), branches.len()),
@@ -119,6 +121,25 @@ fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError
     needs.merge(tests.iter().map(|test| test.other.needs).collect());
     set.sort_by(Value::compare);
     Ok(Node::InSet(value.bound.into(), set))
+}
+
+/// `IN` with [join keys](Expr::into_join_key). Only the types choose the conversion, and a key that does not fit equals nothing.
+fn partner_of(mut operands: Operands) -> Typed {
+    let mut value = operands.take();
+    let keys = operands.0.as_slice();
+    let common = keys.first().and_then(|key| comparison_type(value.ty(), key.ty()));
+    let conversion = match common.ok_or_else(|| value.error("the keys have another type: write CAST"))? {
+        Type::Json => Conversion::Key,
+        common => Conversion::Implicit(common),
+    };
+    let mut set = Vec::new();
+    for key in keys {
+        let constant = key.bound.constant().ok_or_else(|| key.error("a constant is expected"))?;
+        set.push(conversion.run("", constant, &mut Faults::new(Timestamp(0))));
+    }
+    set.sort_by(Value::compare);
+    value.convert(conversion, &Type::Null);
+    Ok((Type::Boolean, Node::InSet(value.bound.into(), set)))
 }
 
 fn like(mut operands: Operands, escape: Option<char>, needs: &mut Needs) -> Result<Node, SqlError> {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_converter::ConfigSchema;
+use levada_converter::module_config::ConfigSchema;
 use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     ModuleDescription, ModuleDigest, ModuleLoadError, ModuleTimeLimits, ModuleVersion, ModuleWork, ModuleWorld,

@@ -32,6 +32,7 @@ mod service;
 mod shapes;
 mod statements;
 mod versions;
+mod waiting;
 mod watcher;
 mod weak_map;
 

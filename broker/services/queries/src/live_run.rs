@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::error::QueryCause;
 use crate::key_index::KeyHash;
 use crate::prepared::PreparedQuery;
+use crate::waiting::wait_for;
 pub(crate) use version::{Change, Changes, Rows, RowsWriter, Version};
 
 /// The live runs of a node, by the hashes of their requests.
@@ -101,7 +102,7 @@ impl LiveRuns {
 
     /// Returns when the last viewer has left the run, which then takes no new one.
     pub(crate) async fn until_unwanted(&self, run: &LiveRun) {
-        wait(&run.for_task, || {
+        wait_for(&run.for_task, || {
             let mut runs = self.0.lock();
             if run.state.lock().viewers.is_empty() { runs.remove(&run.hash) } else { None }
         })
@@ -153,7 +154,7 @@ impl LiveRun {
     }
 
     pub(crate) async fn until_arrival(&self) {
-        wait(&self.for_task, || self.arrived()).await;
+        wait_for(&self.for_task, || self.arrived()).await;
     }
 
     /// Notes that the present version is old, until the next [`publish`](Self::publish).
@@ -214,7 +215,7 @@ impl LiveRun {
 
     /// Returns when the run has failed.
     pub(crate) async fn failure(&self) -> QueryCause {
-        wait(&self.for_viewers, || self.state.lock().failure()).await
+        wait_for(&self.for_viewers, || self.state.lock().failure()).await
     }
 }
 
@@ -225,7 +226,7 @@ impl LiveMember {
 
     /// Waits until the present version is another one than `known`, and has all that was stored when the viewer came.
     pub(crate) async fn next_version(&self, known: Option<&Version>) -> Result<Present, QueryCause> {
-        wait(&self.run.for_viewers, || {
+        wait_for(&self.run.for_viewers, || {
             let mut state = self.run.state.lock();
             if let Some(cause) = state.failure() {
                 return Some(Err(cause));
@@ -254,16 +255,5 @@ impl State {
     fn failure(&mut self) -> Option<QueryCause> {
         let copy = self.failure.as_ref()?.repeated();
         self.failure.replace(copy)
-    }
-}
-
-async fn wait<T>(changed: &Notify, find: impl Fn() -> Option<T>) -> T {
-    loop {
-        // Before the test, so that no change comes in between.
-        let notified = changed.notified();
-        if let Some(found) = find() {
-            return found;
-        }
-        notified.await;
     }
 }

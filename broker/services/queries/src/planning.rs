@@ -110,6 +110,7 @@ impl PlanJob {
         let settings = Settings {
             params: &request.params,
             page_params: page_params.as_deref(),
+            member_types: &[],
             lacks_page_values: page_params.is_some() && !who.acts_for_ticket(),
             members: &members,
             start: request.from.clone(),

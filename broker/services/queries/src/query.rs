@@ -44,7 +44,7 @@ use results::Results;
 pub(crate) use sources::SECOND_MS;
 pub(crate) use stages::KeptAggregate;
 use stages::Stages;
-pub(crate) use start::{check, common_principal, permissions, start};
+pub(crate) use start::{check, common_principal, distinct_warnings, permissions, start};
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;

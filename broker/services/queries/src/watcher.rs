@@ -33,6 +33,8 @@ pub(crate) use watch::{Selection, SourceRead, Watch};
 const READ_SIZE: ReadSize = ReadSize { records: 4_096, bytes: 1 << 20 };
 /// How often a watcher asks the leaders for what appends no record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// So long after a change of a compacted log, a watcher reports the compaction that this change may have hidden.
+const HIDDEN_COMPACTION_WAIT: Duration = Duration::from_secs(30);
 /// The wait after a missing leader, or after full memory for reads.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 /// A watcher that is more offsets behind in a partition skips them, and notifies all queries.
@@ -65,6 +67,9 @@ struct WatchedPartition {
     reader: Reader,
     log_start: Offset,
     size_bytes: u64,
+    high_watermark: Offset,
+    /// The first change of the log since the last report of a compaction.
+    changed_at: Option<Instant>,
 }
 
 impl Watchers {
@@ -149,10 +154,13 @@ impl Watcher {
             *partitions = state.partitions().map(|it| WatchedPartition::at_end(&self.topic, it)).collect();
             self.tags.lock().report(&[Tag::EVERYTHING]);
         }
+        let may_be_compacted = partitions.iter_mut().fold(false, |found, watched| found | watched.may_be_compacted());
+        if may_be_compacted && state.config.cleanup.compact {
+            // One report covers all partitions.
+            partitions.iter_mut().for_each(|watched| watched.changed_at = None);
+            self.tags.lock().report(&[Tag::COMPACTION]);
+        }
         for watched in partitions.iter_mut() {
-            if watched.has_shrunk() && state.config.cleanup.compact {
-                self.tags.lock().report(&[Tag::COMPACTION]);
-            }
             let end = watched.reader.partition.last_stable_offset();
             while watched.reader.next < end {
                 // The position stays until the records are reported.
@@ -205,6 +213,8 @@ impl WatchedPartition {
             reader: Reader::new(topic, partition, partition.last_stable_offset()),
             log_start: partition.log_start(),
             size_bytes: partition.size_bytes(),
+            high_watermark: partition.high_watermark(),
+            changed_at: None,
         }
     }
 
@@ -217,9 +227,16 @@ impl WatchedPartition {
             && !self.reader.may_lack_tombstone()
     }
 
-    /// Whether the log is smaller than at the last call. A leader reports nothing else of a compaction.
-    fn has_shrunk(&mut self) -> bool {
+    /// A leader reports no compaction. A smaller log shows one at once. An append can hide that, so any other change counts later.
+    fn may_be_compacted(&mut self) -> bool {
         let size_bytes = self.reader.partition.size_bytes();
-        size_bytes < std::mem::replace(&mut self.size_bytes, size_bytes)
+        let high_watermark = self.reader.partition.high_watermark();
+        if (size_bytes, high_watermark) != (self.size_bytes, self.high_watermark) {
+            self.changed_at.get_or_insert_with(Instant::now);
+        }
+        let has_shrunk = size_bytes < self.size_bytes;
+        self.size_bytes = size_bytes;
+        self.high_watermark = high_watermark;
+        self.changed_at.take_if(|at| has_shrunk || at.elapsed() >= HIDDEN_COMPACTION_WAIT).is_some()
     }
 }

@@ -156,8 +156,13 @@ fn generate(call: &mut Call<'_>) -> Result<Function, SqlError> {
         let first = args.some(0)?;
         let step = if args.len() == 3 { args.some(2)? } else { Value::Int(1) };
         let direction = step.compare(&Value::Int(0));
-        values_until_last(args, direction, &|index| {
-            add(first.borrowed(), multiply(step.borrowed(), Value::Int(index))?)?.convert(&ty)
+        values_until_last(args, direction, |index, previous| {
+            let value = match multiply(step.borrowed(), Value::Int(index)) {
+                Ok(distance) => add(first.borrowed(), distance),
+                // Two values can be further apart than the largest number.
+                Err(failure) => add(previous.ok_or(failure)?.borrowed(), step.borrowed()),
+            };
+            value?.convert(&ty)
         })
     }))
 }
@@ -175,23 +180,28 @@ fn generate_times(call: &mut Call<'_>, written_step: Option<Interval>) -> Result
         let first = args.some(0)?;
         let step = written_step.map_or_else(|| args.interval(2), Ok)?;
         let direction = step.total_ms()?.cmp(&0);
-        values_until_last(args, direction, &|index| shifted(first.borrowed(), step.repeated(index)?))
+        values_until_last(args, direction, |index, _| shifted(first.borrowed(), step.repeated(index)?))
     }))
 }
 
-/// The values for 0, 1, 2 and so on, until one is beyond the second argument or the range of its type. None is computed from the one
-/// before it, so a short month or a rounding error does not move the later ones.
+/// The values for 0, 1, 2 and so on, until one is beyond the second argument or the range of its type. `value_at` uses the previous
+/// value only if it must, so that a short month or a rounding error does not move the later ones.
 fn values_until_last<'a>(
     args: &mut Arguments<'a, '_>,
     direction: Ordering,
-    value_at: &dyn Fn(i64) -> Result<Value<'static>, Failure>,
+    value_at: impl Fn(i64, Option<&Value<'static>>) -> Result<Value<'static>, Failure>,
 ) -> Result<Value<'a>, Failure> {
     let last = args.some(1)?;
     if direction.is_eq() {
         return Err(Failure::Invalid("the step is 0"));
     }
-    let values = (0..).map_while(|index| value_at(index).ok().filter(|value| value.compare(&last) != direction));
-    let values: Vec<_> = values.take(SQL_SERIES_VALUES_MAX + 1).collect();
+    let mut values = Vec::new();
+    for index in (0..).take(SQL_SERIES_VALUES_MAX + 1) {
+        match value_at(index, values.last()) {
+            Ok(value) if value.compare(&last) != direction => values.push(value),
+            _ => break,
+        }
+    }
     args.spend(values.len())?;
     if values.len() > SQL_SERIES_VALUES_MAX {
         let detail =

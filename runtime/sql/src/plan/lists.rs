@@ -1,4 +1,4 @@
-//! A JSON array as the value of a `?`. After `IN`, the planner writes its elements out, so the term routes and indexes a query as a
+//! A JSON array as the value of a `?`. In `IN (?)`, the planner writes its elements out, so the term routes and indexes a query as a
 //! written list does. In any other comparison, such a value is usually a mistake.
 
 use super::names::Names;
@@ -15,11 +15,12 @@ const AS_ONE_VALUE: &str = "is a list or an object, but is compared as one value
 pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlError> {
     expr.children_mut().into_iter().try_for_each(|child| write_out(child, names))?;
     if let ExprKind::In { value, list, is_negated } = &mut expr.kind
-        && list.iter().any(|item| elements(item).is_some())
-        && !matches!(names.result_type(value), Ok(Type::Array(_)))
+        && let [only] = &list[..]
+        && let Some(elements) = elements(only)
+        && !is_one_value(&elements, value, names)
     {
-        let span = list[0].span;
-        *list = list.iter().flat_map(|item| elements(item).unwrap_or_else(|| vec![item])).cloned().collect();
+        let span = only.span;
+        *list = elements.into_iter().cloned().collect();
         if list.is_empty() {
             // SQL has no empty list. The test stays beside its result, because it may be the selector of a ticket.
             list.push(Expr { kind: ExprKind::Null, span });
@@ -42,6 +43,12 @@ pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlErr
         None => (),
     }
     Ok(())
+}
+
+/// Whether the tested value is such a list itself: an `ARRAY`, or the key of several columns.
+fn is_one_value(elements: &[&Expr], tested: &Expr, names: &Names<'_>) -> bool {
+    let is_flat = !elements.is_empty() && elements.iter().all(|it| self::elements(it).is_none());
+    (is_flat && names.is_composite_key(tested)) || matches!(names.result_type(tested), Ok(Type::Array(_)))
 }
 
 /// A filter need not tell FALSE from NULL. So there, the test of an empty list is a plain `IN (NULL)`.

@@ -3,14 +3,20 @@
 //! A join would read the rows of all customers. So the inner query gets a plan of its own, which runs first, and the term becomes
 //! `shop IN (?)` with the list of its values. That is a selector like any other. Not here: how these plans run (`levada_queries`).
 
+use levada_model::json;
 use serde_json::value::RawValue;
 
 use super::catalog::Catalog;
-use super::queries;
+use super::planner::Planner;
 use super::types::{QueryPlan, Settings};
-use crate::error::SqlError;
+use super::{queries, trees};
+use crate::coercion::comparison_type;
+use crate::conversion::key_text;
+use crate::error::{Span, SqlError};
+use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::syntax::{Expr, ExprKind, Query, SubqueryKind};
 use crate::types::Type;
+use crate::value::Value;
 
 /// Takes the memberships out of one statement.
 struct Memberships<'a> {
@@ -20,6 +26,14 @@ struct Memberships<'a> {
     /// Those of the statement, and then a list for each of the plans.
     params: Vec<Box<RawValue>>,
     plans: Vec<QueryPlan>,
+}
+
+/// The result of the inner query of one membership.
+pub(super) struct Members<'a> {
+    /// A JSON array, or `null` before the query has run.
+    list: &'a str,
+    sql_type: &'a Type,
+    span: Span,
 }
 
 /// Plans a `SELECT`. If a ticket accepts it as it is, its inner queries stay joins, which have no limit of values.
@@ -38,7 +52,12 @@ pub(super) fn plan(query: &Query, catalog: &dyn Catalog, settings: &Settings<'_>
 
 impl Memberships<'_> {
     fn plan(&self, query: &Query) -> Result<QueryPlan, SqlError> {
-        queries::transient(query, self.catalog, &Settings { params: &self.params, ..self.settings.clone() })
+        let types: Vec<_> = self.plans.iter().map(|plan| plan.columns[0].sql_type.clone()).collect();
+        queries::transient(
+            query,
+            self.catalog,
+            &Settings { params: &self.params, member_types: &types, ..self.settings.clone() },
+        )
     }
 
     /// From the inside, because a membership may depend on another one.
@@ -75,5 +94,44 @@ impl Memberships<'_> {
         let sql_type = &plan.columns.first()?.sql_type;
         let is_plain = sql_type.is_number() || matches!(sql_type, Type::String | Type::Json);
         (is_plain && !plan.is_push).then_some(plan)
+    }
+}
+
+impl<'a> Members<'a> {
+    /// None unless this list of an `IN` stands for a membership.
+    pub(super) fn of(list: &[Expr], planner: &'a Planner<'a>) -> Option<Self> {
+        let &[Expr { kind: ExprKind::Parameter(index), span }] = list else { return None };
+        let params = planner.settings.params;
+        let types = planner.settings.member_types;
+        let sql_type = types.get(index.checked_sub(params.len() - types.len())?)?;
+        Some(Self { list: params[index].get(), sql_type, span })
+    }
+
+    /// The list with which `IN` accepts the same values of this type as with the inner query.
+    pub(super) fn beside(&self, tested: &Type) -> Result<Vec<Expr>, SqlError> {
+        if matches!(self.list, "null" | "[]") {
+            return Ok(vec![Expr { kind: ExprKind::Null, span: self.span }]);
+        }
+        json::elements(self.list).map(|member| self.constant(member, tested)).collect()
+    }
+
+    /// A plain literal would choose a conversion of its own: beside JSON, `7` also accepts `"007"`.
+    fn constant(&self, member: &str, tested: &Type) -> Result<Expr, SqlError> {
+        let literal = trees::literal(member, SQL_PARAMETER_DEPTH_MAX, self.span)?;
+        let types = [tested, self.sql_type];
+        if types == [&Type::String; 2] || types.iter().all(|it| it.digits().is_some()) {
+            return Ok(literal);
+        }
+        let value = Value::Json(member.into());
+        // Only a text keeps all digits of a number.
+        let string = |text: String| Expr { kind: ExprKind::String(text), span: self.span };
+        let key = match comparison_type(tested, self.sql_type) {
+            Some(Type::Json) => trees::cast(string(key_text(value)), &Type::Json),
+            Some(Type::String) if let Ok(Value::String(text)) = value.borrowed().convert(&Type::String) => {
+                string(text.into_owned())
+            }
+            _ => trees::cast(literal, self.sql_type),
+        };
+        Ok(key.into_join_key())
     }
 }

@@ -16,7 +16,7 @@ use super::planner::Planner;
 use super::select::Select;
 use super::trees::{self, rewrite};
 use super::typing::{Module, Place, Typing};
-use super::{clock, lists, ratios};
+use super::{clock, lists, memberships, ratios};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
 use crate::functions::{is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function};
@@ -151,6 +151,13 @@ impl<'a> Names<'a> {
         rewrite(&mut resolved, &mut |expr, is_in_lambda| {
             *expr = match &mut expr.kind {
                 ExprKind::Parameter(index) => trees::parameter(*index, self.planner.settings.params, expr.span)?,
+                ExprKind::In { value, list, .. }
+                    if let Some(members) = memberships::Members::of(list, self.planner) =>
+                {
+                    **value = self.resolve_with(value, aliases)?;
+                    *list = members.beside(&self.result_type(value)?)?;
+                    return Ok(true);
+                }
                 ExprKind::Column { source: Some(source), name } => match self.source(source) {
                     Ok(index) => self.column_of(index, name, expr.span)?,
                     Err(error) => self.outer_column(Some(source), name)?.ok_or(error)?,
@@ -254,6 +261,13 @@ impl<'a> Names<'a> {
 
     pub(super) fn is_row_key(&self, value: &Expr) -> bool {
         value.as_column().and_then(|name| self.origin(name)).is_some_and(|origin| origin.name.is("ROWKEY"))
+    }
+
+    /// Whether it is the `ROWKEY` of a source with several key columns.
+    pub(super) fn is_composite_key(&self, value: &Expr) -> bool {
+        let source = value.as_column().and_then(|name| self.origin(name)?.source);
+        let columns = source.iter().flat_map(|source| &self.sources[*source].columns);
+        self.is_row_key(value) && columns.filter(|column| column.is_key).count() > 1
     }
 
     /// A resolved expression as the user could have written it, for an error.

@@ -134,7 +134,7 @@ fn too_deep(span: Span) -> SqlError {
     SqlError::too_large(span, detail)
 }
 
-fn literal(text: &str, levels: usize, span: Span) -> Result<Expr, SqlError> {
+pub(super) fn literal(text: &str, levels: usize, span: Span) -> Result<Expr, SqlError> {
     let inner = levels.checked_sub(1).ok_or_else(|| too_deep(span))?;
     let kind = match text.as_bytes().first() {
         Some(b'n') => ExprKind::Null,

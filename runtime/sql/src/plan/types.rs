@@ -27,6 +27,8 @@ pub struct Settings<'a> {
     pub lacks_page_values: bool,
     /// For the first of the plan's [`memberships`](QueryPlan::memberships): the values of each, as a JSON array. The others have none.
     pub members: &'a [Box<RawValue>],
+    /// Only the planner sets it: the last `params` are the lists of memberships, whose columns have these types.
+    pub member_types: &'a [Type],
     /// Where streams begin, as `start` in a document.
     pub start: Option<String>,
     /// As in a document. It applies to windows, to `OVER`, and to joins of two streams.

@@ -1,8 +1,25 @@
 //! Finds the terms `column = value` at the front of a `WHERE`, which are tested before the other columns of a row are read.
 
+use super::name::Name;
 use super::tree::{Expr, ExprKind, Operator};
 
+/// The field that marks a [join key](Expr::into_join_key).
+const JOIN_KEY: &str = "join key";
+
 impl Expr {
+    /// The same constant with a mark that the text of a document keeps. `IN` compares a list of these as a join does.
+    pub(crate) fn into_join_key(self) -> Self {
+        let span = self.span;
+        let name = Name::exact(JOIN_KEY);
+        let value = Self { kind: ExprKind::Struct(vec![(name.clone(), self)]), span }.into();
+        Self { kind: ExprKind::Field { value, name }, span }
+    }
+
+    pub(crate) fn is_join_key(&self) -> bool {
+        let ExprKind::Field { value, name } = &self.kind else { return false };
+        name.text == JOIN_KEY && matches!(value.kind, ExprKind::Struct(_))
+    }
+
     /// Whether it only reads a column: the column itself, a field of it, or the text of its bytes, as that of a header.
     pub(crate) fn is_plain_read(&self) -> bool {
         match &self.kind {
@@ -40,4 +57,5 @@ fn is_equality(term: &Expr) -> bool {
 
 fn is_value(expr: &Expr) -> bool {
     matches!(expr.kind, ExprKind::Parameter(_) | ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Boolean(_))
+        || expr.is_join_key()
 }

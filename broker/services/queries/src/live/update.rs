@@ -1,6 +1,5 @@
 //! Brings the version of a live run up to date. Not here: when the task does that (`live`).
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,9 @@ use crate::error::QueryCause;
 use crate::lines::Permissions;
 use crate::live_run::{Present, Rows, RowsWriter, Version};
 use crate::prepared::PreparedQuery;
-use crate::query::{Computation, KeptAggregate, Memberships, compute, describe, permissions, prepare};
+use crate::query::{
+    Computation, KeptAggregate, Memberships, compute, describe, distinct_warnings, permissions, prepare,
+};
 use crate::script::Script;
 use crate::watcher::{SourceRead, Watch};
 
@@ -240,9 +241,8 @@ impl LiveQuery {
         let Computation { rows, warnings: of_rows, .. } = computation;
         let (columns, of_topics) = describe(&self.service, who, &self.prepared.plan).await?;
         let of_writers = self.writer_lag.iter().map(|lag| permissions.writer_warning(lag)).collect();
-        let mut warnings = [self.prepared.slips.clone(), of_topics, of_writers, of_rows].concat();
-        let mut seen = HashSet::new();
-        warnings.retain(|warning| seen.insert(warning.clone()));
+        let mut warnings =
+            distinct_warnings([&self.prepared.slips, &of_topics, &of_writers, &of_rows].into_iter().flatten());
         // Otherwise a holder would get a version whenever a count in a warning changes.
         if who.acts_for_ticket() && !warnings.is_empty() {
             warnings = vec![HOLDER_WARNING.to_owned()];

@@ -59,7 +59,7 @@ impl Tag {
     pub(super) const EVERYTHING: Self = Self(0);
     /// There is a new record.
     pub(super) const RECORD: Self = Self(1);
-    /// Records are gone that were no current rows.
+    /// Records may be gone that were no current rows.
     pub(super) const COMPACTION: Self = Self(2);
     /// No watch waits for it.
     const NEW_COLUMN: Self = Self(3);

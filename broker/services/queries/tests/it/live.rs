@@ -278,6 +278,22 @@ fn compaction_takes_records_out_of_a_stream_and_a_deleted_topic_ends_the_query()
 }
 
 #[test]
+fn a_larger_foreign_record_does_not_hide_a_compaction() {
+    on_one_node(async |node| {
+        node.create_table("s", 1).await;
+        node.sql("CREATE STREAM s (shop INT, n INT)").await;
+        node.write("s", &[("a", r#"{"shop":7,"n":1}"#, 1), ("a", r#"{"shop":7,"n":2}"#, 2)]).await;
+        let mut page = Page::open(&node, "LIVE SELECT SUM(n) AS n FROM s WHERE shop = 7").await;
+        page.follow(100).await;
+        assert_eq!(page.column("n"), json!([3]));
+        node.compact("s").await;
+        node.write("s", &[("b", &json!({"shop": 8, "note": "x".repeat(1_000)}).to_string(), 3)]).await;
+        page.follow(35_000).await;
+        assert_eq!(page.column("n"), json!([2]));
+    });
+}
+
+#[test]
 fn a_request_that_cannot_be_live_gets_an_error_with_the_remedy() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;

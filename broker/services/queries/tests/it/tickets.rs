@@ -213,3 +213,22 @@ fn a_tail_counts_only_the_records_of_the_holder() {
         }
     });
 }
+
+#[test]
+fn the_maker_of_a_ticket_is_warned_of_a_tail_that_counts_all_records() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (shop STRING, n INT) WITH (PARTITIONS=1)").await;
+        for (rest, from, count) in [
+            ("shop = 'a'", "tail:3", 0),
+            ("shop LIKE 'a%'", "earliest", 0),
+            ("shop LIKE 'a%'", "tail:3", 1),
+            ("LOWER(shop) = 'a'", "tail:3", 1),
+            ("shop = 'a' UNION ALL SELECT n FROM s WHERE shop = 'b'", "tail:3", 1),
+        ] {
+            let sql = format!("SELECT n FROM s WHERE {rest} EMIT CHANGES");
+            let query = TicketQuery { from: Some(from.to_owned()), ..query_of(&sql) };
+            let warnings = node.queries.check_ticket_query(&me(), &query).await.expect(rest);
+            assert_eq!(warnings.iter().filter(|it| it.contains("tail:N counts")).count(), count, "{rest}, {from}");
+        }
+    });
+}

@@ -39,6 +39,8 @@ fn a_series_has_its_numbers_or_times_up_to_its_limit() {
             SELECT v FROM GENERATE_SERIES(1, 2, 0) v ⇒ [] ! the step is 0
             SELECT v FROM GENERATE_SERIES(?, ?) v ⇐ [1,"2"] ⇒ [1,2]
             SELECT COUNT(*) AS v FROM GENERATE_SERIES(9223372036854775806, 9223372036854775807) ⇒ [2]
+            SELECT v / 1000000000000000000 AS v FROM GENERATE_SERIES(-9000000000000000000, 9000000000000000000, 6000000000000000000) v ⇒ [-9,-3,3,9]
+            SELECT COUNT(*) AS v FROM GENERATE_SERIES(1e308, -1e308, -1e308) ⇒ [3]
             SELECT COUNT(*) AS v FROM GENERATE_SERIES(1, 100000) ⇒ [100000]
             SELECT v FROM GENERATE_SERIES(3, (SELECT MAX(n) FROM orders)) v ⇒ [3,4]
             SELECT DAY(t) AS v FROM GENERATE_SERIES('2026-01-31', '2026-03-31', '1 month') t ⇒ [31,28,31]
@@ -131,7 +133,9 @@ fn a_list_as_a_parameter_stands_for_its_elements() {
             r#"SELECT n AS v FROM orders WHERE status IN (?) ORDER BY v ⇐ [["open","paid"]] ⇒ [1,2,3]
             SELECT n AS v FROM orders WHERE id = ANY(?) ORDER BY v ⇐ [["a","d"]] ⇒ [1,4]
             SELECT n AS v FROM orders WHERE n <> ALL (?) ⇐ [[1,"2",4]] ⇒ [3]
-            SELECT n AS v FROM orders WHERE n IN (1, ?, ?, ?) ORDER BY v ⇐ [[],2,[4]] ⇒ [1,2,4]
+            SELECT n AS v FROM orders WHERE ROWKEY IN (?) ORDER BY v ⇐ [["a","d"]] ⇒ [1,4]
+            SELECT who AS v FROM carts WHERE tags IN (?, ?) ⇐ [["red","big"],["red"]] ⇒ ["ana"]
+            SELECT who AS v FROM carts WHERE tags IN (CAST(? AS JSON)) ⇐ [["red","big"]] ⇒ ["ana"]
             SELECT n AS v FROM orders WHERE id IN (?) ⇐ [[]] ⇒ []
             SELECT n AS v FROM orders WHERE status IN (?) ⇐ [[]] ⇒ []
             SELECT COUNT(*) AS v FROM orders WHERE status NOT IN (?) AND NOT status IN (?) ⇐ [[],[]] ⇒ [4]
@@ -148,6 +152,24 @@ fn a_list_as_a_parameter_stands_for_its_elements() {
         )
         .await;
         check_errors(&node, r#"DELETE FROM orders WHERE id = ? ⇐ [["c"]] ⇒ write IN (?)"#).await;
+    });
+}
+
+#[test]
+fn a_flat_list_is_one_key_of_several_columns() {
+    on_one_node(async |node| {
+        node.sql(
+            "CREATE TABLE pairs (a INT PRIMARY KEY, b INT PRIMARY KEY, v INT) WITH (PARTITIONS=1);
+            INSERT INTO pairs VALUES (1, 2, 5), (3, 4, 6)",
+        )
+        .await;
+        check(
+            &node,
+            "SELECT v FROM pairs WHERE ROWKEY IN (?, ?) ORDER BY v ⇐ [[1,2],[3,4]] ⇒ [5,6]
+            SELECT v FROM pairs WHERE ROWKEY IN (?) ⇐ [[1,2]] ⇒ [5]
+            SELECT v FROM pairs WHERE ROWKEY IN (?) ORDER BY v ⇐ [[[1,2],[3,4]]] ⇒ [5,6]",
+        )
+        .await;
     });
 }
 

@@ -7,7 +7,7 @@ use levada_sql::limits::SQL_MEMBERSHIP_VALUES_MAX;
 use serde_json::{Value, json};
 
 use super::{declare, lines_of, run, run_as, ticket_query, write_rows};
-use crate::support::{Node, on_one_node, rows_of};
+use crate::support::{Node, on_one_node, rows_of, sql_request};
 
 const MEMBERSHIP: &str = "shop IN (SELECT shop FROM members WHERE member = ?)";
 
@@ -108,6 +108,33 @@ fn a_membership_selects_by_its_present_rows_up_to_its_limit() {
         node.sql("INSERT INTO members VALUES ('a', 7, 0)").await;
         let error = numbers(&node, &text, json!([])).await.unwrap_err();
         assert!(format!("{error:?}").contains("more than 1000 values"), "{error:?}");
+    });
+}
+
+#[test]
+fn a_membership_gives_a_ticket_the_rows_of_a_token_for_each_pair_of_types() {
+    let shops = r#"7 "7" "007" "7e0" 7.0 "7.0" 7.5 true "acme" "2026-01-01" "2026-01-01T00:00:00Z""#;
+    let types = ["JSON", "STRING", "BIGINT", "DOUBLE", "DECIMAL(4, 2)"];
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        for (n, shop) in shops.split(' ').enumerate() {
+            node.write("s", &[("", &format!(r#"{{"member":7,"n":{n},"shop":{shop}}}"#), 1)]).await;
+        }
+        for (index, sql_type) in types.iter().enumerate() {
+            node.sql(&format!("CREATE STREAM s{index} (member INT, n INT, shop {sql_type}) WITH (KAFKA_TOPIC='s')"))
+                .await;
+        }
+        let pairs = (0..types.len()).flat_map(|outer| (0..types.len()).map(move |inner| (outer, inner)));
+        // A `STRING` cannot be compared with a number.
+        for (outer, inner) in pairs.filter(|&(outer, inner)| outer == inner || types[outer.min(inner)] != "STRING") {
+            for members in ["0", "1", "2, 8", "5", "6, 7, 9", "10"] {
+                let shops = format!("SELECT shop FROM s{inner} WHERE member = ? AND n IN ({members})");
+                let text = format!("SELECT n FROM s{outer} WHERE shop IN ({shops}) ORDER BY n");
+                let of_token = node.try_sql(&me(), sql_request(&text.replace('?', "7"))).await.expect(&text);
+                let of_ticket = lines_of(&mut run(&node, &text).await.expect(&text), &text).await;
+                assert_eq!(rows_of(&of_ticket), rows_of(&of_token), "{text}");
+            }
+        }
     });
 }
 
