@@ -1809,6 +1809,10 @@ export interface paths {
          *     With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and `problem`, which is
          *     the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over `from` and `cursor`. Without a cursor
          *     the query begins again, and `resumed` of `columns` is false. The `end`, and a `problem` that is not `retryable`, have the id `end`.
+         *     The end of a login or of a ticket keeps the last cursor.
+         *
+         *     With `Accept: text/csv`, the response has a header and the rows of a query that runs once. A result that may lack records or values
+         *     gets `incomplete-result`. After the first MiB of rows, any failure closes the connection before the end of the body.
          */
         get: operations["run_query"];
         put?: never;
@@ -1820,7 +1824,7 @@ export interface paths {
          *     The response begins when the last statement is planned. It has a `done` for each statement without rows, and then the lines of the
          *     result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs until its `LIMIT`, or until the client closes the
          *     connection. By default each line is a line of NDJSON. With `Accept: application/json`, they are in one object. With
-         *     `Accept: text/event-stream`, they are events as for `GET /v1/sql`.
+         *     `Accept: text/event-stream`, they are events as for `GET /v1/sql`. `Accept: text/csv` is the same as there too.
          *
          *     The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
          *
@@ -2002,6 +2006,7 @@ export interface paths {
          *     these permissions. It ends with the caller's credential at the latest.
          *
          *     Each query is planned now, with `NULL` for the values of the page. An error in its text has `line`, `column` and `length`.
+         *     `warnings` has what is probably a mistake in a valid query. Log them, because the page does not get them.
          */
         post: operations["create_ticket"];
         delete?: never;
@@ -3328,6 +3333,8 @@ export interface components {
             expires_at: number;
             /** @description The value for `?ticket=`. */
             ticket: string;
+            /** @description What is probably a mistake in its queries. The holder of the ticket never gets these warnings. */
+            warnings?: components["schemas"]["TicketWarning"][];
         };
         /** @description A new token. */
         CreatedToken: {
@@ -3676,7 +3683,7 @@ export interface components {
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "queue-not-found" | "webhook-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "schema-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "queue-conflict" | "queues-full" | "lock-lost" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "trial-not-possible" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "sql-name-conflict" | "incompatible-schema" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "address-not-allowed" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "schema-mismatch" | "invalid-schema" | "schema-change-refused" | "invalid-sql" | "sql-too-large" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "queue-not-found" | "webhook-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "schema-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "queue-conflict" | "queues-full" | "lock-lost" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "trial-not-possible" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "sql-name-conflict" | "incompatible-schema" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "address-not-allowed" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "schema-mismatch" | "invalid-schema" | "schema-change-refused" | "invalid-sql" | "sql-too-large" | "incomplete-result" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
         /**
          * @description Records to store, offsets to commit and records of a queue to accept, atomically; at least one of the three
          * @example {
@@ -4519,6 +4526,38 @@ export interface components {
              * @description Number of rejected lines.
              */
             refused: number;
+        };
+        /**
+         * @description When the clock starts a computation of a live query.
+         * @enum {string}
+         */
+        LiveClock: "none" | "on_change" | "each_second";
+        /** @description What the versions of a live query cost. */
+        LiveCosts: {
+            /** @description When the clock starts a computation. */
+            clock: components["schemas"]["LiveClock"];
+            /**
+             * Format: int64
+             * @description How often the runs have computed the query.
+             */
+            computations: number;
+            /**
+             * Format: int64
+             * @description The mean time of one computation, in microseconds.
+             */
+            cpu_us: number;
+            /** @description Whether its aggregate can keep its groups, so that a computation reads only the new records. */
+            keeps_groups: boolean;
+            /**
+             * Format: int64
+             * @description The mean number of records that one computation reads.
+             */
+            read: number;
+            /**
+             * Format: int64
+             * @description How many of these computations have given a new version.
+             */
+            versions: number;
         };
         /** @description The code of a one-time link to the dashboard: `URL/#login=CODE`. */
         LoginCode: {
@@ -7362,6 +7401,8 @@ export interface components {
             cpu_ms: number;
             /** @description Whether an index finds the first rows, so that a run scans no table. */
             indexed: boolean;
+            /** @description Only a live query has it. */
+            live?: components["schemas"]["LiveCosts"];
             /**
              * Format: int64
              * @description The memory of their states and rows.
@@ -7722,6 +7763,16 @@ export interface components {
         SqlKind: "stream" | "table";
         /** @description A line of a response to SQL. Each member names the types of line that have it. A query's last line is `end` or `problem`. */
         SqlLine: {
+            /**
+             * Format: int64
+             * @description `progress` of a live query: for how long the next version has been due; 0 if the rows are what the query gives now.
+             */
+            age_ms?: number;
+            /**
+             * Format: int64
+             * @description `caught_up` of a live query: the value of `NOW()` in this version, in milliseconds since 1970.
+             */
+            as_of?: number;
             /** @description `columns`: the columns, in order. After `*` on a topic without declared columns, rows can have further members. */
             columns?: components["schemas"]["SqlColumn"][];
             /** @description `progress`: the position after all earlier lines; null if the query cannot be continued. */
@@ -7737,8 +7788,12 @@ export interface components {
              * @description `progress`: number of offsets that are still to be read.
              */
             lag?: number;
+            /** @description `columns`: true for a live query. Show its rows only at each `caught_up`. A further `columns` line drops all rows. */
+            live?: boolean;
             /** @description `done`: the stream, table, function or query. */
             name?: string;
+            /** @description `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. It is absent if it has not changed. */
+            order?: string[];
             /** @description `problem`: the error. */
             problem?: components["schemas"]["Problem"];
             /** @description `done`: the processors that were created, changed or deleted. */
@@ -7770,6 +7825,8 @@ export interface components {
             topic?: string;
             /** @description What the line is. */
             type: components["schemas"]["SqlLineType"];
+            /** @description `caught_up` of a live query: all warnings of this version. */
+            warnings?: string[];
         };
         /**
          * @description What a line is.
@@ -7786,7 +7843,7 @@ export interface components {
          *     }
          */
         SqlRequest: {
-            /** @description The `cursor` of a `progress` line. It continues a push query that only filters and projects a stream. Not with `from`. */
+            /** @description The `cursor` of a `progress` line. It continues a push query that only filters, projects and unites streams, and looks rows up in tables. Not with `from`. */
             cursor?: string;
             /**
              * @description Where a query begins to read streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`. If it is absent, a push
@@ -7800,7 +7857,7 @@ export interface components {
             idle_ms?: number;
             /**
              * Format: int64
-             * @description A push query sends at most one change for each key in this time; 0 if it is absent.
+             * @description A push query sends at most one change for each key in this time, and a live query pauses so long between versions; 0 if it is absent.
              */
             interval_ms?: number;
             /** @description A value for each `?`, in order. */
@@ -8042,6 +8099,13 @@ export interface components {
          * @enum {string}
          */
         ThenWord: "dead_letter" | "skip" | "pause";
+        /** @description A warning about a query of a new ticket. */
+        TicketWarning: {
+            /** @description What needs attention, and why. */
+            detail: string;
+            /** @description The name of the query. */
+            query: string;
+        };
         /** @description The part of a partition that is in the store. */
         Tier: {
             /**
@@ -22486,6 +22550,8 @@ export interface operations {
                 interval_ms?: number;
                 /** @description The `cursor` of a `progress` line, to continue there */
                 cursor?: string;
+                /** @description CSV only: return the rows also if the result may lack records or values */
+                allow_incomplete?: boolean;
             };
             header?: {
                 /** @description Event streams only: the `id` of the last received event */
@@ -22566,7 +22632,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid-sql`, also for a statement that is no query; `sql-too-large` */
+            /** @description `invalid-sql`, also for a statement that is no query; `sql-too-large`, `incomplete-result` */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -22608,7 +22674,10 @@ export interface operations {
     };
     run_sql: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description CSV only: return the rows also if the result may lack records or values */
+                allow_incomplete?: boolean;
+            };
             header?: never;
             path?: never;
             cookie?: never;
@@ -22718,7 +22787,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid-sql`, `sql-too-large`, `invalid-field`, or a record or a topic is invalid */
+            /** @description `invalid-sql`, `sql-too-large`, `incomplete-result`, `invalid-field`, or a record or a topic is invalid */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -26293,6 +26362,11 @@ export interface operations {
                 results?: "all" | "refused" | "none";
                 /** @description Record batches only, and required there: the partition */
                 partition?: number;
+                /**
+                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records, of at most 10,000. Not with
+                 *     `Idempotency-Key`, `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+                 */
+                on_error?: string;
                 /** @description Encode each value with this schema: `latest` of the subject `TOPIC-value`, or an id. A record's `value_schema_id` comes first */
                 value_schema?: string;
                 /** @description The full name of the values' Protobuf message; default: the schema's first one */
@@ -26346,7 +26420,7 @@ export interface operations {
                     "application/json": components["schemas"]["ProduceAnswer"];
                 };
             };
-            /** @description Some partitions stored their records, others failed. Only without an `Idempotency-Key` */
+            /** @description Some partitions stored their records, others failed, or `on_error=skip` has skipped some records. Only without an `Idempotency-Key` */
             207: {
                 headers: {
                     [name: string]: unknown;
@@ -26837,6 +26911,11 @@ export interface operations {
                 partition?: number;
                 /** @description When to respond: `all` (the default), `leader` or `none` */
                 acks?: "all" | "leader" | "none";
+                /**
+                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records, of at most 10,000. Not with
+                 *     `Idempotency-Key`, `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+                 */
+                on_error?: string;
                 /** @description Encode each value with this schema: `latest` of the subject `TOPIC-value`, or an id. A record's `value_schema_id` comes first */
                 value_schema?: string;
                 /** @description The full name of the values' Protobuf message; default: the schema's first one */
@@ -26890,7 +26969,7 @@ export interface operations {
                     "application/json": components["schemas"]["ProduceAnswer"];
                 };
             };
-            /** @description Some partitions stored their records, others failed. Only without an `Idempotency-Key` */
+            /** @description Some partitions stored their records, others failed, or `on_error=skip` has skipped some records. Only without an `Idempotency-Key` */
             207: {
                 headers: {
                     [name: string]: unknown;
