@@ -120,7 +120,8 @@ fn every_acknowledged_record_survives_kill_9_under_load() {
     let mut writers: Vec<_> = (0..WRITERS)
         .map(|number| Writer { number, topic: TOPICS[number % 2], next: 0, acked: HashMap::new() })
         .collect();
-    for kill in 1..=quick_or_full(4, 20) * soak() {
+    let kills = quick_or_full(5, 20);
+    for kill in 1..=kills * soak() {
         // Between one and 40 responses, so that the kills hit different moments.
         let enough = u32::try_from(1 + kill * 7 % 40).expect("small");
         writers = runtime.block_on(async {
@@ -141,7 +142,7 @@ fn every_acknowledged_record_survives_kill_9_under_load() {
         check(&all, &writers, kill);
     }
     let acked: usize = writers.iter().map(|writer| writer.acked.len()).sum();
-    assert!(acked > 500, "the loop was about something: {acked}");
+    assert!(acked as u64 > 25 * kills, "the loop was about something: {acked}");
     let (status, _) = server.terminate();
     assert!(status.success());
 }

@@ -260,6 +260,7 @@ const ORDERS: &[Order] = &[
             "feed",
             "watcher",
             "omission_watches",
+            "waiting",
             "run",
             "prepared",
             "runs",
