@@ -1,6 +1,7 @@
 //! The schema registry in a cluster: one history of ids under faults, reads at other nodes, upgrades and recoveries.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use futures_util::future::{join, join_all};
 use levada_engine::{
     Engine, FoundVersion, ModuleError, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
 };
-use levada_fake_host::module;
+use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::named;
 use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
@@ -141,20 +142,24 @@ fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version
 }
 
 #[test]
-fn the_schema_of_a_config_may_backtrack_only_after_the_last_upgrade() {
-    simulate(1, async {
-        let (cluster, level) = start(2, Feature::BacktrackingConfigs.level() - 1, 3).await;
-        let [linear, backtracking] =
-            ["^a", "^(?!a)"].map(|pattern| module(&["transform"], json!({ "schema": { "pattern": pattern } })));
-        level.store(Feature::BacktrackingConfigs.level(), Ordering::Relaxed);
-        upgrade(&cluster, 1).await;
-        let node = cluster.node(1);
-        node.put_module(&me(), &named("m"), linear, true).await.expect("each node can load it");
-        let early = node.put_module(&me(), &named("m"), backtracking.clone(), true).await;
-        assert!(matches!(early, Err(ModuleError::OlderNode(OlderNode { node: NodeId(2), .. }))), "{early:?}");
-        upgrade(&cluster, 2).await;
-        node.put_module(&me(), &named("m"), backtracking, true).await.expect("each node can load it");
-    });
+fn the_schema_of_a_config_may_backtrack_only_if_all_nodes_know_that() {
+    for is_older in [true, false] {
+        simulate(1, async {
+            let cluster = Cluster::start_with(2, move |node, options| {
+                options.modules = Some(Arc::new(HostHandle::default()));
+                if is_older && node == 1 {
+                    options.cluster.feature_level = Feature::BacktrackingConfigs.level() - 1;
+                }
+            });
+            let cluster = cluster.await;
+            let node = cluster.node(2);
+            let [linear, backtracking] =
+                ["^a", "^(?!a)"].map(|pattern| module(&["transform"], json!({ "schema": { "pattern": pattern } })));
+            node.put_module(&me(), &named("m"), linear, true).await.expect("each node can load it");
+            let put = node.put_module(&me(), &named("m"), backtracking, true).await;
+            assert!(matches!((is_older, &put), (true, Err(ModuleError::OlderNode(_))) | (false, Ok(_))), "{put:?}");
+        });
+    }
 }
 
 #[test]
