@@ -107,6 +107,17 @@ impl Nodes {
         self.0.keys().copied().filter(|node| self.accepts_work(*node))
     }
 
+    /// The nodes that joined before `node` and last had its address, also removed ones.
+    pub fn earlier_at_address_of(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let address = self.get(node).map(|own| &own.details.address);
+        self.0.range(..node).filter(move |(_, other)| Some(&other.details.address) == address).map(|(id, _)| *id)
+    }
+
+    /// The dead, draining nodes that `node` replaces, because it has joined at their address with a new disk.
+    pub fn predecessors(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        self.earlier_at_address_of(node).filter(|other| self.is_draining(*other) && !self.is_live(*other))
+    }
+
     /// The rack of a node.
     #[must_use]
     pub fn rack(&self, node: NodeId) -> Option<&str> {
