@@ -74,10 +74,15 @@ pub struct Node {
     pub draining: bool,
     /// Whether it votes on changes of the metadata.
     pub voter: bool,
-    /// The feature level of the version that it has started last. Absent in the response of a version below level 15.
+    /// The feature level of the version that it has started last, unless it holds an upgrade. Absent in the response of a version below
+    /// level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub feature_level: Option<u32>,
+    /// The higher level of its program, while it holds an upgrade. Absent if it does not respond, or the responding node is not upgraded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub pending_level: Option<u32>,
     /// Number of partitions that it leads.
     pub leaders: u64,
     /// Number of partitions of which it has a replica.

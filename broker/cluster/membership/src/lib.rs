@@ -3,11 +3,13 @@
 //!
 //! Not here: what commands do (`levada_metadata`), Raft (`levada_raft`), heartbeats and the controller's work (the engine).
 
+mod catch_up;
 mod error;
 mod membership;
 mod metadata;
 mod options;
 
+pub use catch_up::NotInSync;
 pub use error::{NodeFailure, OpenError};
 pub use membership::{LocalNode, Membership, resignation_of_lost};
 pub use metadata::{

@@ -19,8 +19,10 @@ use levada_model::{ClusterId, Feature, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::{PeerError, PeerRejection};
 use levada_threads::{WatchedValue, boxed, run_blocking};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::catch_up::{CatchUpProgress, NotInSync};
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, MetadataError, QuorumResponse, ReplicatedMetadata};
 use calls::{Join, JoinError, REACH_BACK_TIMEOUTS, ReachBack, ReportOldCopy};
@@ -69,6 +71,7 @@ pub struct Membership {
     metadata: Arc<ReplicatedMetadata>,
     stage: WatchedValue<NodeStage>,
     has_handed_over: AtomicBool,
+    progress: Mutex<CatchUpProgress>,
 }
 
 #[derive(PartialEq)]
@@ -83,7 +86,7 @@ impl Membership {
     /// Nothing runs before [`start`](Self::start).
     pub fn new(node: Arc<dyn LocalNode>, directory: Arc<LogDirectory>, metadata: Arc<ReplicatedMetadata>) -> Self {
         let stage = WatchedValue::new(NodeStage::Starting("the node contacts its cluster".to_owned()));
-        Self { node, directory, metadata, stage, has_handed_over: AtomicBool::new(false) }
+        Self { node, directory, metadata, stage, has_handed_over: AtomicBool::new(false), progress: Mutex::default() }
     }
 
     /// Starts the tasks. They run before the node is registered: it may have to be the controller for that.
@@ -266,6 +269,11 @@ impl Membership {
             NodeStage::Ready => None,
             NodeStage::Failed(failure) => Some(failure.to_string()),
         })
+    }
+
+    /// Checks that this ready node has caught up since its start.
+    pub fn check_in_sync(&self) -> Result<(), NotInSync> {
+        self.progress.lock().check(&self.metadata.image(), &self.metadata.quorum.members(), self.metadata.node())
     }
 
     /// Waits until the node is ready, or never will be.

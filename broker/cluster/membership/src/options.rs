@@ -39,7 +39,9 @@ pub struct ClusterOptions {
     pub catch_up_bytes_per_second: Option<u64>,
     /// Whether this node, as the controller, begins a rebalance when a node has joined.
     pub auto_rebalance: bool,
-    /// The feature level that this node reports. Tests lower it to stand for an older version.
+    /// Whether this node registers with the level of the cluster, so that only an operator raises that level.
+    pub hold_upgrade: bool,
+    /// The feature level of the program. Tests lower it to stand for an older version.
     pub feature_level: u32,
 }
 
@@ -60,6 +62,7 @@ impl Default for ClusterOptions {
             kept_entries,
             catch_up_bytes_per_second: None,
             auto_rebalance: false,
+            hold_upgrade: false,
             feature_level: FEATURE_LEVEL,
         }
     }

@@ -116,6 +116,7 @@ impl Image {
             Command::All(commands) => self.apply_all(commands),
             Command::AddNode { directory, details } => self.add_node(*directory, details),
             Command::RegisterNode(registration) => self.register_node(registration),
+            Command::RaiseLevel { level, nodes } => Ok(self.raise_level(*level, nodes)),
             Command::SetListeners { node, kafka } => self.set_listeners(*node, kafka),
             Command::EndNode { node, incarnation } => Ok(self.end_node(*node, *incarnation)),
             Command::DrainNode { node, draining } => self.drain_node(*node, *draining),

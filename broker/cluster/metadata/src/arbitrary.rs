@@ -14,7 +14,7 @@ mod topics;
 
 use std::sync::Arc;
 
-use levada_model::{Incarnation, TopicId};
+use levada_model::{FEATURE_LEVEL, FeatureLevel, Incarnation, TopicId};
 
 use crate::{Command, Flaw, Image, ModuleUse, ResetImage, ResultMark, Rollback, TrialImage};
 use draw::{Draw, one_of};
@@ -143,6 +143,10 @@ impl Draw<'_> {
             },
             4 => AddNode { directory: self.directory(), details: self.details() },
             8 => RegisterNode(self.registration(node, incarnation)),
+            2 => RaiseLevel {
+                level: FeatureLevel::new(FEATURE_LEVEL),
+                nodes: vec![(node, Incarnation(self.near(incarnation)))],
+            },
             1 => SetListeners { node, kafka: self.list(0..2, |draw| (draw.text(), draw.text())).into_iter().collect() },
             2 => EndNode { node, incarnation: Incarnation(self.near(incarnation)) },
             2 => DrainNode { node, draining: self.one_in(2) },

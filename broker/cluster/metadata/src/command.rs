@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessRefusal, AuditEntry, TrustChange};
 use levada_model::{
-    DirectoryId, GroupName, Incarnation, InletName, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex,
-    Principal, ProcessorName, ProducerId, SchemaId, Timestamp, TopicId, TopicName, limits,
+    DirectoryId, FeatureLevel, GroupName, Incarnation, InletName, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset,
+    PartitionIndex, Principal, ProcessorName, ProducerId, SchemaId, Timestamp, TopicId, TopicName, limits,
 };
 use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde::{Deserialize, Serialize};
@@ -246,6 +246,13 @@ pub enum Command {
     },
     /// Begins an incarnation of a node, and ends the one before.
     RegisterNode(Registration),
+    /// Gives nodes that have registered with the level of the cluster the higher one of their programs.
+    RaiseLevel {
+        /// The level of their programs.
+        level: FeatureLevel,
+        /// A node that has registered again since is skipped, because it may run another program.
+        nodes: Vec<(NodeId, Incarnation)>,
+    },
     /// Replaces the listeners of a node that have a name. A registration cannot have them, because older nodes must read it.
     SetListeners {
         /// The node.

@@ -79,6 +79,7 @@ impl Command {
             Self::OwnTable { .. } => vec![Feature::WorkOwners],
             Self::Rebuild { .. } => vec![Feature::Rebuilds],
             Self::Rebalance(_) => vec![Feature::Rebalances],
+            Self::RaiseLevel { .. } => vec![Feature::HeldUpgrades],
             Self::SetListeners { .. } => vec![Feature::NamedListeners],
             Self::ChangeAccess(_) | Self::ChangeTrust(_) | Self::SetProcessorOwner { .. } => vec![Feature::Logins],
             Self::ForgetAudit { .. } => vec![Feature::Audit],

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_model::{
-    ClusterId, DirectoryId, Feature, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName, limits,
+    ClusterId, DirectoryId, Feature, FeatureLevel, Incarnation, NodeId, PartitionIndex, RegistrationId, TopicName,
+    limits,
 };
 use levada_replication::{Departure, FIRST_NODE, Membership, NodeDetails, NodeImage};
 use serde::{Deserialize, Serialize};
@@ -142,6 +143,18 @@ impl Image {
         let departure = if kept { Departure::Intact } else { Departure::UnsyncedLost };
         self.change_all_rows(&|view| view.depart(node, departure));
         Ok(Applied::Done)
+    }
+
+    pub(crate) fn raise_level(&mut self, level: FeatureLevel, nodes: &[(NodeId, Incarnation)]) -> Applied {
+        for &(node, incarnation) in nodes {
+            if let Ok(known) = self.member(node)
+                && known.incarnation == incarnation
+                && known.details.feature_level.number() < level.number()
+            {
+                self.node_mut(node).details.feature_level = level;
+            }
+        }
+        Applied::Done
     }
 
     pub(crate) fn set_listeners(&mut self, node: NodeId, kafka: &BTreeMap<String, String>) -> Result<Applied, Refusal> {

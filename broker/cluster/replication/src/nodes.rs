@@ -44,7 +44,7 @@ pub struct NodeDetails {
     pub kafka_address: Option<String>,
     /// Nodes of one rack can fail together.
     pub rack: Option<String>,
-    /// The level of its version.
+    /// The level of its version, or that of the cluster while it holds an upgrade.
     pub feature_level: FeatureLevel,
 }
 

@@ -32,6 +32,16 @@ pub enum AdminError {
     /// The cluster is not ready for a rebalance, for this reason.
     #[error("cannot plan a rebalance: {0}")]
     RebalanceBlocked(String),
+    /// The upgrade cannot be finalized yet.
+    #[error(
+        "node {node} does not respond with feature level {level}; start it with the new version or remove it, and finalize again"
+    )]
+    NotUpgraded {
+        /// The first such node.
+        node: NodeId,
+        /// The level of the newest program.
+        level: u32,
+    },
     /// The metadata cannot be written.
     #[error("{0}")]
     Fenced(FenceError),

@@ -7,6 +7,7 @@ mod disk_reports;
 mod heartbeats;
 pub(crate) mod rebalance;
 mod types;
+pub(crate) mod upgrade;
 mod upkeep;
 
 pub(crate) use controller::run_controller;

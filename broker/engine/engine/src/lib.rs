@@ -66,7 +66,7 @@ pub use levada_engine_errors::{
     TransactionError,
 };
 pub use levada_extension::TopicPartition;
-pub use levada_membership::{ClusterOptions, NodeFailure, RecoveredCluster, RecoveryLosses};
+pub use levada_membership::{ClusterOptions, NodeFailure, NotInSync, RecoveredCluster, RecoveryLosses};
 pub use levada_metadata::{
     ModuleUse, Move, NodeRefusal, RebalancePlan, RebalanceProgress, RebalanceState, RegistryRefusal, RegistrySettings,
     SchemaImage, StartPosition,

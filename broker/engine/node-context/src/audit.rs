@@ -97,6 +97,7 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
         Command::DrainNode { node, draining } => {
             (if *draining { "drain node" } else { "undrain node" }, node.to_string())
         }
+        Command::RaiseLevel { level, .. } => ("finalize upgrade", format!("level {}", level.number())),
         Command::RemoveNode { node } => ("remove node", node.to_string()),
         Command::ChangeTrust(TrustChange::RequireKeys) => ("secure cluster", String::new()),
         Command::ChangeTrust(TrustChange::Invite { .. }) => ("invite node", String::new()),

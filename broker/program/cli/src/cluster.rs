@@ -48,6 +48,8 @@ pub(crate) enum ClusterCommand {
     },
     /// Turn on TLS between the nodes of a running cluster, and end its shared secret for ever.
     Secure,
+    /// End an upgrade with `serve --hold-upgrade`: use the new features. No node can return to the older version afterwards.
+    Finalize,
     /// Move the leaders and replicas of a node to other nodes.
     Drain {
         /// The id of the node.
@@ -112,6 +114,11 @@ pub(crate) async fn run(
             connection.logged_in_client()?.secure_cluster().await?;
             let text = "the nodes call each other only over TLS; a new node needs `levada cluster invite`";
             printer.result(&json!({ "secured": true }), text)?;
+        }
+        ClusterCommand::Finalize => {
+            connection.client().await?.finalize_upgrade().await?;
+            let text = "the cluster has the feature level of its programs; no node can return to a lower level";
+            printer.result(&json!({ "finalized": true }), text)?;
         }
         ClusterCommand::Drain { node, cancel } => drain(&connection.client().await?, node, cancel, printer).await?,
         ClusterCommand::Rebalance(command) => {
@@ -260,14 +267,18 @@ fn level_line(cluster: &Cluster) -> String {
     if cluster.warning.is_some() {
         return format!("\nfeature level {level} or higher: no controller confirms it");
     }
-    let older: Vec<_> =
-        cluster.nodes.iter().filter(|node| node.feature_level == Some(level)).map(|node| node.id).collect();
+    let older = cluster.nodes.iter().filter(|node| node.pending_level.or(node.feature_level) == Some(level));
+    let older: Vec<_> = older.map(|node| node.id).collect();
     if older.len() == cluster.nodes.len() {
         format!("\nfeature level {level}: no node can return to a version with a lower level")
     } else {
-        let older = format!("{} {}", if older.len() == 1 { "node" } else { "nodes" }, node_list(&older));
+        let awaited = match older[..] {
+            [] => "`levada cluster finalize`".to_owned(),
+            [node] => format!("node {node}"),
+            _ => format!("nodes {}", node_list(&older)),
+        };
         format!(
-            "\nfeature level {level}: the upgrade waits for {older}; until then, each node can return to a version with this level"
+            "\nfeature level {level}: the upgrade waits for {awaited}; until then, each node can return to a version with this level"
         )
     }
 }
@@ -292,7 +303,11 @@ fn node_row(node: &Node, cluster: &Cluster) -> [String; 9] {
         role.to_owned(),
         node.leaders.to_string(),
         node.replicas.to_string(),
-        node.feature_level.map_or_else(|| "-".to_owned(), |level| level.to_string()),
+        match (node.feature_level, node.pending_level) {
+            (Some(level), Some(pending)) => format!("{level}, {pending} pending"),
+            (Some(level), None) => level.to_string(),
+            (None, _) => "-".to_owned(),
+        },
         node.disk.map_or_else(|| "-".to_owned(), disk_text),
     ]
 }

@@ -352,6 +352,10 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_AUTO_REBALANCE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_rebalance: Option<bool>,
+    /// Keep the feature level until `levada cluster finalize`, so that an upgrade can be undone. [default: false]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_HOLD_UPGRADE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hold_upgrade: Option<bool>,
     /// Milliseconds without a heartbeat until a node is dead. A killed process is found earlier. [default: 6000]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_NODE_TIMEOUT_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -468,6 +472,7 @@ pub(crate) struct ServeConfig {
     pub(crate) voters: usize,
     pub(crate) catch_up_bytes_per_second: Option<u64>,
     pub(crate) auto_rebalance: bool,
+    pub(crate) hold_upgrade: bool,
     pub(crate) node_timeout_ms: u64,
     pub(crate) replica_lag_ms: u64,
     pub(crate) replace_dead_node_ms: u64,
@@ -562,6 +567,7 @@ impl Default for ServeConfig {
             voters: cluster.voters,
             catch_up_bytes_per_second: cluster.catch_up_bytes_per_second,
             auto_rebalance: cluster.auto_rebalance,
+            hold_upgrade: cluster.hold_upgrade,
             node_timeout_ms: ms(cluster.node_timeout),
             replica_lag_ms: ms(cluster.replica_lag),
             replace_dead_node_ms: ms(cluster.replace_dead_node),

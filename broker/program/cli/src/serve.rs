@@ -221,6 +221,7 @@ impl ServeConfig {
                 voters: self.voters,
                 catch_up_bytes_per_second: self.catch_up_bytes_per_second,
                 auto_rebalance: self.auto_rebalance,
+                hold_upgrade: self.hold_upgrade,
                 node_timeout: Duration::from_millis(self.node_timeout_ms),
                 replica_lag: Duration::from_millis(self.replica_lag_ms),
                 replace_dead_node: Duration::from_millis(self.replace_dead_node_ms),

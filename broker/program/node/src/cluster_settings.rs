@@ -32,6 +32,8 @@ pub struct ClusterSettings {
     pub catch_up_bytes_per_second: Option<u64>,
     /// Whether a rebalance begins by itself when a node has joined.
     pub auto_rebalance: bool,
+    /// Whether the cluster keeps its feature level until an operator finalizes the upgrade.
+    pub hold_upgrade: bool,
     /// A node without a heartbeat for so long is dead.
     pub node_timeout: Duration,
     /// A follower that lacks records for so long leaves the in-sync set.
@@ -52,6 +54,7 @@ impl Default for ClusterSettings {
             voters,
             catch_up_bytes_per_second,
             auto_rebalance,
+            hold_upgrade: false,
             node_timeout: Duration::from_millis(timing.session_ms),
             replica_lag: Duration::from_millis(timing.replica_lag_ms),
             replace_dead_node: Duration::from_millis(timing.replace_dead_ms),
@@ -113,6 +116,7 @@ impl ClusterSettings {
             voters: self.voters,
             catch_up_bytes_per_second: self.catch_up_bytes_per_second,
             auto_rebalance: self.auto_rebalance,
+            hold_upgrade: self.hold_upgrade,
             timing: ClusterTiming { session_ms, replica_lag_ms, replace_dead_ms, ..ClusterTiming::default() },
             ..ClusterOptions::default()
         }

@@ -19,6 +19,11 @@ impl Client {
         self.send(self.request(Method::POST, &["v1", "cluster", "secure"])?).await.map(drop)
     }
 
+    /// Gives the cluster the feature level of its programs.
+    pub async fn finalize_upgrade(&self) -> Result<(), ClientError> {
+        self.send(self.request(Method::POST, &["v1", "cluster", "finalize"])?).await.map(drop)
+    }
+
     /// Creates an invitation for one node.
     pub async fn invite_node(&self) -> Result<NodeInvitation, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "cluster", "invitations"])?).await

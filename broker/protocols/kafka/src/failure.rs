@@ -128,7 +128,7 @@ impl From<AdminError> for Failure {
             | AdminError::RebalanceBlocked(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
             AdminError::NotReassigning(..) => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
             AdminError::Fenced(_) => ErrorCode::KAFKA_STORAGE_ERROR,
-            AdminError::Cluster(_) => ErrorCode::REQUEST_TIMED_OUT,
+            AdminError::Cluster(_) | AdminError::NotUpgraded { .. } => ErrorCode::REQUEST_TIMED_OUT,
         };
         Self::new(code, error)
     }

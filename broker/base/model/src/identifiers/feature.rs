@@ -128,6 +128,7 @@ features! {
     LiveTickets = 16, "LIVE and memberships in tickets";
     PageTimes = 16, "the limit on the event times that pages write";
     Inlets = 16, "inlets";
+    HeldUpgrades = 16, "upgrades that wait for the operator";
     Rebuilds = 16, "rebuilds of persistent queries";
     OmittedKeys = 16, "the keys of the records that a result lacks";
 }
@@ -144,7 +145,8 @@ pub struct Needs(Option<Feature>);
 /// A node does not know a feature of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error(
-    "node {node} runs an older version, which does not know {}; upgrade all nodes first",
+    "node {node} runs an older version, which does not know {}; upgrade all nodes first (with --hold-upgrade, a node counts \
+     as older until `levada cluster finalize`)",
     .feature.map_or("this feature", Feature::wording)
 )]
 #[serde(transparent)]
@@ -213,7 +215,8 @@ mod tests {
     #[test]
     fn the_error_names_its_feature_and_is_sent_as_only_its_node() {
         let error = OlderNode { node: NodeId(2), feature: Some(Feature::Views) };
-        let text = "node 2 runs an older version, which does not know views; upgrade all nodes first";
+        let text = "node 2 runs an older version, which does not know views; upgrade all nodes first (with --hold-upgrade, \
+                    a node counts as older until `levada cluster finalize`)";
         assert_eq!(error.to_string(), text);
         assert_eq!(serde_json::to_string(&error).expect("JSON"), "2");
         let received: OlderNode = serde_json::from_str("2").expect("a node");

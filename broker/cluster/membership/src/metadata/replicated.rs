@@ -103,7 +103,8 @@ impl ReplicatedMetadata {
             }
             // A node that was removed must still pass its vote on.
             if image.nodes.is_member(node) {
-                is_registered = image.apply(&self.registration(node, kept))? == Applied::Done;
+                let registration = self.registration(image, node, kept);
+                is_registered = image.apply(&registration)? == Applied::Done;
             }
             if let Some(command) = next_command(image, node) {
                 image.apply(&command)?;
@@ -174,7 +175,12 @@ impl ReplicatedMetadata {
     /// Registers the newest incarnation, which is stored. If the cluster rejects it, the node has a failure.
     pub(crate) async fn register(&self, kept: bool) -> Result<(), MetadataError> {
         let node = self.node();
-        let refusal = match self.propose(self.registration(node, kept)).await {
+        let options = &self.host.options;
+        if options.hold_upgrade {
+            // A new node does not know the level of the cluster yet.
+            self.quorum.catch_up().await.map_err(|error| explain(&self.host, &self.quorum, error))?;
+        }
+        let refusal = match self.propose(self.registration(&self.image(), node, kept)).await {
             Ok(Change { applied: Applied::OldCopy, .. }) => NodeRefusal::LateRegistration(node).into(),
             Err(MetadataError::Refused(refusal)) => refusal,
             other => return other.map(drop),
@@ -183,6 +189,10 @@ impl ReplicatedMetadata {
             Refusal::Node(NodeRefusal::LateRegistration(_)) => NodeFailure::OldCopy(node),
             // The others may need its vote to remove it from the quorum. They report the removal after that.
             Refusal::Node(NodeRefusal::Removed(_)) => return Err(refusal.into()),
+            // The upgrade was finalized meanwhile. The next attempt has the new level.
+            Refusal::Node(NodeRefusal::OldVersion { needed, .. }) if *needed <= options.feature_level => {
+                return Err(refusal.into());
+            }
             other => NodeFailure::Rejected(other.to_string()),
         });
         Err(refusal.into())
@@ -194,9 +204,14 @@ impl ReplicatedMetadata {
         self.propose(Command::EndNode { node: self.node(), incarnation: self.incarnation() }).await.map(drop)
     }
 
-    fn registration(&self, node: NodeId, kept: bool) -> Command {
+    fn registration(&self, image: &Image, node: NodeId, kept: bool) -> Command {
         let (incarnation, id) = self.host.identity.lock().history.newest();
-        Command::RegisterNode(Registration { node, incarnation, id, details: self.host.options.details(), kept })
+        let mut details = self.host.options.details();
+        let of_cluster = image.nodes.feature_level();
+        if self.host.options.hold_upgrade && of_cluster.number() < details.feature_level.number() {
+            details.feature_level = of_cluster;
+        }
+        Command::RegisterNode(Registration { node, incarnation, id, details, kept })
     }
 
     fn submit(

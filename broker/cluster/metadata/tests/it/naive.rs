@@ -165,6 +165,7 @@ impl Naive {
                 self.nodes.add(*directory, details)
             }
             Command::RegisterNode(registration) => self.nodes.register(registration),
+            Command::RaiseLevel { level, nodes } => self.nodes.raise(*level, nodes),
             Command::SetListeners { node, kafka } => self.nodes.set_listeners(*node, kafka),
             Command::EndNode { node, incarnation } => self.nodes.end(*node, *incarnation),
             Command::DrainNode { node, draining } => self.nodes.drain(*node, *draining),

@@ -1,12 +1,13 @@
 //! The cluster: describe it, drain and remove nodes, reassign partitions, rebalance, elect leaders. These calls also reach
 //! internal topics.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use levada_engine_errors::{AdminError, ClusterError};
-use levada_membership::MetadataError;
+use levada_membership::{MetadataError, NotInSync};
 use levada_metadata::{Applied, Command, Image, NodeRefusal, RebalanceChange, RebalancePlan, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName, limits};
 use levada_partition::FenceError;
@@ -14,7 +15,7 @@ use levada_replication::{ReplicaChange, RowChange};
 use levada_threads::boxed;
 
 use crate::cluster::{
-    ClusterDescription, Election, ElectionOutcome, PartitionReplicas, RebalanceDescription, rebalance,
+    ClusterDescription, Election, ElectionOutcome, PartitionReplicas, RebalanceDescription, rebalance, upgrade,
 };
 use crate::engine::Engine;
 
@@ -41,6 +42,38 @@ impl Engine {
     #[must_use]
     pub fn no_quorum(&self) -> ClusterError {
         self.parts.context.metadata.no_quorum()
+    }
+
+    /// Checks that this [ready](Self::ready) node has caught up since its start, so that another node may stop.
+    ///
+    /// # Errors
+    /// With what it waits for.
+    pub fn check_in_sync(&self) -> Result<(), NotInSync> {
+        self.parts.membership.check_in_sync()
+    }
+
+    /// The feature levels of the programs that respond. Empty unless this node's program is ahead of the cluster.
+    #[boxed]
+    pub async fn program_levels(&self) -> BTreeMap<NodeId, u32> {
+        let context = &self.parts.context;
+        if self.image().nodes.feature_level().number() >= context.cluster.feature_level {
+            return BTreeMap::new();
+        }
+        upgrade::program_levels(context).await
+    }
+
+    /// Gives the cluster the feature level of its programs, if the nodes hold an upgrade. No node can go back afterwards.
+    ///
+    /// # Errors
+    /// While a node is down, or runs an older program than another one.
+    #[boxed]
+    pub async fn finalize_upgrade(&self, who: &Principal) -> Result<(), AdminError> {
+        self.begin_admin(who).await?;
+        // A command skips the nodes that have restarted meanwhile.
+        while let Some(command) = upgrade::raise_command(&self.parts.context).await? {
+            self.propose_admin(who, command).await?;
+        }
+        Ok(())
     }
 
     /// Begins or stops moving leaderships and replicas away from a node. A replica stays if no other node can take it.

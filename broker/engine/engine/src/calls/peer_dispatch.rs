@@ -14,6 +14,7 @@ use levada_topic_catalog::{PartitionCalls, WatchMarks};
 use super::access::IsLoginOff;
 use crate::background::compaction::{CompactReplicas, CompactionStates};
 use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTail, UploadTo};
+use crate::cluster::upgrade::ReadProgramLevel;
 use crate::cluster::{Heartbeat, Ping, ReplicaSizes, ReportDisk};
 use crate::engine::Engine;
 use crate::services::service::BackupStep;
@@ -80,6 +81,9 @@ impl Engine {
             }
             LeaderEpochs::NAME => {
                 peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await
+            }
+            ReadProgramLevel::NAME => {
+                peers.serve(message, |ReadProgramLevel| async { parts.context.cluster.feature_level }).await
             }
             ReplicaSizes::NAME => {
                 peers.serve(message, |call: ReplicaSizes| async move { call.answer(&parts.context) }).await

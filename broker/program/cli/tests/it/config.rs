@@ -54,6 +54,7 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("join", "a.example:1,b.example:2", "c.example:3"),
     ("voters", "5", "5"),
     ("auto-rebalance", "true", "true"),
+    ("hold-upgrade", "true", "true"),
     ("node-timeout-ms", "1", "2"),
     ("replica-lag-ms", "1", "2"),
     ("replace-dead-node-ms", "1", "2"),
@@ -150,7 +151,9 @@ fn the_help_has_the_right_defaults() {
         let expected = match value {
             Value::Array(_) => continue,
             Value::Boolean(_) if name == "demo" => continue,
-            Value::Boolean(value) if name == "modules" || name == "auto-rebalance" => value.to_string(),
+            Value::Boolean(value) if matches!(&*name, "modules" | "auto-rebalance" | "hold-upgrade") => {
+                value.to_string()
+            }
             Value::Boolean(_) => "true on loopback, else false".to_owned(),
             Value::Integer(_) if name == "max-connections" => "as many as memory and open files allow".to_owned(),
             Value::Integer(_) if name == "streams-memory-bytes" => "a quarter of the node's memory".to_owned(),

@@ -34,6 +34,7 @@ impl From<AdminError> for ProblemResponse {
             }
             AdminError::NodeNeeded(_) => Problem::new(ErrorCode::NodeInUse, detail),
             AdminError::RebalanceBlocked(_) => Problem::new(ErrorCode::RebalanceBlocked, detail),
+            AdminError::NotUpgraded { .. } => Problem::new(ErrorCode::UpgradePending, detail),
             AdminError::Fenced(error) => fenced(&error, detail),
         })
     }

@@ -7,10 +7,10 @@ mod replicas;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::header;
-use levada_api::{HealthReport, HealthStatus};
+use levada_api::{ErrorCode, HealthReport, HealthStatus, Problem};
 
 use crate::openapi::{ApiRouter, operation};
-use crate::request::NoParams;
+use crate::request::{NoParams, Params};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller};
 
@@ -37,12 +37,19 @@ async fn alive(_: NoParams) -> Result<Json<HealthReport>, ProblemResponse> {
 
 /// Check that the broker has recovered and accepts reads and writes
 #[utoipa::path(get, path = "/readyz", operation_id = "check_ready", tag = "Cluster",
+    params(("in_sync" = Option<bool>, Query,
+        description = "Also fail with `starting` until the node has caught up once since its start, so that another node may stop")),
     responses(
         (status = 200, description = "The broker accepts reads and writes", body = HealthReport),
         (status = 503, description = "`starting`, `log-fenced` with the reason, or `shutting-down`"),
     ))]
-async fn ready(State(state): State<AppState>, _: NoParams) -> Result<Json<HealthReport>, ProblemResponse> {
+async fn ready(State(state): State<AppState>, mut params: Params) -> Result<Json<HealthReport>, ProblemResponse> {
+    let in_sync = params.flag("in_sync")?;
+    params.finish()?;
     state.ready()?;
+    if in_sync {
+        state.engine()?.check_in_sync().map_err(|reason| Problem::new(ErrorCode::Starting, reason.to_string()))?;
+    }
     Ok(Json(HealthReport { status: HealthStatus::Ready }))
 }
 

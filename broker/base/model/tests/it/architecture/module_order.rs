@@ -122,7 +122,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/cluster/membership/src",
         parent: &[],
-        modules: &["error", "options", "metadata", "membership"],
+        modules: &["catch_up", "error", "options", "metadata", "membership"],
     },
     Order {
         folder: "broker/services/processors/src",

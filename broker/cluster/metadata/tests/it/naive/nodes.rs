@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_metadata::{Image, PartitionImage, Registration};
-use levada_model::{DirectoryId, Incarnation, NodeId, RegistrationId};
+use levada_model::{DirectoryId, FeatureLevel, Incarnation, NodeId, RegistrationId};
 use levada_replication::{Membership, NodeDetails};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +59,15 @@ impl NaiveNodes {
                 node.registrations.push(registration.id);
                 node.details = registration.details.clone();
                 node.is_live = true;
+            }
+        }
+        true
+    }
+
+    pub(super) fn raise(&mut self, level: FeatureLevel, runs: &[(NodeId, Incarnation)]) -> bool {
+        for (id, incarnation) in runs {
+            if let Some(node) = self.member_mut(*id).filter(|node| node.registrations.len() as u64 == incarnation.0) {
+                node.details.feature_level = FeatureLevel::new(level.number().max(node.details.feature_level.number()));
             }
         }
         true

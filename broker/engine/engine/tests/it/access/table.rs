@@ -24,7 +24,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "only the program that owns the engine calls it",
         "new open open_with open_with_all open_with_faults recover dry_run_recovery ready waiting_for failed hand_over close \
-         logs_dir run_maintenance run_compaction run_uploads",
+         check_in_sync logs_dir run_maintenance run_compaction run_uploads",
     ),
     (
         "only the queries call it, and their tests have its permissions",
@@ -52,7 +52,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "all clients share one result, and the interface checks each of them",
         "describe_cluster stats replication_stats module_usage activity group_activity group_lags processor_lags disk \
-         disk_of sync_stats topic_stats queue_stats module_counters",
+         disk_of program_levels sync_stats topic_stats queue_stats module_counters",
     ),
     ("it only ends the locks that a checked call has got, by their random id", "expire_locks expire_locks_later"),
 ];

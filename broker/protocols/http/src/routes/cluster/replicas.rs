@@ -32,6 +32,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(remove))
         .route(operation!(reassign))
         .route(operation!(elect))
+        .route(operation!(finalize))
 }
 
 /// Describe the cluster
@@ -48,6 +49,7 @@ async fn describe(
     engine.authorize(&who, Operation::Describe, Resource::Cluster)?;
     let confirmed = timeout(CONFIRM_TIMEOUT, engine.confirm_metadata()).await;
     let warning = confirmed.unwrap_or_else(|_| Err(engine.no_quorum())).err().map(|error| error.to_string());
+    let programs = if warning.is_none() { engine.program_levels().await } else { BTreeMap::new() };
     let cluster = engine.describe_cluster();
     let PartitionHealth { counts, out_of_sync } = PartitionHealth::of(&cluster);
     Ok(Json(Cluster {
@@ -59,7 +61,7 @@ async fn describe(
         controller: cluster.controller.filter(|_| warning.is_none()).map(|node| node.0),
         warning,
         secured: engine.is_cluster_secured(),
-        nodes: nodes(&engine, &cluster),
+        nodes: nodes(&engine, &cluster, &programs),
         partitions: counts,
         out_of_sync: out_of_sync.iter().map(partition).collect(),
         rebalancing: cluster.is_rebalancing(),
@@ -171,6 +173,21 @@ async fn elect(
     Ok(Json(ChangedPartitions { partitions: elected.map(|(replicas, _)| partition(replicas)).collect() }))
 }
 
+/// Finalize an upgrade
+///
+/// Nodes with `--hold-upgrade` keep the feature level of the cluster until this call. Afterwards no node can return to the older
+/// version. While a node is down or not upgraded, the call fails with `upgrade-pending`.
+#[utoipa::path(post, path = "/v1/cluster/finalize", operation_id = "finish_upgrade", tag = "Cluster",
+    responses((status = 204, description = "The cluster has the feature level of its programs")))]
+async fn finalize(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.finalize_upgrade(&who).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 fn topic(name: &str) -> Result<TopicName, Problem> {
     TopicName::new(name).map_err(|error| topic_name(&error).at("/topic", error.to_string()))
 }
@@ -179,7 +196,7 @@ fn disk(report: DiskReport) -> NodeDisk {
     NodeDisk { free_bytes: report.free_bytes, total_bytes: report.total_bytes, state: report.state }
 }
 
-fn nodes(engine: &Engine, cluster: &ClusterDescription) -> Vec<Node> {
+fn nodes(engine: &Engine, cluster: &ClusterDescription, programs: &BTreeMap<NodeId, u32>) -> Vec<Node> {
     let mut loads = BTreeMap::<NodeId, (u64, u64)>::new();
     for partition in cluster.partitions() {
         for node in &partition.row.replicas {
@@ -190,6 +207,7 @@ fn nodes(engine: &Engine, cluster: &ClusterDescription) -> Vec<Node> {
     }
     let nodes = cluster.nodes.iter().map(|node| {
         let (leaders, replicas) = loads.get(&node.id).copied().unwrap_or_default();
+        let level = node.details.feature_level.number();
         Node {
             id: node.id.0,
             address: node.details.address.clone(),
@@ -197,7 +215,8 @@ fn nodes(engine: &Engine, cluster: &ClusterDescription) -> Vec<Node> {
             alive: node.is_live,
             draining: node.is_draining,
             voter: node.is_voter,
-            feature_level: Some(node.details.feature_level.number()),
+            feature_level: Some(level),
+            pending_level: programs.get(&node.id).copied().filter(|program| *program > level),
             leaders,
             replicas,
             disk: engine.disk_of(node.id).filter(|_| node.is_live).map(disk),

@@ -56,6 +56,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v1/samples", SEES_CLUSTER, Status(200)),
     ("GET /v1/queries", SEES_CLUSTER, Status(200)),
     ("GET /v1/readers", SEES_CLUSTER, Status(200)),
+    ("POST /v1/cluster/finalize", MANAGES, Status(204)),
     ("POST /v1/cluster/secure", MANAGES, Status(204)),
     ("POST /v1/cluster/invitations", MANAGES, Status(201)),
     ("POST /v1/cluster/elect {}", MANAGES, Status(200)),

@@ -71,6 +71,7 @@ async fn operations(broker: &Secured) {
         broker.get(&format!("/v1/{path}")).await.expect(200);
     }
     broker.send(broker.request(Method::POST, "/v1/login-codes")).await.expect(200);
+    broker.send(broker.request(Method::POST, "/v1/cluster/finalize")).await.expect(204);
     broker.send(broker.request(Method::POST, "/v1/cluster/secure")).await.expect(204);
     broker.send(broker.request(Method::POST, "/v1/cluster/invitations")).await.expect(201);
     broker.delete("/v1/session").await.expect(204);

@@ -11,6 +11,8 @@ use crate::harness::Harness;
 pub(crate) async fn run(harness: &Harness) {
     assert_eq!(harness.get("/healthz").await.expect(200).json(), json!({ "status": "alive" }));
     assert_eq!(harness.get("/readyz").await.expect(200).json(), json!({ "status": "ready" }));
+    harness.get("/readyz?in_sync=true").await.expect(200);
+    harness.get("/readyz?in_sync=soon").await.expect(400);
     let cluster = harness.get("/v1/cluster").await.expect(200).json();
     assert_eq!(cluster["nodes"][0]["address"], harness.authority());
     assert_eq!(cluster["controller"], cluster["nodes"][0]["id"]);

@@ -319,6 +319,7 @@ fn cluster() -> Vec<Row> {
         "alter cluster" => w.plan_rebalance(who).await;
         "alter cluster" => w.begin_rebalance(who, None).await;
         "alter cluster" => w.cancel_rebalance(who).await;
+        "alter cluster" => w.finalize_upgrade(who).await;
         "alter cluster" => fails_with(w.drain_node(who, NodeId(9), true).await, "NoNode");
         "alter cluster" => fails_with(w.remove_node(who, NodeId(9)).await, "NoNode");
         "alter cluster" => fails_with(w.secure_cluster(who).await, "Refused");
