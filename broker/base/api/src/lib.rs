@@ -40,6 +40,7 @@ mod store;
 pub mod strict;
 mod ticket;
 mod time;
+mod topic_summary;
 mod topics;
 mod traffic;
 mod transactions;
@@ -126,6 +127,7 @@ pub use store::{
 };
 pub use ticket::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, NamedQuery, TicketWarning};
 pub use time::{read_time, timestamp_note};
+pub use topic_summary::{TopicSummary, TopicTotals};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,
     PartitionState, PartitionerFallbacks, RejectedWrites, Topic, TopicList, TruncateBefore, TruncateTopic,

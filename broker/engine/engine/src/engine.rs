@@ -52,6 +52,8 @@ pub struct EngineOptions {
     pub auto_create_topics: bool,
     /// The partitions of a topic that a produce creates, or that a Kafka client creates without a number.
     pub num_partitions: u32,
+    /// The `retention.ms` of a new topic that names none, and of a topic that resets it; none for the built-in default.
+    pub default_retention_ms: Option<i64>,
     /// The longest time-out that a producer may choose for its transactions.
     pub transaction_timeout_max: Duration,
     /// How long a partition remembers a producer after its last append.
@@ -95,6 +97,7 @@ impl EngineOptions {
             access: AccessOptions::default(),
             auto_create_topics: false,
             num_partitions: 1,
+            default_retention_ms: None,
             transaction_timeout_max: Duration::from_mins(15),
             producer_expiration: Duration::from_secs(60),
             maintenance_interval: Duration::from_secs(60),

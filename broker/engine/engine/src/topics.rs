@@ -29,7 +29,7 @@ mod switch;
 mod truncate;
 mod types;
 
-pub(crate) use describe::{PlacedByKafka, describe, describe_tier, inspect, try_catch_up};
+pub(crate) use describe::{PlacedByKafka, describe, describe_tier, inspect, inspect_partitions, try_catch_up};
 pub(crate) use directories::{remove as remove_directory, remove_old_aside, restoring_dir};
 pub(crate) use full_disk::Reserve;
 pub(crate) use reconcile::Reconciler;
@@ -209,7 +209,7 @@ impl TopicChanges {
         assignments: Vec<Vec<NodeId>>,
     ) -> Result<Arc<Topic>, TopicError> {
         let CreateTopic { name, partitions, config: mut set } = new;
-        self.context.add_default_tier(&name, &mut set);
+        self.context.add_default_settings(&name, &mut set);
         let config = self.context.check_settings(None, &set)?;
         let id = TopicId(random_id());
         let follows_confluent = !name.is_internal() && self.context.metadata.image().new_topics_follow_confluent();
@@ -258,8 +258,11 @@ impl TopicChanges {
         self: &Arc<Self>,
         who: &Principal,
         name: &TopicName,
-        change: AlterTopic,
+        mut change: AlterTopic,
     ) -> Result<Arc<Topic>, TopicError> {
+        if let Some(reset @ None) = change.config.get_mut(TopicConfig::RETENTION) {
+            *reset = self.context.default_retention_ms.map(Value::from);
+        }
         self.context.catch_up().await?;
         let turn = self.switch_turn(name, &change).await;
         let changes = self.clone();
@@ -312,7 +315,7 @@ impl TopicChanges {
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.context.catch_up().await?;
         let CreateTopic { name, partitions, mut config } = new;
-        self.context.add_default_tier(&name, &mut config);
+        self.context.add_default_settings(&name, &mut config);
         self.context.modules.check_topic_settings(who, &self.context.check_settings(None, &config)?).await?;
         self.check_command(&Command::CreateTopic {
             name,

@@ -62,6 +62,8 @@ pub struct ContextParts {
     pub access: Arc<Access>,
     /// The quotas for the sizes of topics.
     pub storage_quotas: StorageQuotas,
+    /// The `retention.ms` of a new topic that names none, and of a topic that resets it; none for the built-in default.
+    pub default_retention_ms: Option<i64>,
     /// The free space of all nodes.
     pub disks: Disks,
     /// The source of producer ids.

@@ -16,9 +16,16 @@ use crate::context::Context;
 const SHARE_STORE: &str = "start all nodes with the same --store-url";
 
 impl Context {
-    /// With `--store-url`, the settings of a new user topic turn the tier on, unless they say otherwise.
-    pub fn add_default_tier(&self, name: &TopicName, set: &mut BTreeMap<String, Value>) {
-        if self.has_store_url() && !name.is_internal() && self.metadata.image().nodes.has(Feature::ObjectStore) {
+    /// Adds what `--retention-ms` and `--store-url` choose to the settings of a new user topic, unless they say otherwise. The
+    /// topic stores these values, so that a node with other flags never deletes its records.
+    pub fn add_default_settings(&self, name: &TopicName, set: &mut BTreeMap<String, Value>) {
+        if name.is_internal() {
+            return;
+        }
+        if let Some(ms) = self.default_retention_ms {
+            set.entry(TopicConfig::RETENTION.to_owned()).or_insert(ms.into());
+        }
+        if self.has_store_url() && self.metadata.image().nodes.has(Feature::ObjectStore) {
             set.entry(TierConfig::ENABLE.to_owned()).or_insert(true.into());
         }
     }

@@ -184,6 +184,10 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_NUM_PARTITIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     num_partitions: Option<u32>,
+    /// The `retention.ms` of new topics that name none; -1 is for ever (`log.retention.ms`). [default: 1209600000]
+    #[arg(long, env = "LEVADA_RETENTION_MS", value_name = "MS", allow_negative_numbers = true)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retention_ms: Option<i64>,
     /// Longest time-out that a producer may choose for its transactions, in milliseconds; at most a day
     /// (`transaction.max.timeout.ms`). [default: 900000]
     #[arg(long, env = "LEVADA_TRANSACTION_MAX_TIMEOUT_MS", value_name = "MS")]
@@ -433,6 +437,7 @@ pub(crate) struct ServeConfig {
     /// None until the listen address is known, which decides the default.
     pub(crate) auto_create_topics: Option<bool>,
     pub(crate) num_partitions: u32,
+    pub(crate) retention_ms: i64,
     pub(crate) transaction_max_timeout_ms: u64,
     pub(crate) producer_id_expiration_ms: u64,
     pub(crate) maintenance_interval_ms: u64,
@@ -528,6 +533,7 @@ impl Default for ServeConfig {
             write_timeout_ms: ms(server.write_timeout),
             auto_create_topics: engine.auto_create_topics,
             num_partitions: engine.num_partitions,
+            retention_ms: engine.default_retention_ms.unwrap_or(levada_model::TopicConfig::RETENTION_MS_DEFAULT),
             transaction_max_timeout_ms: ms(engine.transaction_timeout_max),
             producer_id_expiration_ms: ms(engine.producer_expiration),
             maintenance_interval_ms: ms(engine.maintenance_interval),

@@ -199,6 +199,8 @@ impl ServeConfig {
             engine: EngineSettings {
                 auto_create_topics: self.auto_create_topics,
                 num_partitions: self.num_partitions,
+                default_retention_ms: Some(self.retention_ms)
+                    .filter(|ms| *ms != levada_model::TopicConfig::RETENTION_MS_DEFAULT),
                 transaction_timeout_max: Duration::from_millis(self.transaction_max_timeout_ms),
                 producer_expiration: Duration::from_millis(self.producer_id_expiration_ms),
                 maintenance_interval: Duration::from_millis(self.maintenance_interval_ms),

@@ -325,6 +325,7 @@ fn engine_options(
         access,
         auto_create_topics: options.creates_topics(),
         num_partitions: settings.num_partitions,
+        default_retention_ms: settings.default_retention_ms,
         transaction_timeout_max: settings.transaction_timeout_max,
         producer_expiration: settings.producer_expiration,
         maintenance_interval: settings.maintenance_interval,

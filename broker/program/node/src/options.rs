@@ -6,7 +6,9 @@ use std::time::Duration;
 use levada_engine::{GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
 use levada_http::{OptionError, ServerOptions};
 use levada_kafka::KafkaOptions;
-use levada_model::limits::{COMPACTION_MEMORY_BYTES, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS};
+use levada_model::limits::{
+    COMPACTION_MEMORY_BYTES, JSON_INTEGER_MAX, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS,
+};
 use levada_webhooks::{AllowEntry, AllowedAddresses};
 
 use crate::cluster_settings::ClusterSettings;
@@ -73,6 +75,8 @@ pub struct EngineSettings {
     pub auto_create_topics: Option<bool>,
     /// The partitions of a topic that a produce creates, or that a Kafka client creates without a number.
     pub num_partitions: u32,
+    /// The `retention.ms` of a new topic that names none, and of a topic that resets it; none for the built-in default.
+    pub default_retention_ms: Option<i64>,
     /// The longest time-out that a producer may choose for its transactions.
     pub transaction_timeout_max: Duration,
     /// How long a partition remembers a producer after its last append.
@@ -120,6 +124,7 @@ impl Default for EngineSettings {
         Self {
             auto_create_topics: None,
             num_partitions: 1,
+            default_retention_ms: None,
             transaction_timeout_max: Duration::from_millis(*TRANSACTION_TIMEOUT_MS.end()),
             producer_expiration: Duration::from_millis(PRODUCER_EXPIRATION_MS.unsigned_abs()),
             maintenance_interval: Duration::from_secs(30),
@@ -207,6 +212,13 @@ impl EngineSettings {
         let memory_bytes = self.compaction_memory_bytes;
         let delay = self.group_initial_rebalance_delay;
         OptionError::check_number("--num-partitions", self.num_partitions as usize, 1..=PARTITIONS_MAX as usize)?;
+        if let Some(ms) = self.default_retention_ms.filter(|ms| !(-1..=JSON_INTEGER_MAX.cast_signed()).contains(ms)) {
+            return Err(OptionError::new(
+                "--retention-ms",
+                ms,
+                "expected -1 (for ever) or a number from 0 to 2^53 - 1",
+            ));
+        }
         let timeouts = Duration::from_millis(*TRANSACTION_TIMEOUT_MS.start())
             ..=Duration::from_millis(TRANSACTION_TIMEOUT_MS_CEILING);
         OptionError::check_time_in("--transaction-max-timeout-ms", self.transaction_timeout_max, timeouts)?;
@@ -297,7 +309,12 @@ mod tests {
 
     #[test]
     fn each_number_or_time_beyond_its_limits_is_rejected_by_name() {
-        let rejected: [(&str, Change, Change); 11] = [
+        let rejected: [(&str, Change, Change); 12] = [
+            (
+                "--retention-ms",
+                |o| o.engine.default_retention_ms = Some(-2),
+                |o| o.engine.default_retention_ms = Some(1 << 53),
+            ),
             ("--num-partitions", |o| o.engine.num_partitions = 0, |o| o.engine.num_partitions = PARTITIONS_MAX + 1),
             (
                 "--transaction-max-timeout-ms",

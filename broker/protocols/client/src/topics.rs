@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use levada_api::{
-    AlterTopic, CompactedTopic, CreateTopic, Redrive, RedriveReport, Topic, TopicList, TruncateBefore, TruncateTopic,
-    TruncatedTopic,
+    AlterTopic, CompactedTopic, CreateTopic, Redrive, RedriveReport, Topic, TopicList, TopicSettingList,
+    TruncateBefore, TruncateTopic, TruncatedTopic,
 };
 use reqwest::header::{ETAG, IF_MATCH};
 use reqwest::{Method, StatusCode};
@@ -32,6 +32,11 @@ impl Client {
     /// All topics in the order of their names.
     pub async fn topics(&self) -> Result<Vec<Topic>, ClientError> {
         self.pages(&["v1", "topics"], |page: TopicList| (page.topics, page.next_cursor)).await
+    }
+
+    /// The settings that topics have, with the broker's defaults.
+    pub async fn topic_settings(&self) -> Result<TopicSettingList, ClientError> {
+        self.send_for_json(self.request(Method::GET, &["v1", "topic-settings"])?).await
     }
 
     /// One topic.

@@ -182,7 +182,6 @@ pub struct ConfigKey {
     check: fn(&Value) -> bool,
 }
 
-const WEEKS_2_MS: i64 = 14 * 24 * 60 * 60 * 1000;
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 const HOUR_MS: i64 = 60 * 60 * 1000;
@@ -393,7 +392,7 @@ static KEYS: [ConfigKey; 34] = [
         name: "retention.ms",
         rule: "-1 (for ever) or an integer from 0 to 2^53 - 1",
         effect: "a segment is deleted when its last append is older than this, and its largest timestamp is also older, or in the future",
-        default: || json!(WEEKS_2_MS),
+        default: || json!(TopicConfig::RETENTION_MS_DEFAULT),
         check: |v| integer_in(v, -1, JSON_MAX),
     },
     ConfigKey {
@@ -522,6 +521,11 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
+    /// The setting whose default an operator can choose.
+    pub const RETENTION: &str = "retention.ms";
+    /// Its value in a topic that does not store one.
+    pub const RETENTION_MS_DEFAULT: i64 = 2 * WEEK_MS;
+
     /// The values in use if `set` is set and all other settings have their defaults.
     ///
     /// # Errors
@@ -637,7 +641,7 @@ mod tests {
     #[test]
     fn the_defaults_keep_two_weeks_and_sync() {
         let config = TopicConfig::default();
-        assert_eq!(config.retention_ms, Some(WEEKS_2_MS));
+        assert_eq!(config.retention_ms, Some(TopicConfig::RETENTION_MS_DEFAULT));
         assert_eq!(config.durability, Durability::Fsync);
         assert_eq!(config.max_message_bytes, 1 << 20);
     }

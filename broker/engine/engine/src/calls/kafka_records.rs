@@ -52,7 +52,7 @@ impl Engine {
         query: OffsetQuery,
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, KafkaReadError> {
-        self.authorize(who, Operation::Read, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
+        self.authorize(who, Operation::Describe, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
         Ok(LeaderPartition::find(&self.parts.context, address)?.find_offset(who, query, isolation).await?)
     }
 
@@ -64,7 +64,7 @@ impl Engine {
         address: &PartitionAddress,
         epoch: LeaderEpoch,
     ) -> Result<Option<(LeaderEpoch, Offset)>, KafkaReadError> {
-        self.authorize(who, Operation::Read, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
+        self.authorize(who, Operation::Describe, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
         Ok(LeaderPartition::find(&self.parts.context, address)?.end_of_epoch(epoch).await?)
     }
 }

@@ -194,7 +194,7 @@ impl Engine {
         topic: &TopicName,
         time: Timestamp,
     ) -> Result<Vec<TimeOffset>, FetchError> {
-        self.authorize(who, Operation::Read, Resource::Topic(topic))?;
+        self.authorize(who, Operation::Describe, Resource::Topic(topic))?;
         self.parts.context.read_topic(topic, |topic| async move { offsets_for_time(who, &topic, time).await }).await
     }
 

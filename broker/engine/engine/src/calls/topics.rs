@@ -15,7 +15,10 @@ use serde_json::Value;
 
 use crate::background::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
-use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Truncated, describe, inspect, try_catch_up};
+use crate::topics::{
+    AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated, describe, inspect,
+    inspect_partitions, try_catch_up,
+};
 
 impl Engine {
     /// Creates a topic, durably.
@@ -74,6 +77,12 @@ impl Engine {
         self.parts.writer.num_partitions
     }
 
+    /// The `retention.ms` that the operator has chosen for new topics.
+    #[must_use]
+    pub fn default_retention_ms(&self) -> Option<i64> {
+        self.parts.context.default_retention_ms
+    }
+
     /// At most `limit` topics whose names come after `after`, including internal ones, without those that `who` may not
     /// see. It asks no other node, as [`describe_topic`](Self::describe_topic).
     pub fn list_topics(
@@ -94,6 +103,20 @@ impl Engine {
         let (topics, next_after) = self.page_of_topics(who, after, limit);
         let topics = join_all(topics.into_iter().map(|topic| inspect(&self.parts.context, topic)));
         TopicPage { topics: topics.await, next_after }
+    }
+
+    /// Only the partitions of [`inspect_topics`](Self::inspect_topics), for all wanted topics. They cost much less than the settings.
+    #[boxed]
+    pub async fn inspect_partitions(
+        &self,
+        who: &Principal,
+        is_wanted: &(dyn Fn(&TopicName) -> bool + Sync),
+    ) -> BTreeMap<TopicName, Vec<PartitionDescription>> {
+        try_catch_up(&self.parts.context).await;
+        let (mut topics, _) = self.page_of_topics(who, None, usize::MAX);
+        topics.retain(|topic| is_wanted(topic.name()));
+        let partitions = join_all(topics.iter().map(|topic| inspect_partitions(&self.parts.context, topic))).await;
+        topics.iter().map(|topic| topic.name().clone()).zip(partitions).collect()
     }
 
     fn page_of_topics(

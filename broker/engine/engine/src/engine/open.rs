@@ -220,6 +220,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
     Context::new(ContextParts {
         data_dir: options.data_dir.clone(),
         storage_quotas: StorageQuotas::new(metadata.clone(), catalog.clone()),
+        default_retention_ms: options.default_retention_ms,
         disks: Disks::new(metadata.clone(), options.watermarks),
         catalog,
         directory,

@@ -9,7 +9,7 @@ use levada_metadata::Image;
 use levada_model::{Feature, TopicId};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_peers::PeerCall;
-use levada_topic_catalog::{PartitionHandle, Topic};
+use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -45,16 +45,14 @@ impl PlacedByKafka {
 /// A topic as this node knows it. The marks of partitions that other nodes lead can be old.
 pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
     let state = topic.state();
-    let image = context.metadata.image();
     let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks().seen();
-    let partitions = state.partitions().map(|it| describe_partition(it, &image, state.active_count));
     TopicDescription {
         name: topic.name().clone(),
         id: topic.id(),
         internal: topic.name().is_internal(),
         version: state.image.version,
         partition_count: state.active_count,
-        partitions: partitions.collect(),
+        partitions: describe_partitions(context, &state),
         config: state.image.config.clone(),
         effective_config: state.image.effective_config(),
         partitioner_fallbacks,
@@ -63,22 +61,29 @@ pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
     }
 }
 
-/// A topic with the marks of its leaders. A partition is unavailable if neither its leader nor this node has marks of it.
+/// A topic with the marks of its leaders.
 pub(crate) async fn inspect(context: &Context, topic: Arc<Topic>) -> TopicDescription {
+    let (partitions, placed_by_kafka) =
+        join(inspect_partitions(context, &topic), PlacedByKafka::ask_others(context, &topic)).await;
+    let own = describe(context, &topic);
+    TopicDescription { partitions, placed_by_kafka: own.placed_by_kafka + placed_by_kafka, ..own }
+}
+
+/// The partitions with the marks of their leaders. A partition is unavailable if neither its leader nor this node has marks of it.
+pub(crate) async fn inspect_partitions(context: &Context, topic: &Topic) -> Vec<PartitionDescription> {
     let stale: Vec<_> = topic.state().partitions().filter(|partition| !partition.is_fresh()).cloned().collect();
-    let refreshed = join_all(stale.into_iter().map(|partition| async { (partition.try_refresh().await, partition) }));
-    let (refreshed, placed_by_kafka) = join(refreshed, PlacedByKafka::ask_others(context, &topic)).await;
-    let mut description = describe(context, &topic);
-    description.placed_by_kafka += placed_by_kafka;
+    let refreshed =
+        join_all(stale.into_iter().map(|partition| async { (partition.try_refresh().await, partition) })).await;
+    let mut partitions = describe_partitions(context, &topic.state());
     for (result, partition) in refreshed {
         if let Err(error) = result
             && !partition.row().has_committed(context.node())
-            && let Ok(at) = description.partitions.binary_search_by_key(&partition.index(), |it| it.partition)
+            && let Ok(at) = partitions.binary_search_by_key(&partition.index(), |it| it.partition)
         {
-            description.partitions[at].unavailable.get_or_insert(error.message);
+            partitions[at].unavailable.get_or_insert(error.message);
         }
     }
-    description
+    partitions
 }
 
 /// Learns the changes that were made at other nodes, if the controller answers soon.
@@ -86,6 +91,11 @@ pub(crate) async fn try_catch_up(context: &Context) {
     if !matches!(timeout(CONTROLLER_WAIT, context.catch_up()).await, Ok(Ok(()))) {
         tracing::debug!("topics are described from metadata that may be old");
     }
+}
+
+fn describe_partitions(context: &Context, state: &TopicState) -> Vec<PartitionDescription> {
+    let image = context.metadata.image();
+    state.partitions().map(|it| describe_partition(it, &image, state.active_count)).collect()
 }
 
 fn describe_partition(partition: &PartitionHandle, image: &Image, active_count: u32) -> PartitionDescription {

@@ -69,6 +69,7 @@ pub(crate) async fn apply(
         manifest: &manifest,
         topics: client.topics().await?,
         modules: client.modules().await?,
+        default_retention: topics::default_retention(client).await?,
         prune: &command.prune,
         needs_secrets: !command.check,
     };

@@ -21,6 +21,8 @@ pub(super) struct Context<'a> {
     /// Those that the broker has.
     pub(super) topics: Vec<Topic>,
     pub(super) modules: Vec<Module>,
+    /// What the broker gives a topic without `retention.ms`.
+    pub(super) default_retention: serde_json::Value,
     pub(super) prune: &'a [String],
     /// False for `--check`, which may run where the secrets are not.
     pub(super) needs_secrets: bool,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::Context as _;
 use levada_api::{AlterTopic, AssumedTopic, ChangeAction, CreateTopic, PlannedChange, SqlPlan, Topic};
 use levada_client::Client;
 use levada_model::{ConfigError, ConfigKey, TierConfig, TopicConfig};
@@ -13,7 +14,7 @@ use super::plan::{Context, Plan};
 use crate::output::plain;
 
 const POLICY: &str = "cleanup.policy";
-const RETENTION: &str = "retention.ms";
+const RETENTION: &str = TopicConfig::RETENTION;
 /// The broker can add these settings, so a file that lacks one does not reset it.
 const ADDED_BY_BROKER: [&str; 3] = [TierConfig::ENABLE, "replication.factor", "iceberg.schema"];
 /// A lower value of one of these deletes records. A negative value is no limit.
@@ -23,6 +24,11 @@ type Settings = BTreeMap<String, Value>;
 
 pub(super) fn read(manifest: &Manifest) -> anyhow::Result<BTreeMap<String, AssumedTopic>> {
     manifest.entries("topics").iter().map(|entry| Ok((entry.name.to_owned(), parse(entry)?))).collect()
+}
+
+pub(super) async fn default_retention(client: &Client) -> anyhow::Result<Value> {
+    let retention = client.topic_settings().await?.settings.into_iter().find(|setting| setting.name == RETENTION);
+    Ok(retention.context("the broker lists no default for retention.ms")?.default_value)
 }
 
 pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
@@ -42,7 +48,8 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
             });
             continue;
         };
-        let (change, alter) = compare(old, partitions, config).map_err(|error| setting_error(&entry, &error))?;
+        let (change, alter) =
+            compare(context, old, partitions, config).map_err(|error| setting_error(&entry, &error))?;
         plan.add(change, async move {
             client.alter_topic(entry.name, &alter, None).await.map(drop).map_err(|error| entry.rejection(error))
         });
@@ -52,7 +59,7 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
             // The `RETENTION` of a window is a setting of its topic.
             Some(CreateTopic { config, .. }) if config.contains_key(RETENTION) => {
                 let (change, alter) =
-                    compare(old, None, old.config.clone().into_iter().chain(config.clone()).collect())?;
+                    compare(context, old, None, old.config.clone().into_iter().chain(config.clone()).collect())?;
                 plan.add(change, async move { Ok(client.alter_topic(&old.name, &alter, None).await.map(drop)?) });
             }
             _ if context.prunes("topics", &old.name) && !context.is_used(sql, &old.name) => {
@@ -93,6 +100,7 @@ fn parse(entry: &Entry<'_>) -> anyhow::Result<AssumedTopic> {
 }
 
 fn compare(
+    context: &Context<'_>,
     old: &Topic,
     partitions: Option<u32>,
     mut config: Settings,
@@ -109,7 +117,10 @@ fn compare(
         let list = if count < old.partition_count { &mut change.losses } else { &mut change.notes };
         list.push(format!("partitions change from {} to {count}", old.partition_count));
     }
-    let effective = TopicConfig::effective(&config);
+    let mut effective = TopicConfig::effective(&config);
+    if !config.contains_key(RETENTION) {
+        effective.insert(RETENTION.to_owned(), context.default_retention.clone());
+    }
     for name in ConfigKey::all().iter().map(|key| key.name) {
         let before = old.effective_config.get(name).unwrap_or(&Value::Null);
         let after = &effective[name];

@@ -35,6 +35,7 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("write-timeout-ms", "1", "2"),
     ("auto-create-topics", "false", "false"),
     ("num-partitions", "2", "3"),
+    ("retention-ms", "5", "-1"),
     ("transaction-max-timeout-ms", "100", "3600000"),
     ("producer-id-expiration-ms", "1", "2"),
     ("maintenance-interval-ms", "1", "2"),

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod redrive;
+mod summary;
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use levada_api::{
 use levada_backup::StoreHealth;
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{
-    ConfigKey, Feature, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
+    ConfigKey, Feature, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicConfig, TopicId, TopicName,
 };
 use levada_processors::Freshness;
 use levada_tables::TableService;
@@ -36,6 +37,7 @@ pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
         .route(operation!(create))
         .route(operation!(list))
+        .route(operation!(summary::summarize))
         .route(operation!(describe))
         .route(operation!(alter))
         .route(operation!(delete))
@@ -90,12 +92,15 @@ async fn list(
 /// List the settings that topics have
 #[utoipa::path(get, path = "/v1/topic-settings", operation_id = "list_topic_settings", tag = "Topics",
     responses((status = 200, description = "All settings with their meaning, default and unit", body = TopicSettingList)))]
-async fn list_settings(_: OpenEngine, _: NoParams) -> Json<TopicSettingList> {
+async fn list_settings(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<TopicSettingList> {
     let settings = ConfigKey::all().iter().map(|key| TopicSetting {
         name: key.name.to_owned(),
         meaning: key.effect.to_owned(),
         rule: key.rule.to_owned(),
-        default_value: key.default_value(),
+        default_value: match (key.name, engine.default_retention_ms()) {
+            (TopicConfig::RETENTION, Some(ms)) => ms.into(),
+            _ => key.default_value(),
+        },
         unit: key.unit().map(str::to_owned),
     });
     Json(TopicSettingList { settings: settings.collect() })

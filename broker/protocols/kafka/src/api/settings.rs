@@ -20,6 +20,9 @@ pub(super) const ASSIGNOR: &str = "consumer.assignor";
 /// The other setting of a consumer group that can change.
 pub(super) const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 
+/// The smallest `segment.bytes` of Kafka 3.
+const KAFKA_SEGMENT_BYTES_MIN: i64 = 14;
+
 // Where a value comes from.
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER: i8 = 4;
@@ -52,7 +55,7 @@ const BROKER_NAMES: [(&str, &str); 14] = [
 ];
 
 /// The value of a topic setting. A text that does not have the setting's type stays a text, which the engine rejects with
-/// the rule. Larger integers than JSON has, such as Java's `Long.MAX_VALUE`, become the largest one.
+/// the rule.
 pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
     let text =
         text.ok_or_else(|| Failure::new(ErrorCode::INVALID_CONFIG, format!("the value of {name} is null")))?.trim();
@@ -61,14 +64,25 @@ pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
     let typed = match key.map(ConfigKey::default_value) {
         Some(Value::Bool(_)) => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
         Some(default) if default.is_f64() => text.parse::<f64>().ok().map(Value::from),
-        Some(Value::Number(_)) => {
-            text.parse::<i64>().ok().map(|number| number.min(limits::JSON_INTEGER_MAX.cast_signed()).into())
-        }
+        Some(Value::Number(_)) => text.parse::<i64>().ok().map(|number| capped(name, number).into()),
         Some(Value::Object(_)) => serde_json::from_str(text).ok(),
         _ if name == CLEANUP_POLICY => Some(text.replace(' ', "").into()),
         _ => None,
     };
     Ok(typed.unwrap_or_else(|| text.into()))
+}
+
+/// The nearest value here for a number that Kafka accepts. MirrorMaker stops the copy of all topics if one setting is rejected.
+fn capped(name: &str, number: i64) -> i64 {
+    match name {
+        "segment.bytes" if number >= KAFKA_SEGMENT_BYTES_MIN => {
+            number.clamp(limits::SEGMENT_BYTES_MIN.cast_signed(), limits::SEGMENT_BYTES_MAX.cast_signed())
+        }
+        "max.message.bytes" => number.min(limits::MESSAGE_BYTES_CEILING as i64),
+        // In Kafka, each negative size means no limit.
+        "retention.bytes" if number < 0 => -1,
+        _ => number.min(limits::JSON_INTEGER_MAX.cast_signed()),
+    }
 }
 
 /// All settings of a topic with these values, by name. A setting that only tunes Kafka has no default, so it is absent
@@ -117,6 +131,9 @@ pub(super) fn of_broker(call: &Call<'_>) -> Vec<Setting> {
     ]);
     let defaults = levada_model::TopicConfig::effective(&BTreeMap::new());
     all.extend(BROKER_NAMES.map(|(of_topic, name)| (name, (defaults[of_topic].clone(), FROM_DEFAULT))));
+    if let Some(ms) = call.engine.default_retention_ms() {
+        all.insert("log.retention.ms", (ms.into(), FROM_BROKER));
+    }
     all.iter()
         .map(|(name, (value, source))| Setting { read_only: true, ..setting(name, &[(value, *source)]) })
         .collect()

@@ -130,12 +130,12 @@ impl Table {
         self.row(BY_NAME, read, Keeps, fetch_request(&[0])).await;
         self.row(18, read, Keeps, by_id.1).await;
         let topics = vec![m::list_offsets::Topic { name: "t".into(), partitions: vec![Default::default()] }];
-        self.row(11, read, Keeps, m::list_offsets::Request { topics, ..Default::default() }).await;
+        self.row(11, &[(Topic, Describe)], Keeps, m::list_offsets::Request { topics, ..Default::default() }).await;
         let topics = vec![m::offset_for_leader_epoch::OffsetForLeaderTopic {
             topic: "t".into(),
             partitions: vec![Default::default()],
         }];
-        self.row(4, read, Keeps, m::offset_for_leader_epoch::Request { topics, replica_id: -1 }).await;
+        self.row(4, &[(Topic, Describe)], Keeps, m::offset_for_leader_epoch::Request { topics, replica_id: -1 }).await;
         let topics = vec![m::describe_producers::TopicRequest { name: "t".into(), partition_indexes: vec![0] }];
         self.row(0, read, Keeps, m::describe_producers::Request { topics }).await;
         for offset in [1, -1] {

@@ -81,7 +81,7 @@ impl EngineHandle {
         if let Command::All(all) = &mut command {
             for part in all {
                 if let Command::CreateTopic { name, config, .. } = part {
-                    self.context.add_default_tier(name, config);
+                    self.context.add_default_settings(name, config);
                     creates_topic = true;
                 }
             }

@@ -44,7 +44,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     ),
     (
         "it returns a setting or the state of the node, and names no resource",
-        "now health cluster_id node_id creates_topics num_partitions transaction_timeout_ms_max confirm_metadata no_quorum",
+        "now health cluster_id node_id creates_topics num_partitions default_retention_ms transaction_timeout_ms_max confirm_metadata no_quorum",
     ),
     ("it finds a node for a name, whether that exists or not", "group_coordinator transaction_coordinator"),
     ("it only computes with the cursor of a checked fetch", "group_lag"),

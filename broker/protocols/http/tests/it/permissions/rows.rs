@@ -71,6 +71,7 @@ pub(super) const ROWS: &[Row] = &[
 
     ("GET /v1/topics", &["describe topic in"], Lists(r#""name":"in""#)),
     ("GET /v1/topics", MANAGES, Lists("__consumer_offsets")),
+    ("GET /v1/topic-summary", &["describe topic in"], Lists(r#""name":"in""#)),
     ("GET /v1/topics/in", &["describe topic in"], Status(200)),
     (r#"POST /v1/topics {"name": "new", "config": {"validator": "module:m"}}"#, &["create topic new", "read module m"], Status(201)),
     (r#"PATCH /v1/topics/out {"config": {"validator": "module:m"}}"#, &["alter topic out", "read module m"], Status(200)),
@@ -132,7 +133,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v1/topics/in/partitions/0/records?offset=0", READS_IN, Status(200)),
     ("GET /v1/topics/in/partitions/0/records?offset=0&filter=module:m", &["read topic in", "read module m"], Status(200)),
     ("GET /v1/topics/in/partitions/0/records/0", READS_IN, Status(200)),
-    ("GET /v1/topics/in/offsets?time=0", READS_IN, Status(200)),
+    ("GET /v1/topics/in/offsets?time=0", &["describe topic in"], Status(200)),
     ("GET /v1/topics/in/lookup?key=none", READS_IN, Status(404)),
     ("GET /v1/topics/in/volume", READS_IN, Status(200)),
     ("GET /v1/topics/__consumer_offsets/records", MANAGES, Status(200)),

@@ -73,14 +73,14 @@ fn records() -> Vec<Row> {
         "" => w.init_producer_with_fixed_epoch(who).await;
         "read topic t" => w.fetch(who, &name("t"), p(0), from_start()).await;
         "read topic t, read module m" => w.fetch(who, &name("t"), p(0), filtered(w).await).await;
-        "read topic t" => w.offsets_for_time(who, &name("t"), START).await;
+        "describe topic t" => w.offsets_for_time(who, &name("t"), START).await;
         "read topic t" => w.volume(who, &name("t"), VolumeRequest { from: None, to: None, buckets: 2 }).await;
         "read topic t" => w.topic_reader(who, &name("t"), TopicStart::From(EARLIEST), COMMITTED).await;
         "read topic t, read topic in" =>
             w.topics_reader(who, &[name("t"), name("in")], TopicsStart::From(EARLIEST), COMMITTED).await;
         "read topic t" => w.kafka_fetch(who, kafka_fetch()).await.0.remove(0);
-        "read topic t" => w.find_offset(who, &address(), OffsetQuery::Latest, COMMITTED).await;
-        "read topic t" => w.end_of_epoch(who, &address(), LeaderEpoch(0)).await;
+        "describe topic t" => w.find_offset(who, &address(), OffsetQuery::Latest, COMMITTED).await;
+        "describe topic t" => w.end_of_epoch(who, &address(), LeaderEpoch(0)).await;
         "read topic t" => w.describe_producers(who, &name("t"), p(0)).await;
         "write topic t" => w.find_partition(who, Operation::Write, &name("t"), p(0));
     }
@@ -294,6 +294,7 @@ fn topics() -> Vec<Row> {
         "create topic b" => w.create_topic_on(who, new_topic("b", &[]), vec![vec![NodeId(1)]]).await;
         "describe topic c, create topic c" => w.describe_or_create_topic(who, &name("c")).await;
         "describe topic t" => shows(w.list_topics(who, None, 1), |page| page.topics.len() == 1);
+        "describe topic t" => shows(Ok::<_, GroupError>(w.inspect_partitions(who, &|it| *it == name("t")).await), |all| all.len() == 1);
         "describe topic t" => shows(Ok::<_, GroupError>(w.inspect_topics(who, None, 1).await), |page| page.topics.len() == 1);
         "describe topic t" => w.inspect_topic(who, &name("t")).await;
         "describe topic t" => w.describe_topic(who, &name("t"));
