@@ -16,9 +16,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
 use levada_extension::ModuleLoadError;
+use levada_model::MemoryBudget;
 use levada_model::limits::{
-    MODULE_BYTES_MAX, MODULE_CODE_BYTES_MAX, MODULE_COMPILE_CPU_S_MAX, MODULE_COMPILE_MEMORY_BYTES_MAX,
-    MODULE_CONFIG_CHECK_CPU_S_MAX, MODULE_REASON_BYTES_MAX,
+    MODULE_BYTES_MAX, MODULE_CODE_BYTES_MAX, MODULE_COMPILE_CPU_S_MAX, MODULE_CONFIG_CHECK_CPU_S_MAX,
+    MODULE_REASON_BYTES_MAX,
 };
 use rustix::process::Signal;
 
@@ -28,6 +29,8 @@ pub use program::{CompilerPriority, run_compiler};
 
 /// Exit code for an invalid input. The standard output then has the reason.
 const INVALID_INPUT: u8 = 2;
+/// The variable with the bytes of memory that the process may use for its task.
+const MEMORY_VARIABLE: &str = "COMPILER_MEMORY_BYTES";
 /// A debug build compiles several times more slowly, and gets more time, so that it accepts the same modules.
 const SLOWDOWN: u64 = if cfg!(debug_assertions) { 3 } else { 1 };
 
@@ -80,7 +83,6 @@ pub(crate) enum TaskError {
 #[derive(Clone, Copy, Debug)]
 struct TaskLimits {
     cpu_s: u64,
-    memory_bytes: u64,
     /// The unit of the output, for the error.
     output: &'static str,
     output_bytes_max: usize,
@@ -117,7 +119,6 @@ impl Task {
     fn limits(self) -> TaskLimits {
         let compilation = TaskLimits {
             cpu_s: MODULE_COMPILE_CPU_S_MAX * SLOWDOWN,
-            memory_bytes: MODULE_COMPILE_MEMORY_BYTES_MAX,
             output: "bytes of machine code",
             output_bytes_max: MODULE_CODE_BYTES_MAX,
             is_background: true,
@@ -151,6 +152,7 @@ fn run_process(program: &Path, arguments: &[OsString], task: Task, input: &[&[u8
     let mut compiler = Command::new(program)
         .args(arguments)
         .env_clear()
+        .env(MEMORY_VARIABLE, MemoryBudget::Compiler.bytes().to_string())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -189,12 +191,13 @@ fn process_error(error: io::Error) -> TaskError {
 /// Converts the status of a process that did not exit by itself. The input can cause only a few signals. Others come from an
 /// operator or from a system without memory, so the input is not the cause.
 fn stopped(status: ExitStatus, task: Task) -> TaskError {
-    let TaskLimits { cpu_s, memory_bytes, .. } = task.limits();
+    let cpu_s = task.limits().cpu_s;
+    let memory_bytes = MemoryBudget::Compiler.bytes();
     let crashes = [Signal::ABORT, Signal::SEGV, Signal::BUS, Signal::ILL].map(Signal::as_raw);
     match status.signal() {
         Some(signal) if signal == Signal::XCPU.as_raw() => TaskError::OutOfTime { cpu_s },
         Some(signal) if crashes.contains(&signal) => TaskError::Crashed(format!(
-            "the compiler failed ({status}); it may use {memory_bytes} bytes of memory for a module"
+            "the compiler failed ({status}); it may use {memory_bytes} bytes of memory for a module, and at most half of the node's memory"
         )),
         _ => TaskError::Host(format!("the compiler was stopped before it finished ({status})")),
     }

@@ -14,6 +14,7 @@ mod values;
 mod work;
 
 pub use access::budget::{ByteBudget, HeldBytes};
+pub use access::memory::MemoryBudget;
 pub use access::permission::{DenialCause, Denied, Operation, Resource, ResourceKind};
 pub use access::principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
 pub use access::reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of, share_of_subject};

@@ -28,6 +28,10 @@ pub const BODY_BYTES_MAX: usize = 16 << 20;
 pub const INCOMING_BYTES_MAX: usize = 256 << 20;
 /// Memory that each body, line or message may always use, beside that shared limit.
 pub const INCOMING_BYTES_FREE: usize = 64 << 10;
+/// Most memory for the records of large bodies, from their parsing until they are stored. Above it, a body waits.
+pub const PARSING_BYTES_MAX: usize = 2 << 30;
+/// How long a body waits for that memory, before it is rejected with 503.
+pub const PARSING_WAIT_MS: u64 = 10_000;
 /// Most memory for the decompression of all compressed NDJSON streams together. Above it, a stream that needs much is closed.
 pub const WINDOWS_BYTES_MAX: usize = 256 << 20;
 /// Lowest average speed of a request body, after the time that every body may take (`--body-timeout-ms`).
@@ -120,7 +124,7 @@ pub const PARTITION_QUEUE_APPENDS_MAX: usize = 4_096;
 pub const PARTITION_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Most memory of the broker for recent batches, which readers at the end of a log get without a file.
 pub const TAIL_CACHE_BYTES_MAX: usize = 64 << 20;
-/// Default of `--compaction-memory-bytes`: memory for the keys during a compaction (Kafka's `log.cleaner.dedupe.buffer.size`,
+/// Largest default of `--compaction-memory-bytes`: memory for the keys during a compaction (Kafka's `log.cleaner.dedupe.buffer.size`,
 /// which is 128 MiB).
 pub const COMPACTION_MEMORY_BYTES: usize = 64 << 20;
 /// Default and largest `wait_ms` of a requested compaction; larger values are reduced to it.
@@ -359,7 +363,7 @@ pub const TIMERS_BEHIND_FREE: u32 = 1_000;
 pub const TIMER_STEPS_BEHIND_MAX: i64 = 1_000_000;
 /// Longest name of a processor. It is part of the names of its group and of its transactional ids.
 pub const PROCESSOR_NAME_CHARS_MAX: usize = 200;
-/// Most processors.
+/// Default of `--max-processors`: most processors of a cluster.
 pub const PROCESSORS_MAX: usize = 200;
 /// Most source topics of one processor.
 pub const PROCESSOR_SOURCES_MAX: usize = 16;

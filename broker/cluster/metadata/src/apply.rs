@@ -98,8 +98,8 @@ impl Image {
                 self.topics.insert(name, topic);
                 Ok(Applied::Done)
             }
-            Command::PutProcessor { name, owner, spec, layout } => {
-                self.put_processor(name, owner, spec, layout.as_ref())
+            Command::PutProcessor { name, owner, spec, layout, processors_max } => {
+                self.put_processor(name, owner, spec, layout.as_ref(), *processors_max)
             }
             Command::ResetProcessor { name, layout } => self.reset_state(name, layout),
             Command::ResetPositions { name, reset, with } => self.reset_positions(name, reset, with.as_deref()),
@@ -351,9 +351,10 @@ impl Image {
         owner: &Principal,
         spec: &Arc<ProcessorSpec>,
         layout: Option<&StateLayout>,
+        processors_max: Option<usize>,
     ) -> Result<Applied, Refusal> {
         let there = self.processors.get(name).cloned();
-        if there.is_none() && self.processors.len() >= limits::PROCESSORS_MAX {
+        if there.is_none() && self.processors.len() >= processors_max.unwrap_or(limits::PROCESSORS_MAX) {
             return Err(Refusal::TooManyProcessors);
         }
         if let Some(module) = spec.modules().find(|module| !self.has_module(module)) {

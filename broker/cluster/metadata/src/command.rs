@@ -161,6 +161,9 @@ pub enum Command {
         /// For the new generation, if the document has an aggregate and no state fits it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         layout: Option<StateLayout>,
+        /// The proposer's limit of processors, so that all nodes decide alike; none: [`PROCESSORS_MAX`](limits::PROCESSORS_MAX).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        processors_max: Option<usize>,
     },
     /// Begins a new generation of a processor's state, and pauses the processor.
     ResetProcessor {
@@ -462,7 +465,7 @@ pub enum Refusal {
     #[error("there is no processor {0}")]
     NoProcessor(ProcessorName),
     /// The number of processors has reached its limit.
-    #[error("at most {} processors", limits::PROCESSORS_MAX)]
+    #[error("the limit of processors is reached")]
     TooManyProcessors,
     /// The processor would form a cycle with the existing ones, paused ones included.
     #[error("{0}")]

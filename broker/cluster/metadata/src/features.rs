@@ -35,7 +35,10 @@ impl Command {
             Self::Audited { command, .. } => [command.features(), vec![Feature::Audit]].concat(),
             Self::Spread(command) => [command.features(), vec![Feature::Rebalances]].concat(),
             Self::ResetPositions { with, .. } => with.as_deref().map(Self::features).unwrap_or_default(),
-            Self::PutProcessor { spec, .. } => spec.features().iter().map(|needed| needed.feature).collect(),
+            Self::PutProcessor { spec, processors_max, .. } => {
+                let of_limit = used(&[(Feature::ProcessorLimit, processors_max.is_some())]);
+                spec.features().iter().map(|needed| needed.feature).chain(of_limit).collect()
+            }
             Self::ChangeRegistry(change) => change.features(),
             Self::CreateTopic { follows_confluent, .. } => used(&[(Feature::WireFormat, *follows_confluent)]),
             Self::RestoreTopic(spec) => {

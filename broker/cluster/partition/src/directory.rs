@@ -10,7 +10,8 @@ use levada_log::{
     CompactionOptions, Journal, LogIdentity, LogOptions, OpenError, PartitionLog, Recovery, Storage, StorageError,
 };
 use levada_model::{
-    ByteBudget, Clock, Durability, PartitionIndex, Tick, TimeRange, Timestamp, TopicConfig, TopicId, limits,
+    ByteBudget, Clock, Durability, MemoryBudget, PartitionIndex, Tick, TimeRange, Timestamp, TopicConfig, TopicId,
+    limits,
 };
 use levada_replication::ClusterTiming;
 use parking_lot::Mutex;
@@ -143,7 +144,7 @@ impl LogDirectory {
             file_bytes_max: options.file_bytes_max.unwrap_or(u64::MAX),
             unsynced_bytes_max: UNSYNCED_BYTES_MAX,
             journal: OnceLock::new(),
-            producer_memory: ByteBudget::new(limits::PRODUCER_MEMORY_BYTES_MAX, 0),
+            producer_memory: ByteBudget::new(MemoryBudget::Producers.bytes(), 0),
             #[cfg(feature = "sim")]
             faults: levada_log::PlantedFaults::default(),
             is_fenced: AtomicBool::new(false),
@@ -151,8 +152,8 @@ impl LogDirectory {
             filled: Notify::new(),
             proposal_due: Notify::new(),
             run_queue: RunQueue::new(options.linger),
-            tail_budget: Arc::new(TailCacheBudget::new(limits::TAIL_CACHE_BYTES_MAX)),
-            reads: ByteBudget::new(limits::READS_BYTES_MAX, limits::READ_BYTES_FREE),
+            tail_budget: Arc::new(TailCacheBudget::new(MemoryBudget::TailCache.bytes())),
+            reads: ByteBudget::new(MemoryBudget::Reads.bytes(), limits::READ_BYTES_FREE),
             counters: PartitionCounters::default(),
         }
     }

@@ -8,8 +8,7 @@ use std::vec;
 
 use bytes::Bytes;
 use levada_log::{AbortedTransaction, Batch, Damage, RecordRef, Records, RecordsError};
-use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
-use levada_model::{HeldBytes, LeaderEpoch, Offset, PartitionIndex, Principal, Record};
+use levada_model::{HeldBytes, LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Principal, Record};
 use levada_partition::MappedBatches;
 use levada_schema_registry::Decoder;
 use levada_threads::{CpuWork, boxed, run_for, run_schema_work};
@@ -20,8 +19,8 @@ use super::filter::Piece;
 /// Bytes that are unpacked at once to find the first record of a read: on the calling thread, and on a blocking one.
 const SEEK_BYTES_IN_PLACE: usize = 256 << 10;
 const SEEK_BYTES: usize = 4 << 20;
-/// Most memory of the compiled schemas of one read, so that the node's cache keeps them until its records are written.
-const SCHEMAS_BYTES_MAX: usize = COMPILED_SCHEMAS_BYTES_MAX / 4;
+/// The compiled schemas of one read get this part (1/N) of the node's cache, so that it keeps them until the records are written.
+const SCHEMAS_PART: usize = 4;
 
 /// The result of a read, with the offsets of the partition at the same moment.
 #[derive(Clone, Debug)]
@@ -106,7 +105,10 @@ impl Fetched {
             for (kept, record) in read.records().map_while(Result::ok).enumerate() {
                 let known = sizes.len();
                 decoder.compile_for(&record.record, &mut sizes);
-                if kept > 0 && sizes.len() > known && sizes.values().sum::<usize>() > SCHEMAS_BYTES_MAX {
+                if kept > 0
+                    && sizes.len() > known
+                    && sizes.values().sum::<usize>() > MemoryBudget::Schemas.bytes() / SCHEMAS_PART
+                {
                     return Some((kept, record.offset));
                 }
             }

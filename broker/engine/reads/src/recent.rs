@@ -10,14 +10,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use levada_access_control::{Permit, PermitPoolsByKey};
 use levada_log::{Batch, RecordRef};
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, TopicId};
+use levada_model::{LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Principal, TopicId};
 use levada_topic_catalog::PartitionHandle;
 use parking_lot::Mutex;
 
 use super::counting;
 
-/// Most memory for the recent batches of a node.
-const RECENT_BYTES_MAX: usize = 32 << 20;
 /// Most offsets that are unpacked together. A batch can have millions of empty records.
 const PART_OFFSETS_MAX: u64 = 16_384;
 /// So many times the wanted offsets make a part large.
@@ -85,7 +83,7 @@ impl RecentBatches {
     pub(super) fn keep(&self, partition: &PartitionHandle, epoch: LeaderEpoch, part: &Arc<BatchPart>) {
         let unpacked_bytes = part.unpacked.get().map_or(0, |unpacked| unpacked.bytes);
         let bytes = size_of::<BatchPart>() + part.batch.bytes().len() + unpacked_bytes;
-        if bytes > RECENT_BYTES_MAX {
+        if bytes > MemoryBudget::RecentBatches.bytes() {
             return;
         }
         let key = ((partition.topic_id(), partition.index(), epoch), part.offsets.end);
@@ -95,7 +93,7 @@ impl RecentBatches {
             None => kept.oldest_first.push_back(key),
         }
         kept.bytes += bytes;
-        while kept.bytes > RECENT_BYTES_MAX {
+        while kept.bytes > MemoryBudget::RecentBatches.bytes() {
             let oldest = kept.oldest_first.pop_front().and_then(|key| kept.parts.remove(&key));
             kept.bytes -= oldest.expect("the bytes belong to some part").1;
         }

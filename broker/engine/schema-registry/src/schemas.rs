@@ -8,10 +8,9 @@ use std::time::Duration;
 use levada_converter::{InvalidSchema, Numbering, Reference, Schema, SchemaKey, Strictness};
 use levada_membership::Metadata;
 use levada_metadata::{RegistryImage, SchemaImage};
-use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
 use levada_model::{
-    ClusterError, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, SchemaType, Subject, TopicConfig,
-    TopicName, WireFormat, before_long_step,
+    ClusterError, MemoryBudget, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, SchemaType, Subject,
+    TopicConfig, TopicName, WireFormat, before_long_step,
 };
 use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
@@ -44,7 +43,7 @@ impl Schemas {
     /// The schemas of these metadata.
     #[must_use]
     pub fn new(metadata: Arc<dyn Metadata>) -> Self {
-        let cache = Mutex::new(Cache::new(COMPILED_SCHEMAS_BYTES_MAX));
+        let cache = Mutex::new(Cache::new(MemoryBudget::Schemas.bytes()));
         Self { metadata, cache, guids: Mutex::default(), missing: Mutex::default() }
     }
 

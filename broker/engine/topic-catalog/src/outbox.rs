@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine_errors::{ClusterCause, ClusterError};
 use levada_log::{BatchBuf, SequenceCheck};
-use levada_model::{Feature, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, limits};
+use levada_model::{
+    Feature, LeaderEpoch, MemoryBudget, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, limits,
+};
 use levada_partition::{AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend};
 use levada_threads::boxed;
 use tokio::sync::oneshot;
@@ -172,14 +174,14 @@ impl PartitionHandle {
 
     /// Whether the next append is accepted, if it has at most half of the bytes that may wait.
     pub fn has_room(&self) -> bool {
-        let has_room = self.has_room_for(&self.outbox.lock(), limits::PARTITION_QUEUE_BYTES_MAX / 2);
+        let has_room = self.has_room_for(&self.outbox.lock(), MemoryBudget::PartitionQueue.bytes() / 2);
         has_room && self.leading().is_none_or(|replica| replica.has_room())
     }
 
     fn has_room_for(&self, outbox: &Outbox, bytes: usize) -> bool {
         let fits = outbox.count < limits::PARTITION_QUEUE_APPENDS_MAX
-            && outbox.size_bytes + bytes <= limits::PARTITION_QUEUE_BYTES_MAX;
-        (fits || outbox.count == 0) && self.routes.queued_bytes.read(|all| *all < limits::FORWARD_QUEUE_BYTES_MAX)
+            && outbox.size_bytes + bytes <= MemoryBudget::PartitionQueue.bytes();
+        (fits || outbox.count == 0) && self.routes.queued_bytes.read(|all| *all < MemoryBudget::Forwarding.bytes())
     }
 
     fn accept(

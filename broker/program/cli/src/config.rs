@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use levada_access::UserClaims;
+use levada_model::MemoryBudget;
 use levada_node::NodeOptions;
 use serde::{Deserialize, Serialize};
 use toml::Table;
@@ -134,7 +135,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULE_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     module_memory_bytes: Option<usize>,
-    /// Most memory for all instances of all modules together, in bytes. [default: 1073741824]
+    /// Most memory for all instances of all modules together, in bytes. [default: an eighth of the node's memory, at most 1 GiB]
     #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
@@ -202,7 +203,12 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MAINTENANCE_INTERVAL_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     maintenance_interval_ms: Option<u64>,
-    /// Most memory for the keys of a compaction, in bytes. More keys need more passes. [default: 67108864]
+    /// The node's memory, in bytes. All budgets follow it. [default: the memory of the machine, or the limit of the container]
+    #[arg(long, env = "LEVADA_MEMORY_BYTES", value_name = "BYTES")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_bytes: Option<usize>,
+    /// Most memory for the keys of a compaction, in bytes. More keys need more passes. [default: 1/64 of the node's memory, at most
+    /// 64 MiB]
     #[arg(long, env = "LEVADA_COMPACTION_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction_memory_bytes: Option<usize>,
@@ -216,6 +222,10 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_SQL_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     sql_memory_bytes: Option<usize>,
+    /// Most processors of the cluster, with the stages of persistent queries. Give all nodes the same value. [default: 200]
+    #[arg(long, env = "LEVADA_MAX_PROCESSORS", value_name = "COUNT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_processors: Option<usize>,
     /// Warn when the disk has fewer free bytes; 0: never. [default: the smaller of 10 GiB and a tenth of the disk; at least twice
     /// the minimum]
     #[arg(long, env = "LEVADA_DISK_WARN_FREE_BYTES", value_name = "BYTES")]
@@ -390,7 +400,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CREDENTIALS", hide_env_values = true, value_name = "SOURCE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_credentials: Option<String>,
-    /// Most memory for records that are read from the store, in bytes. [default: 268435456]
+    /// Most memory for records that are read from the store, in bytes. [default: 1/32 of the node's memory, at most 256 MiB]
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CACHE_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_cache_bytes: Option<usize>,
@@ -441,9 +451,11 @@ pub(crate) struct ServeConfig {
     pub(crate) transaction_max_timeout_ms: u64,
     pub(crate) producer_id_expiration_ms: u64,
     pub(crate) maintenance_interval_ms: u64,
+    pub(crate) memory_bytes: usize,
     pub(crate) compaction_memory_bytes: usize,
     pub(crate) streams_memory_bytes: usize,
     pub(crate) sql_memory_bytes: usize,
+    pub(crate) max_processors: usize,
     pub(crate) disk_warn_free_bytes: Option<u64>,
     pub(crate) disk_min_free_bytes: Option<u64>,
     pub(crate) linger_ms: u64,
@@ -492,7 +504,14 @@ pub(crate) struct ServeConfig {
 
 impl Default for ServeConfig {
     fn default() -> Self {
+        Self::from(NodeOptions::default())
+    }
+}
+
+impl From<NodeOptions> for ServeConfig {
+    fn from(defaults: NodeOptions) -> Self {
         let NodeOptions {
+            memory_bytes,
             data_dir,
             shutdown_timeout,
             webhook_allow,
@@ -503,7 +522,7 @@ impl Default for ServeConfig {
             cluster,
             store,
             ..
-        } = NodeOptions::default();
+        } = defaults;
         Self {
             data_dir,
             listen: server.listen,
@@ -521,7 +540,7 @@ impl Default for ServeConfig {
             max_module_bytes: server.max_module_bytes,
             modules: true,
             module_memory_bytes: Limits::default().instance_memory_bytes,
-            modules_memory_bytes: Limits::default().memory_bytes,
+            modules_memory_bytes: MemoryBudget::Modules.of(memory_bytes),
             module_record_ms_max: Limits::default().time_max.record_ms,
             module_start_ms_max: Limits::default().time_max.start_ms,
             max_connections: server.max_connections,
@@ -537,9 +556,11 @@ impl Default for ServeConfig {
             transaction_max_timeout_ms: ms(engine.transaction_timeout_max),
             producer_id_expiration_ms: ms(engine.producer_expiration),
             maintenance_interval_ms: ms(engine.maintenance_interval),
+            memory_bytes,
             compaction_memory_bytes: engine.compaction_memory_bytes,
             streams_memory_bytes: engine.streams_memory_bytes,
             sql_memory_bytes: engine.sql_memory_bytes,
+            max_processors: engine.max_processors,
             disk_warn_free_bytes: engine.watermarks.warn_free_bytes,
             disk_min_free_bytes: engine.watermarks.min_free_bytes,
             linger_ms: ms(engine.linger),
@@ -599,6 +620,11 @@ impl ServeConfig {
             None => Table::new(),
         };
         settings.extend(Table::try_from(flags).map_err(|error| flags.too_large().unwrap_or(Usage(error.to_string())))?);
+        if let Some(memory_bytes) = settings.get("memory-bytes").and_then(toml::Value::as_integer) {
+            let defaults = NodeOptions::with_memory(usize::try_from(memory_bytes)?);
+            defaults.check_memory().map_err(|error| Usage(error.to_string()))?;
+            settings = Table::try_from(Self::from(defaults))?.into_iter().chain(settings).collect();
+        }
         let mut config: Self = settings.try_into().map_err(|error| Usage(error.to_string()))?;
         config.auto_create_topics = Some(config.options().creates_topics());
         Ok(config)

@@ -180,6 +180,7 @@ impl ServeConfig {
     pub(crate) fn options(&self) -> NodeOptions {
         NodeOptions {
             data_dir: self.data_dir.clone(),
+            memory_bytes: self.memory_bytes,
             shutdown_timeout: Duration::from_millis(self.shutdown_timeout_ms),
             auth: match self.auth {
                 Auth::Auto => levada_node::Auth::Auto,
@@ -207,6 +208,7 @@ impl ServeConfig {
                 compaction_memory_bytes: self.compaction_memory_bytes,
                 streams_memory_bytes: self.streams_memory_bytes,
                 sql_memory_bytes: self.sql_memory_bytes,
+                max_processors: self.max_processors,
                 linger: Duration::from_millis(self.linger_ms),
                 group_initial_rebalance_delay: Duration::from_millis(self.group_initial_rebalance_delay_ms),
                 offsets_retention: Duration::from_millis(self.offsets_retention_ms),

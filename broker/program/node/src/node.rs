@@ -17,9 +17,8 @@ use levada_extension::ModuleHost;
 use levada_http::{Backend, OptionError, Server, ServerOptions};
 use levada_inlets::InletService;
 use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions};
-use levada_model::SystemClock;
-use levada_model::limits::QUEUE_MEMORY_DIVISOR;
-use levada_processors::ProcessorService;
+use levada_model::{MemoryBudget, SystemClock};
+use levada_processors::{ProcessorOptions, ProcessorService};
 use levada_queries::QueryService;
 use levada_tables::TableService;
 use levada_threads::boxed;
@@ -32,7 +31,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::directory_lock::DirectoryLock;
 use crate::jwt_keys::JwtKeys;
 use crate::operator_files::OperatorFiles;
-use crate::process_limits::{OpenFiles, handle_file_size_signal, memory_bytes, raise_file_size_limit};
+use crate::process_limits::{OpenFiles, handle_file_size_signal, raise_file_size_limit};
 use crate::tls::Tls;
 use crate::{EngineSettings, NodeOptions, process_metrics};
 
@@ -167,13 +166,14 @@ pub async fn start_with(
     prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
 ) -> Result<Node, StartError> {
     options.check()?;
+    MemoryBudget::divide(options.memory_bytes);
     let store = options.store.open(&options.data_dir).map_err(StartError::Store)?;
     let jwt_keys = options.jwt.as_ref().map(JwtKeys::open).transpose()?.map(Arc::new);
     let lock = Arc::new(DirectoryLock::acquire(&options.data_dir)?);
     if let Err(error) = handle_file_size_signal() {
         tracing::warn!(%error, "a write beyond the limit of file sizes (ulimit -f) will end the process");
     }
-    let files = OpenFiles::divide(options.server.max_connections, options.kafka.listen.is_some());
+    let files = OpenFiles::divide(options.server.max_connections, options.memory_bytes, options.kafka.listen.is_some());
     let logs_max = files.logs_max;
     let for_clients = ForClients::default();
     let tls = Tls::start(&options)?;
@@ -191,7 +191,7 @@ pub async fn start_with(
         ..options.server.clone()
     };
     let server = Server::start(&server_options, Arc::clone(&for_clients.http)).await?;
-    server.add_metrics(process_metrics::registry(&files));
+    server.add_metrics(process_metrics::registry(&files, options.memory_bytes));
     server.add_metrics(tls.metrics());
     if let Some(kafka) = &kafka {
         server.add_metrics(kafka.metrics());
@@ -272,7 +272,11 @@ fn open(
     allowed: AllowedAddresses,
 ) -> Result<Backend, OpenError> {
     let (engine, (processors, backup_service, tables, webhooks)) = Engine::open_with_all(options, |engine| {
-        let processors = Arc::new(ProcessorService::new(engine.clone(), settings.streams_memory_bytes as u64));
+        let options = ProcessorOptions {
+            processors_max: settings.max_processors,
+            ..ProcessorOptions::new(settings.streams_memory_bytes as u64)
+        };
+        let processors = Arc::new(ProcessorService::with_options(engine.clone(), options));
         let backup_service = Arc::new(BackupService::new(engine.clone(), backups));
         let tables = Arc::new(TableService::new(engine.clone()));
         let webhooks = Arc::new(WebhookService::new(engine, allowed));
@@ -338,7 +342,7 @@ fn engine_options(
         groups: GroupOptions {
             initial_rebalance_delay: settings.group_initial_rebalance_delay,
             offsets_retention: settings.offsets_retention,
-            queue_memory_bytes: memory_bytes() / QUEUE_MEMORY_DIVISOR,
+            queue_memory_bytes: MemoryBudget::Queues.bytes(),
             ..GroupOptions::default()
         },
         modules: None,

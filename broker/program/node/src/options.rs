@@ -6,8 +6,9 @@ use std::time::Duration;
 use levada_engine::{GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
 use levada_http::{OptionError, ServerOptions};
 use levada_kafka::KafkaOptions;
+use levada_model::MemoryBudget;
 use levada_model::limits::{
-    COMPACTION_MEMORY_BYTES, JSON_INTEGER_MAX, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS,
+    JSON_INTEGER_MAX, PARTITIONS_MAX, PROCESSORS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS,
 };
 use levada_webhooks::{AllowEntry, AllowedAddresses};
 
@@ -18,6 +19,8 @@ use crate::process_limits::{default_connections, memory_bytes};
 use crate::store_settings::StoreSettings;
 use crate::tls::TlsSettings;
 
+/// Least memory of a node. A smaller number probably has another unit than bytes.
+const MEMORY_BYTES_FLOOR: usize = 128 << 20;
 /// Least memory for compaction: some ten thousand keys a pass.
 const COMPACTION_BYTES_FLOOR: usize = 1 << 20;
 /// Least memory for SQL: a query gets a part of it, and must hold a batch.
@@ -32,6 +35,8 @@ const GROUP_DELAY_CEILING: Duration = Duration::from_secs(10 * 60);
 pub struct NodeOptions {
     /// The data directory; created if it does not exist.
     pub data_dir: PathBuf,
+    /// The memory of the process, which all budgets follow. Set it with [`with_memory`](Self::with_memory).
+    pub memory_bytes: usize,
     /// How long a shutdown waits for running requests.
     pub shutdown_timeout: Duration,
     /// Whether clients have to log in.
@@ -89,6 +94,8 @@ pub struct EngineSettings {
     pub streams_memory_bytes: usize,
     /// Most memory for all bounded and push queries, and all key indexes.
     pub sql_memory_bytes: usize,
+    /// Most processors of the cluster, when a request at this node adds one.
+    pub max_processors: usize,
     /// How long a partition waits for more appends before it writes and syncs them together.
     pub linger: Duration,
     /// How long the first assignment of an empty group waits for more members.
@@ -101,45 +108,37 @@ pub struct EngineSettings {
 
 impl Default for NodeOptions {
     fn default() -> Self {
+        Self::with_memory(memory_bytes().max(MEMORY_BYTES_FLOOR))
+    }
+}
+
+impl Default for EngineSettings {
+    fn default() -> Self {
+        Self::with_memory(memory_bytes().max(MEMORY_BYTES_FLOOR))
+    }
+}
+
+impl NodeOptions {
+    /// The defaults of a node with so much memory.
+    #[must_use]
+    pub fn with_memory(memory_bytes: usize) -> Self {
         Self {
             data_dir: PathBuf::from("./levada-data"),
+            memory_bytes,
             shutdown_timeout: Duration::from_secs(30),
             auth: Auth::default(),
             jwt: None,
             webhook_allow: Vec::new(),
             webhook_reply_allow: Vec::new(),
             tls: TlsSettings::default(),
-            engine: EngineSettings::default(),
-            server: ServerOptions { max_connections: default_connections(), ..ServerOptions::default() },
+            engine: EngineSettings::with_memory(memory_bytes),
+            server: ServerOptions { max_connections: default_connections(memory_bytes), ..ServerOptions::default() },
             kafka: KafkaSettings::default(),
             cluster: ClusterSettings::default(),
-            store: StoreSettings::default(),
+            store: StoreSettings { cache_bytes: MemoryBudget::StoreCache.of(memory_bytes), ..StoreSettings::default() },
         }
     }
-}
 
-impl Default for EngineSettings {
-    fn default() -> Self {
-        let groups = GroupOptions::default();
-        Self {
-            auto_create_topics: None,
-            num_partitions: 1,
-            default_retention_ms: None,
-            transaction_timeout_max: Duration::from_millis(*TRANSACTION_TIMEOUT_MS.end()),
-            producer_expiration: Duration::from_millis(PRODUCER_EXPIRATION_MS.unsigned_abs()),
-            maintenance_interval: Duration::from_secs(30),
-            compaction_memory_bytes: COMPACTION_MEMORY_BYTES,
-            streams_memory_bytes: memory_bytes() / 4,
-            sql_memory_bytes: memory_bytes() / 8,
-            linger: Duration::ZERO,
-            group_initial_rebalance_delay: groups.initial_rebalance_delay,
-            offsets_retention: groups.offsets_retention,
-            watermarks: Watermarks::default(),
-        }
-    }
-}
-
-impl NodeOptions {
     /// Whether the first produce to a topic creates it.
     #[must_use]
     pub fn creates_topics(&self) -> bool {
@@ -188,11 +187,20 @@ impl NodeOptions {
         })
     }
 
+    /// Checks the memory. This comes first, because the defaults of other options follow it.
+    ///
+    /// # Errors
+    /// If it is too little for any node.
+    pub fn check_memory(&self) -> Result<(), OptionError> {
+        OptionError::check_number("--memory-bytes", self.memory_bytes, MEMORY_BYTES_FLOOR..=usize::MAX)
+    }
+
     /// Checks the options of the node and of all its parts.
     ///
     /// # Errors
     /// The first option with an invalid value.
     pub fn check(&self) -> Result<(), OptionError> {
+        self.check_memory()?;
         self.server.check()?;
         if let (Auth::Off, Some(flag)) = (self.auth, self.issuer_flag()) {
             return Err(OptionError::new("--auth", "off", format!("{flag} needs a login; leave out one of the two")));
@@ -208,6 +216,26 @@ impl NodeOptions {
 }
 
 impl EngineSettings {
+    fn with_memory(memory_bytes: usize) -> Self {
+        let groups = GroupOptions::default();
+        Self {
+            auto_create_topics: None,
+            num_partitions: 1,
+            default_retention_ms: None,
+            transaction_timeout_max: Duration::from_millis(*TRANSACTION_TIMEOUT_MS.end()),
+            producer_expiration: Duration::from_millis(PRODUCER_EXPIRATION_MS.unsigned_abs()),
+            maintenance_interval: Duration::from_secs(30),
+            compaction_memory_bytes: MemoryBudget::Compaction.of(memory_bytes),
+            streams_memory_bytes: MemoryBudget::Streams.of(memory_bytes),
+            sql_memory_bytes: MemoryBudget::Sql.of(memory_bytes),
+            max_processors: PROCESSORS_MAX,
+            linger: Duration::ZERO,
+            group_initial_rebalance_delay: groups.initial_rebalance_delay,
+            offsets_retention: groups.offsets_retention,
+            watermarks: Watermarks::default(),
+        }
+    }
+
     fn check(&self) -> Result<(), OptionError> {
         let memory_bytes = self.compaction_memory_bytes;
         let delay = self.group_initial_rebalance_delay;
@@ -227,6 +255,7 @@ impl EngineSettings {
         OptionError::check_number("--compaction-memory-bytes", memory_bytes, COMPACTION_BYTES_FLOOR..=usize::MAX)?;
         OptionError::check_number("--streams-memory-bytes", self.streams_memory_bytes, 1..=usize::MAX)?;
         OptionError::check_number("--sql-memory-bytes", self.sql_memory_bytes, SQL_BYTES_FLOOR..=usize::MAX)?;
+        OptionError::check_number("--max-processors", self.max_processors, 1..=usize::MAX)?;
         OptionError::check_time_in("--linger-ms", self.linger, Duration::ZERO..=LINGER_CEILING)?;
         if let Watermarks { warn_free_bytes: Some(warn @ 1..), min_free_bytes: Some(min) } = self.watermarks
             && warn <= min

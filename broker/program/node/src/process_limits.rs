@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const LOG_FILES_USUAL: usize = 4_096;
 /// The default allows one connection for so much memory. An event stream needs less than a quarter of it.
 const MEMORY_BYTES_PER_CONNECTION: usize = 128 << 10;
-/// The least default, also on a small machine.
+/// A default that the limit of open files lowers gets a warning only below this.
 const CONNECTIONS_USUAL: usize = 10_000;
 /// This part (1/N) of the rest stays free for files that are open only for a moment, and for files that are not logs.
 const OTHERS_PART: usize = 4;
@@ -41,9 +41,9 @@ pub(crate) struct ConnectionLimit {
 
 impl OpenFiles {
     /// Raises the limit as far as the system allows, and divides the files among connections and logs.
-    pub(crate) fn divide(connections_requested: usize, has_kafka: bool) -> Self {
+    pub(crate) fn divide(connections_requested: usize, memory_bytes: usize, has_kafka: bool) -> Self {
         let files_max = raise_open_files_limit().and_then(|max| max.try_into().ok()).unwrap_or(usize::MAX);
-        let files = Self::of(connections_requested, has_kafka, files_max);
+        let files = Self::of(connections_requested, memory_bytes, has_kafka, files_max);
         for (listener, ConnectionLimit { max, wanted }) in files.listeners() {
             if max < wanted {
                 tracing::warn!(
@@ -62,23 +62,25 @@ impl OpenFiles {
         [("http", self.http)].into_iter().chain(self.kafka.map(|limit| ("kafka", limit))).collect()
     }
 
-    fn of(connections_requested: usize, has_kafka: bool, files_max: usize) -> Self {
+    fn of(connections_requested: usize, memory_bytes: usize, has_kafka: bool, files_max: usize) -> Self {
         let sockets = files_max - (files_max / 4).max(LOG_FILES_USUAL.min(files_max / 2));
         // Pages open more connections than Kafka's clients do.
         let of_kafka = if has_kafka { connections_requested.min(files_max / 4).max(1) } else { 0 };
         let of_http = connections_requested.min(sockets.saturating_sub(of_kafka)).max(1);
         let rest = files_max.saturating_sub(of_http + of_kafka);
-        let is_default = connections_requested == default_connections();
-        let [http, kafka] = [(of_http, CONNECTIONS_USUAL), (of_kafka, CONNECTIONS_USUAL / 10)].map(|(max, usual)| {
-            ConnectionLimit { max, wanted: if is_default { usual } else { connections_requested } }
-        });
+        let is_default = connections_requested == default_connections(memory_bytes);
+        let [http, kafka] =
+            [(of_http, CONNECTIONS_USUAL), (of_kafka, CONNECTIONS_USUAL / 10)].map(|(max, usual)| ConnectionLimit {
+                max,
+                wanted: if is_default { usual.min(connections_requested) } else { connections_requested },
+            });
         Self { http, kafka: has_kafka.then_some(kafka), logs_max: rest - rest / OTHERS_PART }
     }
 }
 
 /// As many connections as the memory allows.
-pub(crate) fn default_connections() -> usize {
-    (memory_bytes() / MEMORY_BYTES_PER_CONNECTION).max(CONNECTIONS_USUAL)
+pub(crate) fn default_connections(memory_bytes: usize) -> usize {
+    memory_bytes / MEMORY_BYTES_PER_CONNECTION
 }
 
 /// Raises the limit of open files as far as the process may: every connection and segment needs one. Returns the limit; none
@@ -200,17 +202,20 @@ mod tests {
             (90_000, true, 524_288, (90_000, Some(90_000), 258_216)),
             (9_000, false, 1, (1, None, 0)),
         ] {
-            let OpenFiles { http, kafka, logs_max } = OpenFiles::of(requested, has_kafka, files_max);
+            let OpenFiles { http, kafka, logs_max } =
+                OpenFiles::of(requested, ASSUMED_MEMORY_BYTES, has_kafka, files_max);
             assert_eq!((http.max, kafka.map(|it| it.max), logs_max), expected, "{requested} of {files_max}");
         }
     }
 
     #[test]
     fn the_default_is_lowered_without_a_warning_unless_few_connections_remain() {
-        for (requested, files_max, is_lowered) in
-            [(default_connections(), 20_000, false), (default_connections(), 4_096, true), (9_001, 20_000, true)]
-        {
-            let listeners = OpenFiles::of(requested, true, files_max).listeners();
+        for (requested, files_max, is_lowered) in [
+            (default_connections(ASSUMED_MEMORY_BYTES), 20_000, false),
+            (default_connections(ASSUMED_MEMORY_BYTES), 4_096, true),
+            (9_001, 20_000, true),
+        ] {
+            let listeners = OpenFiles::of(requested, ASSUMED_MEMORY_BYTES, true, files_max).listeners();
             assert_eq!(listeners.iter().any(|(_, it)| it.max < it.wanted), is_lowered, "{requested} of {files_max}");
         }
     }

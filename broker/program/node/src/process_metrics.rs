@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use rustix::process::{Resource, getrlimit};
 
-use crate::process_limits::{OpenFiles, memory_bytes, size_field};
+use crate::process_limits::{OpenFiles, size_field};
 
 /// The unit of times in `/proc`, on all architectures for which Rust builds Linux programs (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -25,10 +25,10 @@ struct Process {
 }
 
 /// The metrics, which are read for each request of the page. To be called at the start.
-pub(crate) fn registry(files: &OpenFiles) -> Registry {
+pub(crate) fn registry(files: &OpenFiles, memory_bytes: usize) -> Registry {
     let started_seconds = SystemClock.now().0.unsigned_abs() / 1_000;
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Process { started_seconds, memory_bytes_max: memory_bytes() as u64 }));
+    registry.register_collector(Box::new(Process { started_seconds, memory_bytes_max: memory_bytes as u64 }));
     let [max, wanted] = [(); 2].map(|()| Family::<[(&str, &str); 1], Gauge>::default());
     for (listener, limit) in files.listeners() {
         max.get_or_create(&[("listener", listener)]).set(limit.max as i64);

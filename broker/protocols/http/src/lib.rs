@@ -21,6 +21,7 @@ mod metrics;
 mod openapi;
 mod options;
 mod other_nodes;
+mod parse_memory;
 mod peers;
 mod problems;
 mod readers;

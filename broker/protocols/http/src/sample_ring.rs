@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use levada_api::{BrokerSample, TopicSample};
-use levada_model::limits::{SAMPLES_BYTES_MAX, SAMPLES_MAX};
+use levada_model::MemoryBudget;
+use levada_model::limits::SAMPLES_MAX;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -48,7 +49,7 @@ impl SampleRing {
             let mut bytes = 0;
             let newest = samples.iter().rev().take(SAMPLES_MAX).take_while(|sample| {
                 bytes += sample.event.len();
-                bytes <= SAMPLES_BYTES_MAX
+                bytes <= MemoryBudget::Samples.bytes()
             });
             let removed = samples.len() - newest.count();
             samples.drain(..removed);
@@ -97,7 +98,7 @@ mod tests {
         (1..=1_000).for_each(|time| ring.push(time, "{}"));
         assert_eq!(ring.after(0).expect("a sample").event, "id: 101\ndata: {}\n\n");
         assert!(ring.after(1_000).is_none());
-        let large = "1".repeat(SAMPLES_BYTES_MAX / 3);
+        let large = "1".repeat(MemoryBudget::Samples.bytes() / 3);
         (1_001..=1_003).for_each(|time| ring.push(time, &large));
         assert_eq!(ring.after(0).expect("a sample").time, 1_002);
     }

@@ -9,10 +9,8 @@ use http::request::Parts;
 use levada_access::QuotaExceeded;
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{Engine, Health};
-use levada_model::limits::{
-    ANSWER_BYTES_FREE, ANSWERS_BYTES_MAX, INCOMING_BYTES_FREE, INCOMING_BYTES_MAX, WINDOWS_BYTES_MAX,
-};
-use levada_model::{ByteBudget, Principal, TopicName};
+use levada_model::limits::{ANSWER_BYTES_FREE, INCOMING_BYTES_FREE};
+use levada_model::{ByteBudget, MemoryBudget, Principal, TopicName};
 use levada_processors::ProcessorService;
 use levada_threads::Opaque;
 use parking_lot::Mutex;
@@ -22,6 +20,7 @@ use tokio::time::timeout;
 use crate::backend::Backend;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
+use crate::parse_memory::ParseMemory;
 use crate::readers::LiveReaders;
 use crate::record_texts::ReplayTexts;
 use crate::rejections::{Causes, Rejections};
@@ -81,6 +80,7 @@ struct Shared {
     incoming: ByteBudget,
     windows: ByteBudget,
     unread_responses: ByteBudget,
+    parsing: ParseMemory,
     closing: watch::Sender<bool>,
 }
 
@@ -110,9 +110,10 @@ impl AppState {
             is_stopping: AtomicBool::new(false),
             heartbeat: options.sse_heartbeat,
             ws: WsTimes { ping_interval, slow_reader_timeout: options.ws_slow_reader_timeout },
-            incoming: ByteBudget::new(INCOMING_BYTES_MAX, INCOMING_BYTES_FREE),
-            windows: ByteBudget::new(WINDOWS_BYTES_MAX, INCOMING_BYTES_FREE),
-            unread_responses: ByteBudget::new(ANSWERS_BYTES_MAX, ANSWER_BYTES_FREE),
+            incoming: ByteBudget::new(MemoryBudget::Incoming.bytes(), INCOMING_BYTES_FREE),
+            windows: ByteBudget::new(MemoryBudget::Windows.bytes(), INCOMING_BYTES_FREE),
+            unread_responses: ByteBudget::new(MemoryBudget::Answers.bytes(), ANSWER_BYTES_FREE),
+            parsing: ParseMemory::new(MemoryBudget::Parsing.bytes()),
             closing: watch::Sender::new(false),
         }))
     }
@@ -232,6 +233,11 @@ impl AppState {
     /// The memory for unfinished input of all clients.
     pub(crate) fn incoming(&self) -> &ByteBudget {
         &self.0.incoming
+    }
+
+    /// The memory for the records of bodies.
+    pub(crate) fn parsing(&self) -> &ParseMemory {
+        &self.0.parsing
     }
 
     /// The memory with which bodies without an end are decompressed.

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{CountedConnection, Engine, Permit, PermitPool};
-use levada_model::{ByteBudget, HeldBytes, Principal, RareWarning, limits};
+use levada_model::{ByteBudget, HeldBytes, MemoryBudget, Principal, RareWarning, limits};
 use levada_tls::{Protocol, Stream};
 use parking_lot::Mutex;
 use tokio::io::{self, AsyncWriteExt, WriteHalf};
@@ -170,9 +170,9 @@ impl Shared {
             metrics: Metrics::default(),
             draining: SetOnce::new(),
             engine,
-            produces: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
-            other_requests: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
-            outgoing: ByteBudget::new(limits::ANSWERS_BYTES_MAX, limits::ANSWER_BYTES_FREE),
+            produces: ByteBudget::new(MemoryBudget::Incoming.bytes(), limits::INCOMING_BYTES_FREE),
+            other_requests: ByteBudget::new(MemoryBudget::Incoming.bytes(), limits::INCOMING_BYTES_FREE),
+            outgoing: ByteBudget::new(MemoryBudget::Answers.bytes(), limits::ANSWER_BYTES_FREE),
             share_sessions: ShareSessions::default(),
             close_warning: RareWarning::new(WARNINGS_A_SECOND_MAX, Duration::from_secs(1)),
         }

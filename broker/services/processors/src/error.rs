@@ -69,7 +69,9 @@ pub enum ProcessorError {
         key: String,
     },
     /// There are too many processors.
-    #[error("there are {limit} processors already")]
+    #[error(
+        "there are {limit} processors already; delete one, or raise --max-processors, which counts when no upgrade is pending"
+    )]
     TooMany {
         /// The largest number.
         limit: usize,

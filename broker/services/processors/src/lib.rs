@@ -27,6 +27,7 @@ mod steps;
 
 // A processor that runs: its state, its tasks, and their runner.
 mod backups;
+mod options;
 mod registry;
 mod runner;
 mod state;
@@ -65,6 +66,7 @@ pub use levada_metadata::{
     WindowSpec,
 };
 pub use levada_streams::{PendingRows, StateEntry, StateQuery};
+pub use options::ProcessorOptions;
 pub use page_times::PageTimes;
 pub use rebuild::effects::{Confirmations, RebuildEffect};
 pub use record_steps::{RecordSteps, StepsFailure};

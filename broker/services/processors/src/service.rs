@@ -14,6 +14,7 @@ use levada_threads::boxed;
 
 use crate::dry_runs::DryRunSlots;
 use crate::node_reports::{NodeReports, ReadLog, ReadModuleStats};
+use crate::options::ProcessorOptions;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::NotifyRunner;
 use crate::stats::ProcessorStats;
@@ -31,20 +32,17 @@ pub struct ProcessorService {
     pub(crate) reports: NodeReports,
 }
 
-/// A shorter change log is read so quickly that its task needs no standbys.
-const STANDBY_LOG_BYTES: u64 = 16 << 20;
-
 impl ProcessorService {
     /// `memory_bytes` is the most memory for the state of all processors.
     #[must_use]
     pub fn new(engine: EngineHandle, memory_bytes: u64) -> Self {
-        Self::with_standbys_from(engine, memory_bytes, STANDBY_LOG_BYTES)
+        Self::with_options(engine, ProcessorOptions::new(memory_bytes))
     }
 
-    /// The same with standbys for each change log above `log_bytes`. Tests use it to get standbys with little data.
+    /// The same with other options than the defaults.
     #[must_use]
-    pub fn with_standbys_from(engine: EngineHandle, memory_bytes: u64, log_bytes: u64) -> Self {
-        let processors = Arc::new(Processors::new(engine.clone(), memory_bytes, log_bytes));
+    pub fn with_options(engine: EngineHandle, options: ProcessorOptions) -> Self {
+        let processors = Arc::new(Processors::new(engine.clone(), options));
         let reports = NodeReports::new(engine.clone(), processors.clone());
         Self { engine, processors, dry_runs: DryRunSlots::new(), reports }
     }

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use levada_engine::{EngineHandle, Fetched, Isolation, PermitPool, Topic, refresh_marks};
-use levada_model::limits::{FEED_BYTES_MAX, FEED_COLUMNS_MAX};
-use levada_model::{Offset, Principal, TopicId};
+use levada_model::limits::FEED_COLUMNS_MAX;
+use levada_model::{MemoryBudget, Offset, Principal, TopicId};
 use levada_sql::{RoutingColumn, RoutingTerm};
 use levada_threads::spawn_task;
 use parking_lot::Mutex;
@@ -261,7 +261,7 @@ impl Feed {
     }
 
     fn bytes_max(&self) -> usize {
-        FEED_BYTES_MAX / self.running.load(Ordering::Relaxed).max(1)
+        MemoryBudget::Feeds.bytes() / self.running.load(Ordering::Relaxed).max(1)
     }
 }
 

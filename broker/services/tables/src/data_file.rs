@@ -6,7 +6,7 @@ use futures_util::future::join;
 use levada_engine::{Decoder, Fetched};
 use levada_iceberg::{DataWriter, RecordPlace, Table, TableError};
 use levada_log::Batch;
-use levada_model::{Offset, PartitionIndex, Principal, Record, RecordPart, cancellation_point};
+use levada_model::{MemoryBudget, Offset, PartitionIndex, Principal, Record, RecordPart, cancellation_point};
 
 use crate::files::compute;
 use crate::memory::{Memory, Reservation};
@@ -50,7 +50,8 @@ impl DataFile {
         memory: &Memory,
         offsets: u64,
     ) -> Self {
-        let allowed_bytes = (offsets as usize).saturating_mul(OFFSET_BYTES).min(FULL_BYTES - STEP_BYTES) + STEP_BYTES;
+        let wanted_bytes = (offsets as usize).saturating_mul(OFFSET_BYTES).saturating_add(STEP_BYTES);
+        let allowed_bytes = wanted_bytes.min(FULL_BYTES).min(MemoryBudget::Tables.bytes());
         let memory = memory.reserve(allowed_bytes + 2 * table.merge_bytes() as usize).await;
         let writer = table.writer();
         let text = Vec::new();

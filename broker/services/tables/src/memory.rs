@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use levada_model::limits::TABLES_MEMORY_BYTES;
+use levada_model::MemoryBudget;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The budget; clones share it.
@@ -16,7 +16,7 @@ pub(crate) struct Reservation(OwnedSemaphorePermit);
 
 impl Memory {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(TABLES_MEMORY_BYTES)))
+        Self(Arc::new(Semaphore::new(MemoryBudget::Tables.bytes())))
     }
 
     /// Waits for so many bytes, at most the whole budget. Tables get them in the order of their calls.
@@ -26,7 +26,7 @@ impl Memory {
     }
 
     pub(crate) fn used_bytes(&self) -> usize {
-        TABLES_MEMORY_BYTES - self.0.available_permits()
+        MemoryBudget::Tables.bytes() - self.0.available_permits()
     }
 }
 
@@ -38,5 +38,5 @@ impl Reservation {
 }
 
 fn permits(bytes: usize) -> u32 {
-    u32::try_from(bytes.min(TABLES_MEMORY_BYTES)).expect("the budget is below 4 GiB")
+    u32::try_from(bytes.min(MemoryBudget::Tables.bytes())).expect("the budget is below 4 GiB")
 }

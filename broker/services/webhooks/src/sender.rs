@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use levada_engine::{EngineHandle, PermitPool};
 use levada_metadata::{ModuleUse, WebhookImage};
-use levada_model::limits::{READS_BYTES_MAX, WEBHOOK_REQUESTS_MAX};
-use levada_model::{Backoff, ByteBudget, GroupName, Principal, leaves_reserve};
+use levada_model::limits::WEBHOOK_REQUESTS_MAX;
+use levada_model::{Backoff, ByteBudget, GroupName, MemoryBudget, Principal, leaves_reserve};
 use levada_processors::RecordSteps;
 use levada_threads::run_blocking;
 use tokio::sync::Semaphore;
@@ -28,8 +28,8 @@ use crate::status::SharedStatus;
 
 /// Most threads of a node that wait for DNS. The engine needs the others.
 const LOOKUPS_MAX: usize = 64;
-/// Most memory for the records of all webhooks of a node. It is a part of the memory for reads, and leaves the rest to clients.
-const MEMORY_BYTES_MAX: usize = READS_BYTES_MAX / 2;
+/// The records of all webhooks of a node get this part (1/N) of the memory for reads, and leave the rest to clients.
+const READS_PART: usize = 2;
 /// The waits while the sender cannot run.
 const STOP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
@@ -59,7 +59,14 @@ impl Senders {
     pub(crate) fn new(engine: EngineHandle, allowed: AllowedAddresses, open_endpoint: OpenEndpoint) -> Self {
         let requests = PermitPool::new(WEBHOOK_REQUESTS_MAX, "requests of webhooks");
         let lookups = PermitPool::new(LOOKUPS_MAX, "lookups of names");
-        Self { engine, allowed, open_endpoint, requests, lookups, memory: ByteBudget::new(MEMORY_BYTES_MAX, 0) }
+        Self {
+            engine,
+            allowed,
+            open_endpoint,
+            requests,
+            lookups,
+            memory: ByteBudget::new(MemoryBudget::Reads.bytes() / READS_PART, 0),
+        }
     }
 
     /// Delivers records until `end`. Then it waits for the requests that have begun, so that a change repeats none of them.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use levada_engine::{Engine, EngineOptions, OpenError};
 use levada_log::{SimStorage, Storage};
 use levada_model::{ManualClock, Timestamp};
-use levada_processors::ProcessorService;
+use levada_processors::{ProcessorOptions, ProcessorService};
 
 use crate::gate::Gate;
 
@@ -106,7 +106,10 @@ impl Node {
     /// The same with standbys for each change log above `standby_log_bytes`.
     pub fn open_with_limits(options: EngineOptions, bytes: u64, standby_log_bytes: u64) -> Result<Self, OpenError> {
         let (engine, processors) = Engine::open_with(options, |engine| {
-            ProcessorService::with_standbys_from(engine, bytes, standby_log_bytes)
+            ProcessorService::with_options(
+                engine,
+                ProcessorOptions { standby_log_bytes, ..ProcessorOptions::new(bytes) },
+            )
         })?;
         Ok(Self { processors, engine })
     }

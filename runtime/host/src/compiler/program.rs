@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
 use levada_converter::module_config;
+use levada_model::limits::MODULE_COMPILE_MEMORY_BYTES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
@@ -13,7 +14,7 @@ use wasmtime::Engine;
 use wit_component::ComponentEncoder;
 
 use super::go::GoProgram;
-use super::{INVALID_INPUT, Task, TaskLimits};
+use super::{INVALID_INPUT, MEMORY_VARIABLE, Task, TaskLimits};
 use crate::artifact::load_compiled;
 use crate::engine::Engines;
 use crate::source_lines::with_lines_in_names;
@@ -52,6 +53,10 @@ fn run(priority: CompilerPriority) -> io::Result<Result<(), ()>> {
         Task::Compile(_) => Some(Engines::new().map_err(io::Error::other)?),
         Task::Encode { .. } | Task::Schema | Task::Config => None,
     };
+    // macOS counts all addresses, and rejects the limit.
+    if cfg!(target_os = "linux") {
+        lower_limit(Resource::Data, data_bytes_max().unwrap_or(u64::MAX).min(MODULE_COMPILE_MEMORY_BYTES_MAX))?;
+    }
     // The input is the cause of a panic, as of any other crash.
     let result = catch_unwind(AssertUnwindSafe(|| run_task(engines.as_ref(), task, &input)));
     let result = result.unwrap_or_else(|_| Err("the compiler panicked".to_owned()));
@@ -74,16 +79,19 @@ fn stop_with_parent() -> io::Result<()> {
 
 fn limit(limits: TaskLimits, priority: CompilerPriority) -> io::Result<()> {
     lower_limit(Resource::Cpu, limits.cpu_s)?;
-    // On Linux, reserved memory without data, such as the pool of the engine, does not count. macOS counts all addresses, and
-    // rejects the limit.
-    if cfg!(target_os = "linux") {
-        lower_limit(Resource::Data, limits.memory_bytes)?;
-    }
     lower_limit(Resource::Core, 0)?;
     if limits.is_background && priority == CompilerPriority::Low {
         setpriority_process(None, NICE)?;
     }
     Ok(())
+}
+
+/// The system counts all writable addresses, also the untouched ones in the pool of the engine. So the task's memory is added to them.
+fn data_bytes_max() -> Option<u64> {
+    let of_task: u64 = std::env::var(MEMORY_VARIABLE).ok()?.parse().ok()?;
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB"))?;
+    Some(kib.trim().parse::<u64>().ok()? * 1024 + of_task)
 }
 
 /// Sets a limit of the system, unless it is already lower. The hard limit is one higher, because the process gets a signal that

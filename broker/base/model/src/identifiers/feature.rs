@@ -127,6 +127,7 @@ features! {
     SqlModuleCalls = 16, "calls of modules under a condition, and several calls of an aggregator module";
     LiveTickets = 16, "LIVE and memberships in tickets";
     PageTimes = 16, "the limit on the event times that pages write";
+    ProcessorLimit = 16, "another limit of processors than 200";
     Inlets = 16, "inlets";
     HeldUpgrades = 16, "upgrades that wait for the operator";
     Rebuilds = 16, "rebuilds of persistent queries";

@@ -104,7 +104,13 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::ActivateModule { name: module(), version: 2 }, r#"{"activate_module":{"name":"keep","version":2}}"#),
         (Command::DeleteModule { name: module() }, r#"{"delete_module":{"name":"keep"}}"#),
         (
-            Command::PutProcessor { name: processor(), owner, spec: Arc::new(spec()), layout: None },
+            Command::PutProcessor {
+                name: processor(),
+                owner,
+                spec: Arc::new(spec()),
+                layout: None,
+                processors_max: None,
+            },
             r#"{"put_processor":{"name":"copy","owner":"ann","spec":{"sources":[{"topic":"orders","start":"earliest"},{"topic":"old","start":{"offset":7}}],"timestamp":"/at","steps":[{"filter":{"pointer":"/n","tests":[{"less":1.5}]}},{"transform":{"module":"keep@2","config":"{}"}}],"sink":"large","on_error":{"attempts":3,"then":{"dead_letter":null}},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{\"any\": 1e2}"}}}"#,
         ),
         (

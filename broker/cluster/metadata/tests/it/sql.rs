@@ -31,7 +31,13 @@ fn layout(id: u128, has_rows: bool) -> StateLayout {
 }
 
 fn put(name: &str, spec: Arc<ProcessorSpec>, layout: StateLayout) -> Command {
-    Command::PutProcessor { name: called(name), owner: Principal::anonymous(), spec, layout: Some(layout) }
+    Command::PutProcessor {
+        name: called(name),
+        owner: Principal::anonymous(),
+        spec,
+        layout: Some(layout),
+        processors_max: None,
+    }
 }
 
 fn declare(declaration: Option<&str>) -> Command {

@@ -50,7 +50,13 @@ fn name() -> ProcessorName {
 fn put(image: &mut Image, size_ms: u64) -> Result<u64, Refusal> {
     let spec = spec(SHAPE, hopping(size_ms, 5));
     let layout = Some(layout(size_ms.into()));
-    image.apply(&Command::PutProcessor { name: name(), owner: Principal::anonymous(), spec, layout })?;
+    image.apply(&Command::PutProcessor {
+        name: name(),
+        owner: Principal::anonymous(),
+        spec,
+        layout,
+        processors_max: None,
+    })?;
     Ok(image.states[&name()].generation)
 }
 

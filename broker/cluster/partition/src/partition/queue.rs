@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use levada_log::{BatchBuf, SequenceCheck};
-use levada_model::{ClusterError, LeaderEpoch, Offset, PartitionIndex, Timestamp, limits};
+use levada_model::{ClusterError, LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Timestamp, limits};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -188,7 +188,7 @@ impl Queue {
     /// Adds an append, or returns it if too many wait. An empty queue accepts an append of any size.
     pub(crate) fn push(&mut self, pending: Pending) -> Result<(), Pending> {
         let full = self.waiting.len() >= limits::PARTITION_QUEUE_APPENDS_MAX
-            || self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
+            || self.size_bytes + pending.size_bytes > MemoryBudget::PartitionQueue.bytes();
         if full && !self.waiting.is_empty() {
             return Err(pending);
         }
@@ -202,7 +202,7 @@ impl Queue {
     /// Whether one more append is accepted, if it has at most half of the bytes.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < limits::PARTITION_QUEUE_APPENDS_MAX
-            && self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
+            && self.size_bytes <= MemoryBudget::PartitionQueue.bytes() / 2
     }
 
     /// How many appends wait.
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn one_append_always_fits_and_a_second_one_beyond_the_bytes_does_not() {
         let mut queue = Queue::default();
-        assert!(queue.push(pending(limits::PARTITION_QUEUE_BYTES_MAX + 1)).is_ok());
+        assert!(queue.push(pending(MemoryBudget::PartitionQueue.bytes() + 1)).is_ok());
         assert!(queue.push(pending(1)).is_err());
     }
 }

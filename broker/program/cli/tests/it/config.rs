@@ -39,6 +39,8 @@ const SETTINGS: &[(&str, &str, &str)] = &[
     ("transaction-max-timeout-ms", "100", "3600000"),
     ("producer-id-expiration-ms", "1", "2"),
     ("maintenance-interval-ms", "1", "2"),
+    ("memory-bytes", "536870912", "805306368"),
+    ("max-processors", "1", "2"),
     ("compaction-memory-bytes", "1048576", "2097152"),
     ("streams-memory-bytes", "1048576", "2097152"),
     ("sql-memory-bytes", "16777216", "33554432"),
@@ -159,6 +161,16 @@ fn the_help_has_the_right_defaults() {
             Value::Integer(_) if name == "max-connections" => "as many as memory and open files allow".to_owned(),
             Value::Integer(_) if name == "streams-memory-bytes" => "a quarter of the node's memory".to_owned(),
             Value::Integer(_) if name == "sql-memory-bytes" => "an eighth of the node's memory".to_owned(),
+            Value::Integer(_) if name == "memory-bytes" => {
+                "the memory of the machine, or the limit of the container".to_owned()
+            }
+            Value::Integer(_) if name == "modules-memory-bytes" => {
+                "an eighth of the node's memory, at most 1 GiB".to_owned()
+            }
+            Value::Integer(_) if name == "compaction-memory-bytes" => {
+                "1/64 of the node's memory, at most 64 MiB".to_owned()
+            }
+            Value::Integer(_) if name == "store-cache-bytes" => "1/32 of the node's memory, at most 256 MiB".to_owned(),
             Value::String(text) => text,
             other => other.to_string(),
         };

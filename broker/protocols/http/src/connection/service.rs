@@ -206,8 +206,8 @@ impl GatedRouter {
         if let Some(quota) = schema_quota {
             quota.charge(&response);
         }
-        let response =
-            count_memory(as_problem(response, &method, &uri), self.state.unread_responses(), who, &method, &uri);
+        let response = as_problem(response, &method, &uri);
+        let response = count_memory(response, self.state.unread_responses(), self.state.incoming(), who, &method, &uri);
         let Some(caller) = &caller else { return response };
         streams.admit(response, caller, client).unwrap_or_else(|reason| streams.refuse(&reason, effect))
     }

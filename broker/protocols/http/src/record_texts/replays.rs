@@ -9,13 +9,11 @@ use std::sync::Arc;
 use levada_api::ValueForm;
 use levada_engine::{Decoder, Fetched};
 use levada_log::{Batch, BatchHeader};
-use levada_model::{Offset, PartitionIndex, Principal, TopicId, TopicName};
+use levada_model::{MemoryBudget, Offset, PartitionIndex, Principal, TopicId, TopicName};
 use parking_lot::Mutex;
 
 use super::{RecordObjects, run_writing};
 
-/// Most memory of all texts. Subscriptions that are further apart write their own.
-const BYTES_MAX: usize = 16 << 20;
 /// The memory of a text besides its records and headers: its allocations, and its entries in the cache.
 const TEXT_OVERHEAD_BYTES: usize = 512;
 
@@ -89,7 +87,7 @@ impl Cache {
             Some(replaced) => self.bytes -= replaced.memory_bytes(),
             None => self.order.push_back(key),
         }
-        while self.bytes > BYTES_MAX
+        while self.bytes > MemoryBudget::Replays.bytes()
             && let Some(oldest) = self.order.pop_front()
         {
             self.bytes -= self.texts.remove(&oldest).expect("the order has the same keys").memory_bytes();

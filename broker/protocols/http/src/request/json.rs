@@ -13,6 +13,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::body::whole;
 use super::{BodyBytes, compression_of, content_type, memory_full, unsupported_media_type};
+use crate::parse_memory::ParseShare;
 use crate::response::ProblemResponse;
 use crate::state::{AppState, BodyLimits};
 
@@ -72,7 +73,7 @@ fn check_media_type(request: &Request) -> Result<(), Problem> {
     if is_json(request.headers()) { Ok(()) } else { Err(unsupported_media_type(request.headers(), &[JSON])) }
 }
 
-/// Parses a whole body with `parse`, which gets it as UTF-8 without a byte order mark. Keep the share of the memory for all bodies
+/// Parses a whole body with `parse`, which gets it as UTF-8 without a byte order mark. Keep the shares of the memory
 /// as long as the result uses the bytes.
 ///
 /// # Errors
@@ -81,8 +82,9 @@ pub(crate) async fn read_json<T: Send + 'static>(
     request: Request,
     state: &AppState,
     parse: impl FnOnce(&Bytes) -> Result<T, Problem> + Send + 'static,
-) -> Result<(T, HeldBytes), Problem> {
+) -> Result<(T, (HeldBytes, ParseShare)), Problem> {
     let BodyBytes(mut body, mut held) = BodyBytes::from_request(request, state).await.map_err(|error| error.0)?;
+    let share = state.parsing().reserve_for(&body, b"{").await?;
     let who = held.budget().owner().clone();
     run_for(&who, CpuWork::Parse, body.len(), move || {
         if body.starts_with(BYTE_ORDER_MARK.as_bytes()) || is_utf16(&body) {
@@ -93,7 +95,7 @@ pub(crate) async fn read_json<T: Send + 'static>(
                 return Err(memory_full());
             }
         }
-        Ok((parse(&body).map_err(|problem| with_cause(problem, &body))?, held))
+        Ok((parse(&body).map_err(|problem| with_cause(problem, &body))?, (held, share)))
     })
     .await
 }

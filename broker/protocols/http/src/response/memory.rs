@@ -68,19 +68,25 @@ impl ResponseMemory {
     }
 }
 
-/// Counts a large response until its client has read it. If the memory is full, an error replaces it, unless it reports what
-/// a request has changed.
+/// Counts a large response until its client has read it. If the memory is full, an error replaces it. A response that reports a change
+/// must stay. It counts in `incoming` instead, so that further large requests are rejected before they change anything.
 pub(crate) fn count_memory(
     response: Response,
     all: &ByteBudget,
+    incoming: &ByteBudget,
     who: Option<&Principal>,
     method: &Method,
     uri: &Uri,
 ) -> Response {
     let size = response.body().size_hint().exact().and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
     let is_counted = response.extensions().get::<IsCounted>().is_some();
-    if size <= ANSWER_BYTES_FREE || is_counted || has_effect(method, uri) {
+    if size <= ANSWER_BYTES_FREE || is_counted {
         return response;
+    }
+    if has_effect(method, uri) {
+        let mut held = who.map_or_else(|| incoming.join(), |who| incoming.of(who).join());
+        let _ = held.set(size);
+        return ResponseMemory(held).with(response);
     }
     match ResponseMemory::reserve(&who.map_or_else(|| all.clone(), |who| all.of(who)), size) {
         Ok(memory) => memory.with(response),
@@ -103,7 +109,24 @@ mod tests {
     use super::*;
 
     fn respond(all: &ByteBudget, method: Method, path: &'static str, size: usize) -> Response {
-        count_memory(vec![b'x'; size].into_response(), all, None, &method, &Uri::from_static(path))
+        count_memory(
+            vec![b'x'; size].into_response(),
+            all,
+            &ByteBudget::default(),
+            None,
+            &method,
+            &Uri::from_static(path),
+        )
+    }
+
+    #[test]
+    fn the_unread_response_of_a_write_counts_as_input() {
+        let incoming = ByteBudget::new(1, 0);
+        let size = 2 * ANSWER_BYTES_FREE;
+        let uri = Uri::from_static("/v1/topics/t/records");
+        let response = vec![b'x'; size].into_response();
+        let unread = count_memory(response, &ByteBudget::default(), &incoming, None, &Method::POST, &uri);
+        assert_eq!((unread.status(), incoming.used_bytes()), (StatusCode::OK, size));
     }
 
     #[test]

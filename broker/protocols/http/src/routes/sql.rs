@@ -133,13 +133,16 @@ async fn run_sql(
             )
             .into());
         }
-        let (request, _held) = read_json(request, &state, |body| levada_api::strict::from_json(body)).await?;
+        let (request, (_held, _)) = read_json(request, &state, |body| levada_api::strict::from_json(body)).await?;
         let lines = QueryLines::start(&backend.queries, &who, QueryRequest::Named(request), FieldsIn::Json).await?;
         return respond(&state, &backend, &who, &headers, form, lines).await;
     }
     let (request, _held) = match fields {
         Some(fields) => read_text(request, &state).await.map(|(sql, held)| (SqlRequest { sql, ..fields }, held))?,
-        None => read_json(request, &state, |body| levada_api::strict::from_json(body)).await?,
+        None => {
+            let (request, (held, _)) = read_json(request, &state, |body| levada_api::strict::from_json(body)).await?;
+            (request, held)
+        }
     };
     let fields = if is_text { FieldsIn::Url } else { FieldsIn::Json };
     let lines = match form {

@@ -24,8 +24,9 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
+use levada_model::MemoryBudget;
 use levada_model::limits::{
-    INCOMING_BYTES_MAX, WS_ANSWER_BYTES_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX, WS_MESSAGE_TIMEOUT_MS,
+    WS_ANSWER_BYTES_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX, WS_MESSAGE_TIMEOUT_MS,
 };
 
 use crate::openapi::{ApiRouter, operation};
@@ -99,7 +100,7 @@ async fn open_socket(
 fn limits(state: &AppState) -> levada_api::WsLimits {
     levada_api::WsLimits {
         max_message_bytes: state.limits().bytes_max,
-        max_all_messages_bytes: INCOMING_BYTES_MAX,
+        max_all_messages_bytes: MemoryBudget::Incoming.bytes(),
         message_timeout_ms: WS_MESSAGE_TIMEOUT_MS,
         max_subscriptions: levada_model::limits::WS_SUBSCRIPTIONS_MAX,
         max_subscription_topics: levada_model::limits::WS_SUBSCRIPTION_TOPICS_MAX,

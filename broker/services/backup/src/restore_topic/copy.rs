@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use levada_engine::RestoredLogs;
 use levada_log::{Batch, ReadChunk};
 use levada_metadata::{RestoredPartition, TierRow};
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, limits};
+use levada_model::{LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_object_store::{Entry, ObjectBuilder, ObjectFacts, STORE_BACKOFF, Store, StoreError, Tier};
 use levada_threads::{boxed, run_blocking};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -56,7 +56,7 @@ impl<'a> TopicCopy<'a> {
         skips_damaged: bool,
         now: Timestamp,
     ) -> Self {
-        Self { store, source, id, logs, skips_damaged, now, memory: Semaphore::new(limits::TIER_UPLOAD_MEMORY_BYTES) }
+        Self { store, source, id, logs, skips_damaged, now, memory: Semaphore::new(MemoryBudget::Uploads.bytes()) }
     }
 
     /// By number, also the dropped partitions.
@@ -178,7 +178,7 @@ impl<'a> TopicCopy<'a> {
     }
 
     async fn reserve_memory(&self, object: &Entry) -> SemaphorePermit<'_> {
-        let bytes = object.bytes.min(limits::TIER_UPLOAD_MEMORY_BYTES as u64);
+        let bytes = object.bytes.min(MemoryBudget::Uploads.bytes() as u64);
         self.memory.acquire_many(bytes as u32).await.expect("it is never closed")
     }
 

@@ -13,7 +13,9 @@ use levada_engine::{CommandError, FenceError, GroupError};
 use levada_extension::ModuleDigest;
 use levada_membership::Change;
 use levada_metadata::{Applied, Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
-use levada_model::{Backoff, GroupName, ModuleRef, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits};
+use levada_model::{
+    Backoff, Feature, GroupName, ModuleRef, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits,
+};
 use levada_threads::run_to_completion;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
@@ -68,11 +70,11 @@ impl Processors {
                 // Again, because the processor may have been created or got another owner since.
                 authorize_put(&this.engine, &who, (&name, known.processors.get(&name).map(|old| &**old)), &spec)?;
                 refuse_stage(&known, &name)?;
-                check_processor_share(&known, &who, &[&name], &[])?;
+                check_processor_share(&known, &who, &[&name], &[], this.limit(&known))?;
                 let command = this.put_command(&known, &who.without_login(), &name, &spec).await?;
                 let proposed = this.propose_if(&who, command, Some(&spec), |image| {
                     is_unchanged(&known, image, &name)
-                        && check_processor_share(image, &who, &[&name], &[]).is_ok()
+                        && check_processor_share(image, &who, &[&name], &[], this.limit(image)).is_ok()
                         && this.engine.are_modules_active(&checked)
                 });
                 if let Some(change) = proposed.await? {
@@ -294,9 +296,21 @@ impl Processors {
         Ok(change)
     }
 
+    /// The most processors. The setting of this node counts only when all nodes can read it in a command.
+    pub(crate) fn limit(&self, image: &Image) -> usize {
+        if image.nodes.has(Feature::ProcessorLimit) { self.processors_max } else { limits::PROCESSORS_MAX }
+    }
+
+    /// The same for a command, which leaves out the default.
+    pub(crate) fn limit_in_command(&self, image: &Image) -> Option<usize> {
+        Some(self.limit(image)).filter(|limit| *limit != limits::PROCESSORS_MAX)
+    }
+
     /// A refusal of the metadata as an error for `who`. `spec` is the document in the command.
     pub(crate) fn refused(&self, who: &Principal, refusal: Refusal, spec: Option<&ProcessorSpec>) -> ProcessorError {
-        let Refusal::ProcessorCycle(cycle) = refusal else { return refusal_error(refusal) };
+        let Refusal::ProcessorCycle(cycle) = refusal else {
+            return refusal_error(refusal, self.limit(&self.engine.image()));
+        };
         let at = spec.map(|spec| cycle.pointer(spec)).unwrap_or_default();
         ProcessorError::Document(vec![(at, describe_cycle(&self.engine, who, &cycle))])
     }
@@ -400,11 +414,12 @@ pub(crate) fn check_processor_share(
     who: &Principal,
     put: &[&ProcessorName],
     deleted: &[ProcessorName],
+    limit: usize,
 ) -> Result<(), ShareUsed> {
     let kept: Vec<_> = image.processors.iter().filter(|(name, _)| !deleted.contains(name)).collect();
     let own = kept.iter().filter(|(_, processor)| processor.owner == *who).count();
     let new = put.iter().filter(|name| !image.processors.contains_key(**name)).count();
-    check_share(who, "processors", limits::PROCESSORS_MAX, ShareUse { all: kept.len(), own, new })
+    check_share(who, "processors", limit, ShareUse { all: kept.len(), own, new })
 }
 
 fn refuse_stage(image: &Image, name: &ProcessorName) -> Result<(), ProcessorError> {
@@ -420,10 +435,10 @@ pub(super) fn is_unchanged(known: &Image, now: &Image, name: &ProcessorName) -> 
     known == now
 }
 
-fn refusal_error(refusal: Refusal) -> ProcessorError {
+fn refusal_error(refusal: Refusal, limit: usize) -> ProcessorError {
     match refusal {
         Refusal::NoProcessor(name) => ProcessorError::NotFound(name),
-        Refusal::TooManyProcessors => ProcessorError::TooMany { limit: limits::PROCESSORS_MAX },
+        Refusal::TooManyProcessors => ProcessorError::TooMany { limit },
         // The module was deleted after the check.
         refusal @ Refusal::MissingStepModule(_) => {
             ProcessorError::Document(vec![("/steps".to_owned(), refusal.to_string())])

@@ -57,7 +57,13 @@ impl Processors {
         let mut starts = self.new_starts(known, owner, name, spec).await?;
         let layout =
             starts.take_if(|_| spec.has_state()).map(|it| new_layout(known, spec, positions_of(&it))).transpose()?;
-        let put = Command::PutProcessor { name: name.clone(), owner: owner.clone(), spec: spec.clone(), layout };
+        let put = Command::PutProcessor {
+            name: name.clone(),
+            owner: owner.clone(),
+            spec: spec.clone(),
+            layout,
+            processors_max: self.limit_in_command(known),
+        };
         match starts {
             Some(starts) => self.positions_command(known, name, &starts, Some(put)).await,
             None => Ok(put),

@@ -48,7 +48,7 @@ impl Processors {
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
         self.authorize_statement(who, &known, &change)?;
-        change.check_share(&known, who)?;
+        change.check_share(&known, who, self.limit(&known))?;
         let new_topic = change.topic.as_ref().map(|topic| topic.name.clone());
         let mut checked = Vec::new();
         for (_, spec) in &change.stages {
@@ -67,7 +67,7 @@ impl Processors {
             let proposed = this.propose_if(&who, command, last, |image| {
                 change.fits(&known, image)
                     && change.schemas.as_ref().is_none_or(|schemas| schemas.holds(image))
-                    && change.check_share(image, &who).is_ok()
+                    && change.check_share(image, &who, this.limit(image)).is_ok()
                     && this.engine.are_modules_active(&checked)
             });
             let Some(applied) = proposed.await? else { return Ok(false) };
@@ -147,8 +147,14 @@ impl StatementChange {
         deleted.chain(self.stages.last().map(|(name, _)| name)).collect()
     }
 
-    fn check_share(&self, image: &Image, who: &Principal) -> Result<(), ShareUsed> {
-        check_processor_share(image, who, &Vec::from_iter(self.stages.iter().map(|(name, _)| name)), &self.deleted)
+    fn check_share(&self, image: &Image, who: &Principal, limit: usize) -> Result<(), ShareUsed> {
+        check_processor_share(
+            image,
+            who,
+            &Vec::from_iter(self.stages.iter().map(|(name, _)| name)),
+            &self.deleted,
+            limit,
+        )
     }
 
     /// Whether the statement would make the same change in `now` as in `known`, apart from its schemas.

@@ -8,9 +8,7 @@ use levada_metadata::{
     Command, Flaw, Image, NewShadow, ProcessorImage, ProcessorSpec, Rebuild, RebuildChange, RebuildPhase,
     RebuiltResult, RebuiltStage, ResetImage, ResultMark, SourcePosition, StateLayout, TopicImage,
 };
-use levada_model::{
-    Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName, limits,
-};
+use levada_model::{Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName};
 use levada_sql::plan::Declaration;
 use levada_threads::random_id;
 
@@ -62,7 +60,7 @@ impl Processors {
     ) -> Result<bool, ProcessorError> {
         confirmed.check(&self.assess_rebuild(who, known, changes).await?)?;
         let rebuild = Arc::new(new_rebuild(who, known, changes, confirmed));
-        check_room(known, who, &rebuild)?;
+        check_room(known, who, &rebuild, self.limit(known))?;
         let new_topics: Vec<_> = changes.iter().filter_map(|change| change.topic.clone()).collect();
         let new_names: Vec<_> = new_topics.iter().map(|topic| topic.name.clone()).collect();
         let specs = specs_of(changes);
@@ -89,7 +87,7 @@ impl Processors {
             changes.iter().all(|change| change.fits(known, image))
                 && Arc::ptr_eq(&known.registry, &image.registry)
                 && users_of_results(known, &rebuild) == users_of_results(image, &rebuild)
-                && check_room(image, who, &rebuild).is_ok()
+                && check_room(image, who, &rebuild, self.limit(image)).is_ok()
                 && self.engine.are_modules_active(&modules)
         });
         Ok(proposed.await?.is_some())
@@ -123,6 +121,7 @@ impl Processors {
                 owner: owner.clone(),
                 spec: spec.clone(),
                 layout: layout.clone(),
+                processors_max: self.limit_in_command(known),
             };
             self.imagine(who, &mut after, &put)?;
             let version = known.processors.get(name).map_or(1, |old| old.version + 1);
@@ -206,11 +205,11 @@ fn will_be_table(known: &Image, declarations: &[Command], result: &TopicName) ->
 }
 
 /// Shadows count as processors.
-fn check_room(image: &Image, who: &Principal, rebuild: &Rebuild) -> Result<(), ProcessorError> {
-    if image.processors.len() + rebuild.stages.len() > limits::PROCESSORS_MAX {
-        return Err(ProcessorError::TooMany { limit: limits::PROCESSORS_MAX });
+fn check_room(image: &Image, who: &Principal, rebuild: &Rebuild, limit: usize) -> Result<(), ProcessorError> {
+    if image.processors.len() + rebuild.stages.len() > limit {
+        return Err(ProcessorError::TooMany { limit });
     }
-    Ok(check_processor_share(image, who, &Vec::from_iter(rebuild.shadows()), &[])?)
+    Ok(check_processor_share(image, who, &Vec::from_iter(rebuild.shadows()), &[], limit)?)
 }
 
 fn users_of_results<'a>(image: &'a Image, rebuild: &Rebuild) -> Vec<&'a ProcessorName> {

@@ -15,6 +15,7 @@ use super::control::Control;
 use super::holds::Holds;
 use super::recent_findings::RecentFindings;
 use crate::definition::Definition;
+use crate::options::ProcessorOptions;
 use crate::state::files::StateFiles;
 use crate::state::memory::StateMemory;
 use crate::stats::Counters;
@@ -27,6 +28,7 @@ use crate::types::ProcessorState;
 pub(crate) struct Processors {
     pub(crate) engine: EngineHandle,
     pub(crate) counters: Counters,
+    pub(crate) processors_max: usize,
     /// For the documents that run in memory.
     pub(crate) query_scheduler: levada_threads::Scheduler,
     pub(crate) registry: Mutex<Registry>,
@@ -76,7 +78,8 @@ impl Running {
 }
 
 impl Processors {
-    pub(crate) fn new(engine: EngineHandle, memory_bytes: u64, standby_log_bytes: u64) -> Self {
+    pub(crate) fn new(engine: EngineHandle, options: ProcessorOptions) -> Self {
+        let ProcessorOptions { memory_bytes, processors_max, standby_log_bytes } = options;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             files: Arc::new(StateFiles::new(&engine)),
@@ -89,6 +92,7 @@ impl Processors {
             restores: Semaphore::new(cores),
             standby_reads: Semaphore::new(cores.div_ceil(2)),
             standby_log_bytes,
+            processors_max,
             memory: Arc::new(StateMemory::new(memory_bytes)),
             recent_findings: RecentFindings::default(),
             holds: Arc::default(),

@@ -32,7 +32,8 @@ async fn produce_to_source(engine: &Engine) {
 async fn put_processor(service: &ProcessorService, sink: &str) {
     let owner = Principal::anonymous();
     let spec = between("a", sink).spec.clone();
-    propose(service, Command::PutProcessor { name: processor("p"), owner, spec, layout: None }).await;
+    propose(service, Command::PutProcessor { name: processor("p"), owner, spec, layout: None, processors_max: None })
+        .await;
 }
 
 /// The state of the processor `p`.

@@ -2,7 +2,6 @@
 
 use levada_api::SqlColumn;
 use levada_model::TopicName;
-use levada_model::limits::PROCESSORS_MAX;
 use levada_processors::{ProcessorInfo, ProcessorState};
 use levada_sql::plan::{Declaration, QueryPlan, ShowKind, Stage};
 use levada_sql::{FunctionKind, functions};
@@ -42,7 +41,7 @@ impl Attempt<'_> {
             ShowKind::Topics => list_topics,
             ShowKind::Functions => list_functions,
             ShowKind::Queries => {
-                let (processors, _) = self.service.processors.processors(self.who, None, PROCESSORS_MAX).await?;
+                let (processors, _) = self.service.processors.processors(self.who, None, usize::MAX).await?;
                 return Ok(list_queries(&processors).into());
             }
         };

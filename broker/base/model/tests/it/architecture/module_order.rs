@@ -128,6 +128,7 @@ const ORDERS: &[Order] = &[
         folder: "broker/services/processors/src",
         parent: &[],
         modules: &[
+            "options",
             "stats",
             "error",
             "types",
@@ -408,6 +409,7 @@ const ORDERS: &[Order] = &[
             "record_writer",
             "record_texts",
             "sample_ring",
+            "parse_memory",
             "rejections",
             "response",
             "problems",

@@ -118,7 +118,11 @@ impl Naive {
     /// Whether the command is taken.
     pub(super) fn change_processors(&mut self, command: &Command) -> bool {
         match command {
-            Command::PutProcessor { name, owner, spec, layout } => {
+            Command::PutProcessor { name, owner, spec, layout, processors_max } => {
+                let is_full = processors_max.is_some_and(|max| self.processors.len() >= max);
+                if is_full && !self.processors.contains_key(name.as_str()) {
+                    return false;
+                }
                 let others = self.processors.iter().filter(|(other, _)| **other != name.to_string());
                 // A processor in the other direction closes a cycle with any existing one.
                 let goes_round =

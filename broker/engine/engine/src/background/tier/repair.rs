@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use levada_model::{NodeId, PartitionIndex, TopicId, limits};
+use levada_model::{MemoryBudget, NodeId, PartitionIndex, TopicId};
 use levada_object_store::{Entry, STORE_BACKOFF};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
@@ -106,7 +106,7 @@ impl Uploader {
         };
         let replica = context.catalog.topics().by_id(topic).and_then(|it| it.state().partition(partition)?.replica());
         let source = replica.and_then(|replica| Source::of_object(replica, object)).ok_or(RepairError::NotOnDisk)?;
-        let bytes = object.bytes.min(limits::TIER_UPLOAD_MEMORY_BYTES as u64);
+        let bytes = object.bytes.min(MemoryBudget::Uploads.bytes() as u64);
         let _held = self.memory.acquire_many(bytes as u32).await.expect("it is never closed");
         let base = object.base;
         let epoch = object.last_epoch;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use levada_log::{AbortedTransaction, ReadError, StorageError};
 use levada_membership::MetadataError;
 use levada_metadata::{TierChange, TierRow};
-use levada_model::{Offset, Timestamp, limits};
+use levada_model::{MemoryBudget, Offset, Timestamp, limits};
 use levada_object_store::{Entry, STORE_BACKOFF, StoreError, Tier};
 use levada_partition::{CompactionPause, Partition, UploadRange};
 use levada_replication::TierMarks;
@@ -276,7 +276,7 @@ impl Upload {
                 break;
             }
             let bytes =
-                bytes.min(source.object_bytes_max.max(config.max_message_bytes)).min(limits::TIER_UPLOAD_MEMORY_BYTES);
+                bytes.min(source.object_bytes_max.max(config.max_message_bytes)).min(MemoryBudget::Uploads.bytes());
             let held = memory.acquire_many(bytes as u32).await.expect("it is never closed");
             let epoch = added.last().map(|last| last.last_epoch).or(self.row.last_epoch).unwrap_or_default();
             let to_read = source.clone();
@@ -299,7 +299,8 @@ impl Upload {
     }
 
     fn object_bytes_max(&self) -> usize {
-        self.topic.config.segment_bytes.min(limits::TIER_OBJECT_BYTES_MAX as u64) as usize
+        let bytes_max = limits::TIER_OBJECT_BYTES_MAX.min(MemoryBudget::Uploads.bytes());
+        self.topic.config.segment_bytes.min(bytes_max as u64) as usize
     }
 }
 

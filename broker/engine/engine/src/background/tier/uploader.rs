@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_api::FailedUpload;
 use levada_metadata::{Command, Image, TierEntry};
-use levada_model::{Backoff, Feature, LeaderEpoch, NodeId, Offset, PartitionIndex, limits};
+use levada_model::{Backoff, Feature, LeaderEpoch, MemoryBudget, NodeId, Offset, PartitionIndex};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
@@ -89,7 +89,7 @@ impl Uploader {
             visits: Mutex::default(),
             requested: Notify::new(),
             turns: Semaphore::new(UPLOADS_AT_ONCE),
-            memory: Semaphore::new(limits::TIER_UPLOAD_MEMORY_BYTES),
+            memory: Semaphore::new(MemoryBudget::Uploads.bytes()),
             unpublished: Mutex::default(),
             publishing: ().into(),
         }

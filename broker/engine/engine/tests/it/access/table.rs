@@ -23,7 +23,7 @@ const OMITTED: &str = "omitted";
 const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "only the program that owns the engine calls it",
-        "new open open_with open_with_all open_with_faults recover dry_run_recovery ready waiting_for failed hand_over close \
+        "new with_options open open_with open_with_all open_with_faults recover dry_run_recovery ready waiting_for failed hand_over close \
          check_in_sync logs_dir run_maintenance run_compaction run_uploads",
     ),
     (
@@ -34,7 +34,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
         "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",
         "processor_omissions topic_omissions selected_omissions updates_warning restore_warning schema_notes rebuild_status",
     ),
-    ("only tests call it", "produce_unchecked local_replicas with_standbys_from"),
+    ("only tests call it", "produce_unchecked local_replicas"),
     ("the transport accepts it only from nodes", "serve_peer"),
     (
         "it is a part of the login, or the check itself",

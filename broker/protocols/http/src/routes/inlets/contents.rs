@@ -12,6 +12,7 @@ use levada_inlets::{DecodeError, Decoded, InletRequest, InletResponse, OpenInlet
 use levada_model::{Header, HeldBytes, Record};
 use levada_threads::{CpuWork, run_for};
 
+use crate::parse_memory::ParseShare;
 use crate::problems::inlets::not_decoded;
 use crate::request::{BodyBytes, Params, memory_full};
 use crate::routes::produce::options::Trace;
@@ -39,6 +40,7 @@ pub(super) struct Contents {
     notes: Vec<String>,
     /// The memory of the records.
     held: Option<HeldBytes>,
+    _share: ParseShare,
 }
 
 /// A request without its credentials, and what the rules find in it before its values are read.
@@ -155,12 +157,14 @@ impl Envelope {
             return Err(Problem::new(ErrorCode::MethodNotAllowed, detail));
         }
         let (reader, on_error) = self.reader(headers, state)?;
-        let values = reader.read(target, BodyBytes(body.clone(), held), on_error, Idempotence::No).await?;
+        let values =
+            reader.read(target, BodyBytes(body.clone(), held), state.parsing(), on_error, Idempotence::No).await?;
         Ok(Contents {
             request: values.request,
             invalid: values.unreadable.into_iter().map(|value| (value.record, value.problem)).collect(),
             is_strict: on_error == OnError::Fail,
             held: Some(values.held),
+            _share: values.share,
             notes: values.notes,
             ..Contents::default()
         })

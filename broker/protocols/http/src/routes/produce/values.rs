@@ -100,7 +100,7 @@ pub(super) async fn produce_values(
 
     let Target { engine, who, topic } = &target;
     let body = BodyBytes::from_request(Throttle::admit_body(engine, who, request)?, &state).await?;
-    let values = reader.read(&target, body, on_error, once).await?;
+    let values = reader.read(&target, body, state.parsing(), on_error, once).await?;
     let request = ProduceRequest { acks, expected_offset, ..values.request };
     // An envelope can be empty, and then no call of the engine checks the permission.
     if request.records.is_empty() && who.ticket_write(topic).is_none() {

@@ -39,7 +39,7 @@ pub(super) async fn begin(
 ) -> (PendingProduce, usize) {
     let Produce { id, topic, acks, records } = produce;
     let begun = match admit(engine, state.metrics(), who, frame_bytes) {
-        Ok(()) => begin_records(engine, who, &topic, acks, records).await,
+        Ok(()) => begin_records(engine, state, who, &topic, acks, records).await,
         Err(problem) => Err(problem),
     };
     let (accepted, count) = match begun {
@@ -70,6 +70,7 @@ pub(super) async fn begin(
 
 async fn begin_records(
     engine: &Engine,
+    state: &AppState,
     who: &Principal,
     topic: &str,
     acks: AcksWord,
@@ -77,6 +78,11 @@ async fn begin_records(
 ) -> Result<(levada_engine::Accepted, usize), Problem> {
     let topic = TopicName::new(topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
     let size_bytes = records.len();
+    // The message has arrived, but it stays in memory while it waits.
+    let mut held = state.incoming().of(who).join();
+    let _ = held.set(size_bytes);
+    // Only until the partitions have the batches: the socket does not finish its earlier produces while it waits here.
+    let _share = state.parsing().reserve_for(&records, b"{").await?;
     let parsed = run_for(who, CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;
     let parsed = parsed.map_err(produce::body)?;
     let count = parsed.len();

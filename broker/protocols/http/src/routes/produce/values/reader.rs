@@ -10,6 +10,7 @@ use levada_model::{Header, HeldBytes, Record, RecordPart, json};
 use levada_threads::{CpuWork, run_for};
 
 use super::reading::{self, Reading};
+use crate::parse_memory::{ParseMemory, ParseShare};
 use crate::problems::produce;
 use crate::request::{BodyBytes, Params, compression_of, memory_full};
 use crate::routes::produce::digest::digest;
@@ -39,6 +40,8 @@ pub(crate) struct Values {
     pub(super) lines: Vec<u64>,
     /// The memory of the records.
     pub(crate) held: HeldBytes,
+    /// The memory for storing them.
+    pub(crate) share: ParseShare,
 }
 
 /// Adds the values of a body one by one.
@@ -84,6 +87,7 @@ impl ValuesReader {
         self,
         Target { engine, who, topic }: &Target,
         BodyBytes(body, held): BodyBytes,
+        memory: &ParseMemory,
         on_error: OnError,
         once: Idempotence,
     ) -> Result<Values, Problem> {
@@ -96,7 +100,10 @@ impl ValuesReader {
             schema = found.map_err(|error| produce::problem(error, produce::no_pointer))?;
         }
         let schema_bytes = schema.as_ref().map_or(0, |(schema, _)| schema.size_bytes());
-        let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() + schema_bytes };
+        let (work_bytes, share) = match compression_of(&body) {
+            Some(_) => (bytes_max, memory.reserve(bytes_max, REQUEST_RECORDS_MAX).await?),
+            None => (body.len() + schema_bytes, memory.reserve_for(&body, b"{,\n").await?),
+        };
         let read = run_for(who, CpuWork::Unpack, work_bytes, move || {
             if let Some((schema, wire)) = schema
                 && let Ok(message) = schema.message(choice.and_then(|choice| choice.message).as_deref())
@@ -104,8 +111,14 @@ impl ValuesReader {
                 reading.set_schema(schema.csv_schema(message, wire));
             }
             let request = ProduceRequest { encoding: encoding.shared(), ..ProduceRequest::default() };
-            let values =
-                Values { request, unreadable: Vec::new(), notes: Vec::new(), lines: Vec::new(), held: held.join() };
+            let values = Values {
+                request,
+                unreadable: Vec::new(),
+                notes: Vec::new(),
+                lines: Vec::new(),
+                held: held.join(),
+                share,
+            };
             let collector = Collector { values, door, common, on_error, bytes_max, added_bytes: trace.size_bytes() };
             let hint = reading.hint(&body);
             let mut values =
