@@ -244,6 +244,12 @@ impl plan::Catalog for Catalog<'_> {
         Some(TopicFacts { partitions: topic.active_count(), is_compacted })
     }
 
+    fn has_retention(&self, topic: &str) -> bool {
+        let topic = TopicName::new(topic).ok().and_then(|name| self.image.topics.get(&name));
+        let config = topic.and_then(|topic| TopicConfig::new(&topic.config).ok());
+        config.is_some_and(|it| it.cleanup.delete && (it.retention_ms.is_some() || it.retention_bytes.is_some()))
+    }
+
     fn source_names(&self) -> Vec<String> {
         levada_model::before_long_step();
         let declared = self.image.declarations.keys().filter(|name| self.is_declared(name));

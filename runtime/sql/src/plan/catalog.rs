@@ -36,6 +36,10 @@ pub trait Catalog {
     fn function(&self, name: &str) -> Option<FunctionDeclaration>;
     /// The declared functions that the user may know of.
     fn function_names(&self) -> Vec<String>;
+    /// Whether the topic exists, and removes records by their age or size.
+    fn has_retention(&self, _topic: &str) -> bool {
+        false
+    }
     /// Whether a processor has this name.
     fn has_processor(&self, name: &str) -> bool;
     /// Whether all nodes know the logical types of Kafka Connect.

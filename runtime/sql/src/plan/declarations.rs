@@ -209,10 +209,26 @@ fn with_query(
     complete_row(create, properties, &columns, &mut declaration.row)?;
     let schemas = schemas::written(declaration, &columns, Choice::Own, catalog, create.name.span)?;
     let sink = (queries::sink_row(&tree, &declaration.row, settings), &schemas);
+    let of_retention = retention_warning(query, declaration, catalog);
     let mut query =
         queries::persistent((tree, &declaration.name), declaration, sink, properties, settings, query.span)?;
     query.warnings.extend(schemas::cut_time_warning(&query.sources, &schemas, catalog));
+    query.warnings.extend(of_retention);
     Ok((query, schemas))
+}
+
+/// Each window is a new key, so compaction alone never removes one.
+fn retention_warning(query: &Query, table: &Declaration, catalog: &dyn Catalog) -> Option<String> {
+    let Declaration { name, topic, .. } = table;
+    let has_windows = table.is_table() && (table.row.windowed || query.window.is_some());
+    if !has_windows || query.window.is_some_and(|window| window.retention_ms.is_some()) || catalog.has_retention(topic) {
+        return None;
+    }
+    let in_statement = if query.window.is_some() { "end the window's parentheses with a time such as `, RETENTION 30 DAYS`, or " } else { "" };
+    Some(format!(
+        "{name} has no RETENTION, so it keeps all windows for ever: {in_statement}set cleanup.policy=compact,delete and \
+         retention.ms for the topic {topic}"
+    ))
 }
 
 /// The formats are those of the first source, where they can hold the result.
