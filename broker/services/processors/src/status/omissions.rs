@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use self::join_rules::join_doubt;
 use self::rebuilds::{old_rows_warning, rebuild_progress};
 use self::selection::drop_unselected;
+use super::double_counts::unclean_warning;
 use super::writers::with_earlier;
 use crate::definition::Definition;
 use crate::document::permissions::{check_sources, describe_read_topics};
@@ -90,7 +91,8 @@ impl Processors {
                 check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)).is_ok();
             let topics = describe_read_topics(&definition.image.spec);
             let no_details = format!("the details need the permission to read its {topics}");
-            for fault in self.recent_findings.earlier_faults(image, definition).await.iter() {
+            let of_election = unclean_warning(image, definition);
+            for fault in self.recent_findings.earlier_faults(image, definition).await.iter().chain(&of_election) {
                 let doubt = if may_read { fault.as_str() } else { no_details.as_str() };
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }

@@ -21,6 +21,8 @@ const REASON_CHARS_MAX: usize = 300;
 
 /// The only cause of failed records that have no dead letter.
 pub(crate) const SKIPPED_BY_RULE: &str = "failed, and skipped by on_error";
+/// The cause of records that a result has, although their source does not.
+pub(crate) const TAKEN_BACK: &str = "processed, and then lost in an unclean election";
 
 /// The findings for one version of a document. The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -45,13 +47,14 @@ struct OmittedKeys {
 
 /// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is shown wherever
 /// the result is read.
-const FATES: [(&str, Fate); 6] = [
+const FATES: [(&str, Fate); 7] = [
     ("late", Fate::Late),
     ("skipped", Fate::Skipped),
     ("failed", Fate::Failed),
     ("lost", Fate::Lost),
     ("gave NULL", Fate::Misread),
     ("with a time", Fate::Misread),
+    (TAKEN_BACK, Fate::Misread),
 ];
 
 /// What became of records that a result lacks.
@@ -63,6 +66,7 @@ pub(crate) enum Fate {
     Failed,
     Lost,
     /// A value was NULL or had a doubtful time, so a condition may have dropped the record, or an aggregate may lack its value.
+    /// Or the source has lost the record since.
     Misread,
 }
 

@@ -116,7 +116,7 @@ impl Work for OperatorTask {
         state.note.set_position(task.sources[0].position);
         // Below feature level 14 they are only in the change log, and a new input has a new position.
         task.sources[0].owes_findings = !state.note.counts.findings.is_empty();
-        task.sources[0].counts.findings = state.note.counts.missing_findings(self.store.shared.change_log.name());
+        task.sources[0].counts.findings.add(&state.note.counts.missing_findings(self.store.shared.change_log.name()));
         self.modules.clone_from(&state.note.modules);
         drop(state);
         self.delete_read_records(&task.sources[0], processors).await;

@@ -155,6 +155,7 @@ impl Task {
             self.plan.log(LogLevel::Warn, &format!("{message}: {topic} partition {partition}, offsets {next} to {to}"));
         }
         source.begin_at(Position { next, leader_epoch: committed.leader_epoch.max(Some(epoch)), ..committed });
+        source.count_taken_back(next..committed.next);
         Ok(())
     }
 
