@@ -1,5 +1,5 @@
 //! Maintenance at every interval: segments roll by age, retention removes segments, and segments are synced so that recovery stays
-//! short. The journal is emptied, empty retiring partitions are dropped, and copies that were kept aside are removed.
+//! short. The journal is erased, empty retiring partitions are dropped, and copies that were kept aside are removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,5 +95,5 @@ fn maintain_logs(context: &Context) {
         }
     }
     // Its segments have just been synced.
-    context.directory.empty_journal(Journal::empty);
+    context.directory.empty_journal(Journal::erase);
 }

@@ -24,7 +24,7 @@ pub(super) struct Active {
     /// Where the next batch goes.
     pub(super) end: BatchBoundary,
     /// Length of the file; what lies after `end` is zeros.
-    file_bytes: u64,
+    pub(super) file_bytes: u64,
     /// The bytes before this position were given to a sync or a write-back.
     pub(super) written_back: u64,
     /// None while it is empty.

@@ -72,6 +72,8 @@ struct Writer {
     generation: u64,
     /// Where the next entry goes. All before it is synced.
     end: u64,
+    /// The file has only zeros from here on. Before it, void entries may have records that their logs have removed.
+    used_end: u64,
     /// The logs that may have entries.
     logs: Vec<Arc<State>>,
     is_format_raised: bool,
@@ -141,6 +143,29 @@ impl Journal {
         self.empty_if(&|writer| writer.is_full)
     }
 
+    /// As [`empty`](Self::empty), and durably overwrites all void entries. Then the file has no copy of a removed record.
+    ///
+    /// # Errors
+    /// As [`empty`](Self::empty).
+    pub fn erase(&self) -> Result<(), Arc<StorageError>> {
+        let writer = &mut *self.writer.lock();
+        if writer.is_full || !writer.logs.is_empty() {
+            self.void_entries(writer)?;
+        }
+        let Some(file) = writer.file.clone() else { return Ok(()) };
+        if writer.used_end <= ENTRIES_AT {
+            return Ok(());
+        }
+        self.without_appends(writer, &|writer| {
+            // A write that failed may have ended anywhere.
+            let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
+            write_zeros(&*file, ENTRIES_AT..writer.used_end.min(file_bytes)).map_err(StorageError::at("write", &self.path))?;
+            file.sync_data().map_err(StorageError::at("sync", &self.path))?;
+            writer.used_end = ENTRIES_AT;
+            Ok(())
+        })
+    }
+
     /// Empties the journal for good. Returns whether it has a file to remove. The caller then durably gives the directory the format
     /// of one without a journal, and calls [`remove_file`](Self::remove_file).
     ///
@@ -200,6 +225,7 @@ impl Journal {
             format::put_entry(&mut bytes, writer.generation, writer.end, entry);
         }
         let end = writer.end + bytes.len() as u64;
+        writer.used_end = writer.used_end.max(end + END_MARK_BYTES);
         self.write_at(&*file, &bytes, writer.end)?;
         let mut file_bytes = writer.file_bytes;
         if end + END_MARK_BYTES > file_bytes {
@@ -224,18 +250,27 @@ impl Journal {
 
     fn empty_if(&self, is_due: &dyn Fn(&Writer) -> bool) -> Result<(), Arc<StorageError>> {
         let writer = &mut *self.writer.lock();
-        if !is_due(writer) {
-            return Ok(());
-        }
+        if is_due(writer) { self.void_entries(writer) } else { Ok(()) }
+    }
+
+    fn void_entries(&self, writer: &mut Writer) -> Result<(), Arc<StorageError>> {
+        self.without_appends(writer, &|writer| {
+            let logs = &writer.logs;
+            try_each(&*self.host, logs.len(), &|index| logs[index].sync_journaled())?;
+            self.begin_generation(writer, 0)?;
+            writer.logs.clear();
+            Ok(())
+        })
+    }
+
+    /// Does long work on the file. Meanwhile logs sync their own segments, and after a failure they continue to.
+    fn without_appends(&self, writer: &mut Writer, work: &dyn Fn(&mut Writer) -> Result<(), StorageError>) -> Result<(), Arc<StorageError>> {
         if let Some(failure) = &writer.failure {
             return Err(failure.clone());
         }
         writer.is_full = true;
         self.is_ready.store(false, Ordering::Release);
-        let logs = &writer.logs;
-        let synced = try_each(&*self.host, logs.len(), &|index| logs[index].sync_journaled());
-        synced.and_then(|()| self.begin_generation(writer, 0)).map_err(|error| writer.note_failure(error))?;
-        writer.logs.clear();
+        work(writer).map_err(|error| writer.note_failure(error))?;
         writer.is_full = false;
         self.is_ready.store(self.bytes_max > 0, Ordering::Release);
         Ok(())
@@ -271,6 +306,7 @@ impl Journal {
             return Err(self.loss_error(&format!("the bytes from {} to {} are damaged", damage.start, damage.end)));
         }
         (writer.file, writer.file_bytes) = (Some(file), file_bytes);
+        writer.used_end = file_bytes;
         Ok(self.begin_generation(writer, contents.valid_slot)?)
     }
 

@@ -251,7 +251,7 @@ impl Opening<'_> {
         Ok(Some((active, producers)))
     }
 
-    fn recover(&mut self, file: CheckpointFile) -> Result<Found, OpenError> {
+    fn recover(&mut self, mut file: CheckpointFile) -> Result<Found, OpenError> {
         let log_start = self.log_start();
         let (producers_from, producers, snapshot) = self.newest_snapshot()?;
         let recovery_point = self.recovery_point(producers_from.filter(|_| producers.is_some()));
@@ -271,9 +271,9 @@ impl Opening<'_> {
             if log_start < end_least {
                 self.recovery.damage.push(Damage { from: log_start, to: end_least });
             }
-            Tail { end: BatchBoundary { position: 0, offset: end_least }, is_stranded: true, is_changed: false }
+            Tail::stranded(BatchBoundary { position: 0, offset: end_least })
         } else {
-            self.scan(&mut segments, scan_from, recovery_point, &mut replay)?
+            self.scan(&mut file, &mut segments, scan_from, recovery_point, &mut replay)?
         };
         self.state.with_epochs(|epochs| epochs.cut(tail.end.offset.max(end_least)));
         self.state.set_log_start(log_start);
@@ -342,6 +342,7 @@ impl Opening<'_> {
         segment.close();
         let mut active = Active::new(segment, end, first_append, last_append);
         active.first_crc = first_crc;
+        active.file_bytes += tail.zero_bytes;
         let mut found = Found {
             active,
             producers: replay.producers,

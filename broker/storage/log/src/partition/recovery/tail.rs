@@ -6,6 +6,7 @@ use std::sync::Arc;
 use levada_model::{Offset, Timestamp};
 
 use super::{Opening, remove};
+use crate::partition::checkpoint::{Checkpoint, CheckpointFile};
 use crate::partition::segment::{Segment, WALK_WINDOW_BYTES};
 use crate::partition::snapshot;
 use crate::partition::state::OPEN_SEGMENTS_MAX;
@@ -20,6 +21,8 @@ pub(super) struct Tail {
     pub(super) is_stranded: bool,
     /// Beyond the recovery point something was found, or something was cut: a checkpoint is due.
     pub(super) is_changed: bool,
+    /// The zeros that were written ahead, and stay after the end.
+    pub(super) zero_bytes: u64,
 }
 
 /// The producers' state while the log beyond its snapshot is read.
@@ -37,11 +40,18 @@ pub(super) struct PassedRoll {
     pub(super) snapshot_bytes: Option<Vec<u8>>,
 }
 
+impl Tail {
+    pub(super) fn stranded(end: BatchBoundary) -> Self {
+        Self { end, is_stranded: true, is_changed: false, zero_bytes: 0 }
+    }
+}
+
 impl Opening<'_> {
     /// Scans the segments from `scan_from` on; there is one at least. A segment beyond the recovery point stays only if the one
     /// before it is complete. All that stays is durable afterwards.
     pub(super) fn scan(
         &mut self,
+        file: &mut CheckpointFile,
         segments: &mut Vec<Arc<Segment>>,
         scan_from: Offset,
         recovery_point: Offset,
@@ -60,16 +70,30 @@ impl Opening<'_> {
             tail = Tail { is_changed: true, ..self.scan_to_end(&segments[last], scan_from, recovery_point, replay)? };
         }
         let storage = &*self.state.storage;
+        if let Some((removed, noted)) = segments.get(last + 1).zip(self.checkpoint.clone()) {
+            // If this recovery is killed, the next one does not find the active segment, and so syncs the removals.
+            let active_base = removed.base_offset();
+            file.note(storage, &Checkpoint { active_base, first_crc: None, epochs: self.state.epochs(), ..noted })?;
+            tail.is_changed = true;
+        }
         for segment in segments.drain(last + 1..).rev() {
             self.recovery.cut_bytes += segment.bytes(self.state)?;
             remove(storage, segment.index_path())?;
             remove(storage, segment.log_path())?;
         }
-        // After a kill, neither the name of a segment nor a removal by the last recovery need be durable.
-        if self.has_unsynced_rolls() {
+        if self.may_have_unsynced_names() {
             storage.sync_dir(&self.state.dir).map_err(StorageError::at("sync", &self.state.dir))?;
         }
         Ok(tail)
+    }
+
+    /// After a kill, neither the name of a segment nor a removal by the last recovery need be durable. Both are durable if the
+    /// newest segment is the checkpoint's active one, and has synced records.
+    fn may_have_unsynced_names(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|noted| {
+            let is_newest = self.listing.segments.last() == Some(&noted.active_base);
+            noted.has_unsynced_rolls && !(is_newest && noted.recovery_point > noted.active_base)
+        })
     }
 
     /// Notes the roll to the first of the `later` segments, if it may be unsettled. Without its snapshot, the removal of the segment
@@ -115,7 +139,7 @@ impl Opening<'_> {
         self.scan_below(segment, &mut walk, replay)?;
         let from = walk.boundary();
         if walk.is_stranded() {
-            return Ok(Tail { end: from, is_stranded: true, is_changed: false });
+            return Ok(Tail::stranded(from));
         }
         let file = segment.file(self.state)?;
         let path = segment.log_path();
@@ -129,15 +153,21 @@ impl Opening<'_> {
         self.recovery.scanned_bytes += end.position - from.position;
         let len = segment.bytes(self.state)?;
         if len > end.position {
-            self.recovery.cut_bytes +=
-                bytes_without_zeros(&*file, end.position, len).map_err(StorageError::at("recover", path))?;
+            let cut_bytes = bytes_without_zeros(&*file, end.position, len).map_err(StorageError::at("recover", path))?;
+            let stays_active = self.listing.segments.last() == Some(&segment.base_offset())
+                && end.offset >= recovery_point.max(self.log_start());
+            // A quiet log is left as it is, so that it needs no sync.
+            if cut_bytes == 0 && end == from && stays_active {
+                return Ok(Tail { end, is_stranded: false, is_changed: false, zero_bytes: len - end.position });
+            }
+            self.recovery.cut_bytes += cut_bytes;
             file.set_len(end.position).map_err(StorageError::at("recover", path))?;
         }
         let is_changed = len > end.position || end != from;
         if is_changed {
             file.sync_data().map_err(StorageError::at("recover", path))?;
         }
-        Ok(Tail { end, is_stranded: false, is_changed })
+        Ok(Tail { end, is_stranded: false, is_changed, zero_bytes: 0 })
     }
 
     /// The next batch beyond the recovery point; none at the end.

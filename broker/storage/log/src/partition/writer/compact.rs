@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{Offset, TimeRange};
+use levada_model::{Offset, TimeRange, Timestamp};
 
 use super::PartitionLog;
 use crate::StorageError;
@@ -13,6 +13,18 @@ use crate::partition::listing::{Kind, Swap};
 use crate::partition::segment::{Extent, Segment};
 
 impl PartitionLog {
+    /// Rolls the active segment if it has more than `bytes_min`, and more than all sealed segments. A pass can then clean it, and
+    /// reads at most twice what was appended since the last one.
+    ///
+    /// # Errors
+    /// As [`plan_compaction`](Self::plan_compaction).
+    pub fn roll_if_outgrown(&mut self, bytes_min: u64) -> Result<(), Arc<StorageError>> {
+        if self.active.end.position <= bytes_min.max(self.reader().size_bytes() / 2) {
+            return Ok(());
+        }
+        self.roll_and_settle(self.active.last_append)
+    }
+
     /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if nothing
     /// is due ([`LogReader::compaction_state`](crate::LogReader::compaction_state) returns why), if the log is not to be
     /// compacted, or while an earlier pass is still there. Rolls the active segment when its first record is older than
@@ -41,12 +53,7 @@ impl PartitionLog {
             .first_append
             .is_some_and(|first| forced || now.earliest.0.saturating_sub(first.0) > options.max_compaction_lag_ms);
         if is_roll_due || (forced && !self.staged.is_empty()) {
-            self.ready_to_roll()?;
-            self.unless_poisoned(|log| {
-                log.write_staged(now.latest)?;
-                log.roll_here()?;
-                log.finish_settling()
-            })?;
+            self.roll_and_settle(now.latest)?;
         }
         let bound = self.settled_below(bound.min(self.state.durable_stable()));
         let cleanable = match Cleanable::now(&self.state, &options, now.earliest, bound) {
@@ -131,6 +138,15 @@ impl PartitionLog {
     /// When the file system fails; the log then accepts no more writes.
     pub fn inherit_dropped(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
         self.unless_poisoned(|log| log.note_dropped(end))
+    }
+
+    fn roll_and_settle(&mut self, now: Timestamp) -> Result<(), Arc<StorageError>> {
+        self.ready_to_roll()?;
+        self.unless_poisoned(|log| {
+            log.write_staged(now)?;
+            log.roll_here()?;
+            log.finish_settling()
+        })
     }
 
     /// Notes durably which tombstones and markers are about to go: a crash must not leave a log that lacks some without

@@ -25,6 +25,10 @@ const SNAPSHOT_BYTES_MIN: u64 = 4 << 20;
 const SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
 /// After this long a snapshot of what was appended is due.
 const SNAPSHOT_MS: i64 = 30_000;
+/// A snapshot of up to this size costs no more than an empty one.
+const SNAPSHOT_FREE_BYTES: u64 = 4 << 10;
+/// Producers and keys are about this many times larger in memory than in a snapshot.
+const MEMORY_PER_SNAPSHOT_BYTE: u64 = 4;
 /// Snapshot files that are kept: the newest, and one to fall back to.
 const SNAPSHOTS_KEPT: usize = 2;
 
@@ -127,8 +131,10 @@ impl PartitionLog {
     }
 
     pub(super) fn is_snapshot_due(&self, now: Timestamp) -> bool {
-        self.is_settle_due()
-            || self.unsnapshotted_since.is_some_and(|since| now.0.saturating_sub(since.0) > SNAPSHOT_MS)
+        let is_old = self.unsnapshotted_since.is_some_and(|since| now.0.saturating_sub(since.0) > SNAPSHOT_MS);
+        // Each snapshot has all producers and keys. It must not write much more than it spares a recovery to read.
+        let snapshot_bytes = self.producers.used_bytes() as u64 / MEMORY_PER_SNAPSHOT_BYTE;
+        self.is_settle_due() || (is_old && snapshot_bytes <= self.unsnapshotted_bytes.max(SNAPSHOT_FREE_BYTES))
     }
 
     /// The ends of the rolls whose segment or new name may be unsynced, oldest first.
