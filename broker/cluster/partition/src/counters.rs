@@ -74,6 +74,8 @@ pub struct PartitionCounters {
     pub restarts: Counter,
     /// Damaged copies that were replaced.
     pub resignations: Counter,
+    /// Unclean elections that made a replica here the leader.
+    pub unclean_elections: Counter,
     /// Followers that joined the in-sync set of a leader here.
     pub isr_expands: Counter,
     /// Followers that left it.

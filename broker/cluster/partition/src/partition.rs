@@ -140,6 +140,8 @@ impl Partition {
             // Sealed segments are measured once: here, and not on the thread of the first caller that needs their sizes.
             let _ = reader.size_bytes();
         }
+        // The process that stopped cleanly has seen it.
+        let known_election = if spec.clean { row.unclean } else { None };
         let partition = Self {
             topic: spec.topic,
             start_at: row.start_at,
@@ -159,7 +161,7 @@ impl Partition {
             keyed_only: AtomicBool::new(spec.config.cleanup.compact),
             compaction: Compaction::default(),
             leader_epoch: AtomicI32::new(row.leader_epoch.0),
-            replica: Mutex::new(Replica::new(spec.was_missing)),
+            replica: Mutex::new(Replica::new(spec.was_missing, known_election)),
             role_changes: WatchedValue::default(),
             committing: Committing::default(),
             dirty: AtomicBool::new(false),

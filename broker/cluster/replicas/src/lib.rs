@@ -60,6 +60,8 @@ pub struct ReplicationStats {
     pub isr_expands: u64,
     /// Followers that left it.
     pub isr_shrinks: u64,
+    /// Unclean elections that a replica of this node has won.
+    pub unclean_elections: u64,
 }
 
 #[derive(Default)]
@@ -150,6 +152,7 @@ impl Replicas {
             resignations: counters.resignations.get(),
             isr_expands: counters.isr_expands.get(),
             isr_shrinks: counters.isr_shrinks.get(),
+            unclean_elections: counters.unclean_elections.get(),
         }
     }
 

@@ -33,10 +33,11 @@ pub use queue::types::{
 };
 pub use saved::{SavedGroup, SavedQueue};
 pub use transactions::{
-    AddError, BeginError, BodyDigest, EndError, ExecuteError, Executing, HandleError, InitError, KafkaTransaction,
-    Participants, Producer, Progress, ResolveError, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCoordinator,
-    TransactionCounts, TransactionError, TransactionHandle, TransactionOptions, TransactionState, TransactionStep,
-    TransactionUse, TransactionView, TransactionalIdView, WriteMarkers,
+    AddError, BeginError, BodyDigest, ElectionsView, EndError, ExecuteError, Executing, HandleError, InitError,
+    KafkaTransaction, Participants, Producer, Progress, ResolveError, TRANSACTION_TIMEOUT_MS_CEILING,
+    TransactionCoordinator, TransactionCounts, TransactionError, TransactionHandle, TransactionOptions,
+    TransactionState, TransactionStep, TransactionUse, TransactionView, TransactionalIdView, UncleanElections,
+    WriteMarkers,
 };
 pub use types::kafka::{
     ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, ConsumerAction,

@@ -52,8 +52,12 @@ pub use serving::{LeaderEpochs, ShardCall};
 pub(crate) use shard::{Shard, Stepped};
 pub(crate) use waiting::{Receipt, Watch};
 
-/// Small, so that a load reads little: compaction never removes records of the newest segment.
+/// Compaction rolls a segment earlier if it has outgrown the rest of its log.
 const SEGMENT_BYTES: u64 = 64 << 20;
+/// Short, because each transaction leaves a marker. A load or a follower that has missed a removed one begins again.
+const DELETE_RETENTION_MS: u64 = 60_000;
+/// A few tombstones can delete much state, and would never reach the dirty ratio.
+const COMPACTION_LAG_MS_MAX: u64 = 60 * 60 * 1_000;
 /// Shortest wait of the ticker, so that it does not spin if the clock stops.
 const TICKER_WAIT_MS_MIN: u64 = 1;
 
@@ -141,6 +145,13 @@ impl<K: Kind> ShardSet<K> {
             })
         });
         ticks.min()
+    }
+
+    /// Runs a step of each coordinator that is loaded and accepts it now.
+    pub(crate) fn step_loaded(self: &Arc<Self>, step: fn(&mut K::Machine, Now, &Catalog) -> K::Step<()>) {
+        for shard in &self.shards {
+            drop(shard.try_step(self, &mut Some(step)));
+        }
     }
 
     /// Reads the state of those coordinators that are loaded, durable or not.
@@ -315,7 +326,12 @@ pub fn index_of<K: Kind>(key: &str) -> PartitionIndex {
 
 /// The settings of the topics of coordinators.
 pub fn topic_config() -> BTreeMap<String, Value> {
-    let settings = [("cleanup.policy", json!("compact")), ("segment.bytes", json!(SEGMENT_BYTES))];
+    let settings = [
+        ("cleanup.policy", json!("compact")),
+        ("segment.bytes", json!(SEGMENT_BYTES)),
+        ("delete.retention.ms", json!(DELETE_RETENTION_MS)),
+        ("max.compaction.lag.ms", json!(COMPACTION_LAG_MS_MAX)),
+    ];
     settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
@@ -364,6 +380,7 @@ async fn follow_leaders<K: Kind>(set: Weak<ShardSet<K>>, context: Arc<Context>, 
             set.load_all();
         }
         was_alone = is_alone;
+        K::follow_metadata(&set);
     }
 }
 

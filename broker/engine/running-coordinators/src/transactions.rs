@@ -4,6 +4,7 @@
 //! records of a transaction and transactions of one request (the engine's `write`).
 
 mod coordinator;
+mod elections;
 mod kafka;
 mod kind;
 mod markers;
@@ -73,7 +74,8 @@ impl Transactions {
         timeout_max: Duration,
     ) -> Self {
         let markers = LeaderMarkers::new(context.clone(), groups.clone());
-        let shards = Arc::new(ShardSet::new(TransactionKind::new(Arc::new(markers)), context.clone(), topics));
+        let shards =
+            Arc::new(ShardSet::new(TransactionKind::new(&context, Arc::new(markers)), context.clone(), topics));
         let timeout_ms_max = timeout_max.as_millis().try_into().unwrap_or(u64::MAX);
         Self { context, groups, shards, remote_producers: Mutex::default(), timeout_ms_max }
     }

@@ -411,6 +411,11 @@ fn backend_registry(
         ("replica_resignations", "Damaged replicas that were copied again", replication.resignations),
         ("isr_expands", "Followers that joined an in-sync set", replication.isr_expands),
         ("isr_shrinks", "Followers that left an in-sync set", replication.isr_shrinks),
+        (
+            "unclean_elections",
+            "Elections of a replica here that may lack committed records",
+            replication.unclean_elections,
+        ),
         ("group_rebalances", "Rebalances of consumer groups", stats.group_rebalances),
         ("dead_letters", "Records copied to dead letters", stats.dead_letters),
         (

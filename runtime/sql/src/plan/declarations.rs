@@ -221,10 +221,15 @@ fn with_query(
 fn retention_warning(query: &Query, table: &Declaration, catalog: &dyn Catalog) -> Option<String> {
     let Declaration { name, topic, .. } = table;
     let has_windows = table.is_table() && (table.row.windowed || query.window.is_some());
-    if !has_windows || query.window.is_some_and(|window| window.retention_ms.is_some()) || catalog.has_retention(topic) {
+    if !has_windows || query.window.is_some_and(|window| window.retention_ms.is_some()) || catalog.has_retention(topic)
+    {
         return None;
     }
-    let in_statement = if query.window.is_some() { "end the window's parentheses with a time such as `, RETENTION 30 DAYS`, or " } else { "" };
+    let in_statement = if query.window.is_some() {
+        "end the window's parentheses with a time such as `, RETENTION 30 DAYS`, or "
+    } else {
+        ""
+    };
     Some(format!(
         "{name} has no RETENTION, so it keeps all windows for ever: {in_statement}set cleanup.policy=compact,delete and \
          retention.ms for the topic {topic}"

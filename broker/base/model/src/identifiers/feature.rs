@@ -107,6 +107,7 @@ features! {
     UnsyncedRolls = 15, "logs that roll without a sync";
 
     NodeProducers = 16, "appends that a node repeats after a failover";
+    TransactionElections = 16, "unclean elections in the state of a transaction";
     RejectedWrites = 16, "the causes of rejected writes";
     SqlSeries = 16, "`GENERATE_ARRAY` and `GENERATE_SERIES`";
     SqlClauses = 16, "`GENERATE_SERIES` or UNNEST in FROM, DISTINCT ON, a computed LIMIT, or EXPLODE over a table";

@@ -105,6 +105,14 @@ impl Partition {
         cleaned
     }
 
+    /// As [`PartitionLog::roll_if_outgrown`]. Blocks.
+    pub fn roll_if_outgrown(&self, bytes_min: u64) -> Result<(), CompactError> {
+        if self.size_bytes() <= bytes_min {
+            return Ok(());
+        }
+        self.holding(|log| log.roll_if_outgrown(bytes_min))
+    }
+
     /// Keeps the log as it is for an upload, which reads it in many steps. None while a pass runs.
     pub fn pause_compaction(self: &Arc<Self>) -> Option<CompactionPause> {
         let mut passes = Some(self.compaction.passes.lock()).filter(|passes| !passes.running)?;

@@ -205,7 +205,7 @@ impl Partition {
         let staged = &mut copied.staged;
         let appended = batches.into_iter().try_for_each(|batch| {
             let aborted = aborted_by(log, batch.control(), batch.header());
-            staged.has_end |= batch.header().is_control();
+            staged.has_transaction |= batch.header().is_transactional();
             log.append_stored(batch, now).map(|batch| staged.push(batch, aborted))
         });
         if !staged.batches.is_empty() {
@@ -217,7 +217,7 @@ impl Partition {
     fn complete_copies(self: &Arc<Self>, log: &mut PartitionLog, copied: Copied) -> Result<(), CopyError> {
         let Copied { leader, size_bytes, staged, is_recent, mismatch } = copied;
         if let Some(last) = staged.batches.last().map(|batch| *batch.header()) {
-            self.sync_as_promised(log, staged.has_end)?;
+            self.sync_as_promised(log, staged.has_transaction)?;
             self.slow_down(log, size_bytes);
             // Old batches would displace what readers need. Readers get no batches without records, and the tail cache has no gaps.
             if is_recent && staged.batches.iter().all(|batch| batch.header().record_count > 0) {

@@ -1,7 +1,7 @@
 //! The owner's work: take all waiting appends as one group, stage it, write it with one call, sync it where the topic promises
 //! that, and report how far the log is safe. The results are sent when the records are committed.
 //!
-//! The end of a transaction is synced in every topic.
+//! The records and the end of a transaction are synced in every topic.
 //!
 //! In `page-cache` topics the producer that finds the queue idle stores the waiting appends on its own thread, for a few groups
 //! at most and never if that may need a sync. Everywhere else a log thread of the directory does it. While one group is
@@ -141,7 +141,7 @@ impl Partition {
     /// Whether storing the waiting appends may need a sync or a pause.
     fn may_sync(&self, log: &PartitionLog, queue: &Queue) -> bool {
         let (size_bytes, offsets) = queue.extent();
-        queue.has_end() || self.is_slowed(log, size_bytes) || self.may_sync_to_write(log, size_bytes, offsets)
+        queue.has_transaction() || self.is_slowed(log, size_bytes) || self.may_sync_to_write(log, size_bytes, offsets)
     }
 
     /// Whether already the write of so many bytes and offsets may need a sync.
@@ -270,7 +270,7 @@ impl Partition {
 
     /// Stages the batches of an append. After the first that is rejected all others are rejected too.
     fn stage(&self, log: &mut PartitionLog, append: NewAppend, now: TimeRange, staged: &mut Staged) -> AppendResults {
-        staged.has_end |= append.is_end();
+        staged.has_transaction |= append.is_transactional();
         let NewAppend { batches, check, mut expected_offset, keyless, .. } = append;
         // The request was checked against the settings of that time. The present ones are known here alone: they change only
         // while the log is held.
@@ -336,15 +336,21 @@ impl Partition {
             // Before the sync, so that the followers' disks work at the same time.
             self.wake_followers(&self.replica.lock());
         }
-        Ok(Written { batches, records, bytes, has_end: staged.has_end, duplicates_end: staged.duplicates_end })
+        Ok(Written {
+            batches,
+            records,
+            bytes,
+            has_transaction: staged.has_transaction,
+            duplicates_end: staged.duplicates_end,
+        })
     }
 
     /// Syncs what was written where the topic promises that, and reports it.
     fn report_written(&self, log: &mut PartitionLog, written: &Written) -> Result<(), Arc<StorageError>> {
-        let Written { records, bytes, has_end, duplicates_end, .. } = *written;
+        let Written { records, bytes, has_transaction, duplicates_end, .. } = *written;
         // The result of a retry promises as much as that of the first try.
         if bytes > 0 || duplicates_end > log.marks().durable_end {
-            self.sync_as_promised(log, has_end)?;
+            self.sync_as_promised(log, has_transaction)?;
         }
         self.slow_down(log, bytes);
         let counters = self.directory.counters();
@@ -370,12 +376,16 @@ impl Partition {
         ClusterError::new(ClusterCause::LeaderMoved, message).or_possible(possible).into()
     }
 
-    /// Syncs what was written and is not in the journal, if the topic promises that, it ends a transaction, or it is too much.
-    pub(super) fn sync_as_promised(&self, log: &mut PartitionLog, has_end: bool) -> Result<(), Arc<StorageError>> {
-        // The coordinator forgets a transaction when its marker is stored. If the marker were lost, the transaction would stay
-        // open for ever.
+    /// Syncs what was written and is not in the journal, if the topic promises that, it belongs to a transaction, or it is too much.
+    pub(super) fn sync_as_promised(
+        &self,
+        log: &mut PartitionLog,
+        has_transaction: bool,
+    ) -> Result<(), Arc<StorageError>> {
+        // A commit may be decided as soon as the records are acknowledged, so their loss would leave a part of the transaction.
+        // The coordinator forgets a transaction when its marker is stored, so a lost marker would leave it open for ever.
         let needs_sync =
-            has_end || !self.is_safe_unsynced() || log.unsynced_bytes() >= self.directory.unsynced_bytes_max();
+            has_transaction || !self.is_safe_unsynced() || log.unsynced_bytes() >= self.directory.unsynced_bytes_max();
         if needs_sync && !log.is_durable() {
             log.sync()?;
             self.directory.counters().syncs.add(1);
@@ -408,7 +418,7 @@ struct Written {
     batches: Vec<Batch>,
     records: u64,
     bytes: u64,
-    has_end: bool,
+    has_transaction: bool,
     duplicates_end: Offset,
 }
 
@@ -425,8 +435,8 @@ pub(super) struct Staged {
     pub(super) batches: Vec<Batch>,
     /// The transactions that it aborts.
     pub(super) aborted: Vec<AbortedTransaction>,
-    /// Whether it ends a transaction, or repeats an end.
-    pub(super) has_end: bool,
+    /// Whether it has or repeats a batch of a transaction.
+    pub(super) has_transaction: bool,
     /// After the first offset of the last duplicate.
     duplicates_end: Offset,
 }

@@ -64,6 +64,11 @@ impl NewAppend {
         self.check == SequenceCheck::Marker
     }
 
+    /// Whether it has records or the end of a transaction.
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.batches.iter().any(|batch| batch.header().is_transactional())
+    }
+
     /// Whether it has no new records, so that a retiring partition accepts it.
     pub fn is_without_records(&self) -> bool {
         self.is_end() || self.batches.is_empty()
@@ -150,8 +155,7 @@ pub(crate) struct Queue {
     waiting: VecDeque<Pending>,
     size_bytes: usize,
     offsets: u64,
-    /// How many of them end transactions.
-    ends: usize,
+    has_transaction: bool,
     /// Whether a thread stores the appends, or is scheduled to.
     pub(crate) has_owner: bool,
     /// Why no more appends are accepted.
@@ -194,7 +198,7 @@ impl Queue {
         }
         self.size_bytes += pending.size_bytes;
         self.offsets += pending.offsets;
-        self.ends += usize::from(pending.append.is_end());
+        self.has_transaction |= pending.append.is_transactional();
         self.waiting.push_back(pending);
         Ok(())
     }
@@ -221,9 +225,9 @@ impl Queue {
             && self.waiting.iter().all(|it| it.append.waits_for_next)
     }
 
-    /// Whether a waiting append ends a transaction.
-    pub(crate) fn has_end(&self) -> bool {
-        self.ends > 0
+    /// Whether a waiting append belongs to a transaction.
+    pub(crate) fn has_transaction(&self) -> bool {
+        self.has_transaction
     }
 
     /// Removes all waiting appends. If there are none, the queue has no owner from now on.
@@ -232,7 +236,7 @@ impl Queue {
             self.has_owner = false;
             return None;
         }
-        (self.size_bytes, self.offsets, self.ends) = (0, 0, 0);
+        (self.size_bytes, self.offsets, self.has_transaction) = (0, 0, false);
         Some(std::mem::take(&mut self.waiting))
     }
 

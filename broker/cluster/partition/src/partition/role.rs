@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::{PartitionLog, StorageError};
-use levada_model::{ClusterError, Feature, Incarnation, LeaderEpoch, NodeId, Offset};
+use levada_model::{ClusterError, Feature, Incarnation, LeaderEpoch, NodeId, Offset, TopicName};
 use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierMarks};
 use tokio::time::timeout;
 
@@ -25,6 +25,8 @@ pub struct Assignment<'a> {
     pub node: NodeId,
     /// Its newest registration.
     pub incarnation: Incarnation,
+    /// The name of the partition's topic.
+    pub topic: &'a TopicName,
     /// The partition.
     pub view: RowView<'a>,
     /// Its tier.
@@ -41,6 +43,8 @@ pub(super) struct Replica {
     /// The number of in-sync replicas that `acks=all` needs.
     minimum: usize,
     has_others: bool,
+    /// The last unclean election that needs no report any more.
+    known_election: Option<LeaderEpoch>,
     /// While a compaction replaces segments: the end of the tombstones and markers that it removes.
     pub(super) dropping_end: Offset,
     /// The fetches of followers that wait for this partition.
@@ -67,8 +71,9 @@ impl Assignment<'_> {
 }
 
 impl Replica {
-    pub(super) fn new(was_missing: bool) -> Self {
-        Self { trust: if was_missing { LogTrust::Missing } else { LogTrust::Unchecked }, ..Self::default() }
+    pub(super) fn new(was_missing: bool, known_election: Option<LeaderEpoch>) -> Self {
+        let trust = if was_missing { LogTrust::Missing } else { LogTrust::Unchecked };
+        Self { trust, known_election, ..Self::default() }
     }
 
     pub(super) fn leader(&self) -> Option<&Leader> {
@@ -96,6 +101,7 @@ impl Partition {
         let changed = continued.and_then(|()| self.change_role(assignment, log.as_mut()));
         self.announce_role();
         changed?;
+        self.report_unclean_election(assignment);
         let Some(log) = &mut *log else { return Ok(()) };
         // Without the feature, this node may return to a program that cannot recover such a log.
         let is_known = assignment.view.nodes.has(Feature::UnsyncedRolls);
@@ -288,6 +294,21 @@ impl Partition {
             _ => Role::Idle,
         };
         Ok(())
+    }
+
+    /// The winner of an unclean election reports it once, before its first append. The caller holds the log.
+    fn report_unclean_election(&self, assignment: &Assignment<'_>) {
+        let Some(epoch) = assignment.view.row.unclean else { return };
+        let is_new = self.replica.lock().known_election.replace(epoch) < Some(epoch);
+        // A log with batches of that epoch has continued after the election, before this process began.
+        if !is_new || !assignment.is_leader() || self.reader.last_epoch().is_ok_and(|last| last >= Some(epoch)) {
+            return;
+        }
+        self.directory.counters().unclean_elections.add(1);
+        tracing::warn!(
+            topic = %assignment.topic, partition = %self.index, %epoch, first_reused_offset = %self.log_end(),
+            "unclean election: acknowledged records may be lost, and new records get their offsets"
+        );
     }
 
     fn count_in_sync_change(&self, before: usize, after: usize) {

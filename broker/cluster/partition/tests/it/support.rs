@@ -11,7 +11,7 @@ use levada_log::{
 };
 use levada_model::{
     Clock, DirectoryId, Incarnation, LeaderEpoch, ManualClock, NodeId, Offset, PartitionIndex, ProducerEpoch,
-    ProducerId, Record, Sequence, Tick, Timestamp, TopicConfig, TopicId,
+    ProducerId, Record, Sequence, Tick, Timestamp, TopicConfig, TopicId, TopicName,
 };
 use levada_partition::{
     AppendResults, Assignment, DirectoryOptions, FetchPosition, FetchReply, Fetcher, Isolation, LogDirectory,
@@ -95,7 +95,14 @@ pub(crate) fn row(epoch: i32, isr: &[u32]) -> PartitionImage {
 
 fn assignment(node: NodeId, row: &PartitionImage, tier: TierMarks) -> Assignment<'_> {
     let view = RowView { row, rules: TopicRules::default(), nodes: &NODES };
-    Assignment { node, incarnation: INCARNATION, view, tier: TierMarks { leader_epoch: row.leader_epoch, ..tier } }
+    static NAME: LazyLock<TopicName> = LazyLock::new(|| TopicName::new("t").expect("a valid name"));
+    Assignment {
+        node,
+        incarnation: INCARNATION,
+        topic: &NAME,
+        view,
+        tier: TierMarks { leader_epoch: row.leader_epoch, ..tier },
+    }
 }
 
 fn fetcher(node: NodeId) -> Fetcher {

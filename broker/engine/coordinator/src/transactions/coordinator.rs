@@ -4,6 +4,7 @@ mod kafka;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::TopicPartition;
@@ -14,8 +15,8 @@ use super::entry::{Context, Entry};
 use super::record::{StoredResponse, TransactionRecord, decode_key};
 use crate::timers::{TICK_BYTES, Timers};
 use crate::{
-    AddError, BeginError, BodyDigest, CoordinatorRecord, EndError, ExecuteError, Executing, InitError, Now,
-    Participants, Producer, Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts, TransactionError,
+    AddError, BeginError, BodyDigest, CoordinatorRecord, ElectionsView, EndError, ExecuteError, Executing, InitError,
+    Now, Participants, Producer, Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts, TransactionError,
     TransactionOptions, TransactionOutcome, TransactionStep, TransactionView,
 };
 
@@ -34,6 +35,7 @@ pub struct TransactionCoordinator {
     /// Ids with an open or ending transaction.
     open: usize,
     allows_reservations: bool,
+    elections: Option<Arc<dyn ElectionsView>>,
 }
 
 impl TransactionCoordinator {
@@ -48,6 +50,7 @@ impl TransactionCoordinator {
             responses: StoredResponses::default(),
             open: 0,
             allows_reservations: false,
+            elections: None,
         }
     }
 
@@ -55,6 +58,23 @@ impl TransactionCoordinator {
     /// record. Every node that may load this coordinator must know such records.
     pub fn allow_reservations(&mut self) {
         self.allows_reservations = true;
+    }
+
+    /// From now on, a transaction cannot commit after an unclean election of one of its participants.
+    pub fn watch_elections(&mut self, view: Arc<dyn ElectionsView>) {
+        self.elections = Some(view);
+    }
+
+    /// Makes the aborts of such transactions pending work, so that they do not block readers until their producers call.
+    pub fn follow_elections(&mut self, now: Now) -> TransactionStep<()> {
+        let open = self.entries.iter().filter(|(_, entry)| entry.is_open()).take(self.open);
+        let affected = open.filter(|(_, entry)| entry.may_have_lost_records(self.elections.as_deref()));
+        let ids: Vec<_> = affected.map(|(id, _)| id.clone()).collect();
+        let mut all = TransactionStep::empty(());
+        for id in ids {
+            all.absorb(self.at(now, &id, |entry, ctx| entry.follow_elections(ctx)));
+        }
+        all
     }
 
     /// Applies one record of the partition. The caller passes them in order. An unreadable record changes nothing.
@@ -379,7 +399,9 @@ impl TransactionCoordinator {
         let counts = TransactionCounts::default();
         let options = &self.options;
         let allows_reservations = self.allows_reservations;
-        let mut ctx = Context { now, options, allows_reservations, markers: Vec::new(), completed: false, counts };
+        let elections = self.elections.as_deref();
+        let mut ctx =
+            Context { now, options, allows_reservations, elections, markers: Vec::new(), completed: false, counts };
         let result = event(entry, &mut ctx);
         let mut step = TransactionStep {
             result,

@@ -4,6 +4,7 @@
 //! Except for these steps, `record` is exactly what is stored, and survives a restart. Everything else is temporary: whether an
 //! empty transaction has begun, which markers are missing, and the timer.
 
+mod elections;
 mod ending;
 mod epochs;
 mod kafka;
@@ -19,9 +20,9 @@ use super::TransactionHandle;
 use super::record::{Contents, Phase, TransactionRecord, encode_key};
 use crate::timers::{after, after_stored};
 use crate::{
-    AddError, BeginError, BodyDigest, CoordinatorRecord, ExecuteError, Executing, InitError, Now, Participants,
-    Producer, Progress, TransactionCounts, TransactionOptions, TransactionOutcome, TransactionState, TransactionView,
-    WriteMarkers,
+    AddError, BeginError, BodyDigest, CoordinatorRecord, ElectionsView, ExecuteError, Executing, InitError, Now,
+    Participants, Producer, Progress, TransactionCounts, TransactionOptions, TransactionOutcome, TransactionState,
+    TransactionView, UncleanElections, WriteMarkers,
 };
 use epochs::EpochStatus;
 
@@ -48,6 +49,8 @@ pub(super) struct Entry {
     is_epoch_from_load: bool,
     /// The reserved participants that commits have used since unused ones were last dropped.
     used_reservations: Participants,
+    /// The unclean elections that came before their partitions were added, stored or not.
+    elections: UncleanElections,
     /// The result of the last start since the coordinator was loaded.
     pub(super) last_start: Option<Producer>,
 }
@@ -77,6 +80,7 @@ pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) options: &'a TransactionOptions,
     pub(super) allows_reservations: bool,
+    pub(super) elections: Option<&'a dyn ElectionsView>,
     pub(super) markers: Vec<WriteMarkers>,
     /// Whether a transaction has ended completely.
     pub(super) completed: bool,
@@ -96,6 +100,7 @@ impl Entry {
             response: None,
             pairs: None,
             reserved: Participants::default(),
+            elections: UncleanElections::new(),
         };
         Self { stored: false, may_have_begun: false, is_epoch_from_load: false, ..Self::replayed(id, record) }
     }
@@ -104,6 +109,7 @@ impl Entry {
     pub(super) fn replayed(id: TransactionalId, record: TransactionRecord) -> Self {
         Self {
             id,
+            elections: record.elections.clone(),
             record,
             stored: true,
             changed: false,
@@ -134,10 +140,14 @@ impl Entry {
             }
             Phase::Ending { .. } => self.send_markers(ctx),
         }
+        self.follow_elections(ctx);
     }
 
     /// Does the pending work.
     pub(super) fn tick(&mut self, ctx: &mut Context<'_>) {
+        if self.abort_after_election(ctx) {
+            return;
+        }
         match &self.record.phase {
             Phase::Idle if self.open_transaction.is_none() && !self.has_unknown_participants() => {
                 self.is_deleted = true

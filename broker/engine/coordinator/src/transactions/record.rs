@@ -2,17 +2,21 @@
 
 use bytes::{BufMut, Bytes};
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TransactionalId};
+use levada_model::{
+    GroupName, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TransactionalId,
+};
 use uuid::Uuid;
 
 use crate::records::wire::{Reader, put_text};
-use crate::{BodyDigest, Participants, Producer, TransactionOutcome};
+use crate::{BodyDigest, Participants, Producer, TransactionOutcome, UncleanElections};
 
 /// The last epoch in which a transaction may begin: its markers need the next one.
 pub(super) const LAST_EPOCH: i16 = i16::MAX - 1;
 
 const KEY_VERSION: u8 = 1;
 const VERSION: u8 = 1;
+/// The same, with elections at its end. All flags are in use.
+const VERSION_WITH_ELECTIONS: u8 = 2;
 
 const IDLE: u8 = 0;
 const OPEN: u8 = 1;
@@ -51,6 +55,8 @@ pub(super) struct TransactionRecord {
     pub(super) pairs: Option<Box<ClientPairs>>,
     /// What its transactions may add without a record.
     pub(super) reserved: Participants,
+    /// The unclean elections that came before their partitions were added.
+    pub(super) elections: UncleanElections,
 }
 
 /// The pairs of producer id and epoch that a Kafka client knows. At least one is set.
@@ -144,7 +150,8 @@ impl TransactionRecord {
             | (u8::from(self.response.is_some()) * RESPONSE)
             | (u8::from(!self.reserved.is_empty()) * RESERVED)
             | (u8::from(matches!(&self.phase, Phase::Open(contents) if contents.body.is_some())) * BODY);
-        let mut bytes = vec![VERSION, phase, flags];
+        let version = if self.elections.is_empty() { VERSION } else { VERSION_WITH_ELECTIONS };
+        let mut bytes = vec![version, phase, flags];
         put_producer(&mut bytes, self.producer);
         bytes.put_u64(self.timeout_ms);
         bytes.put_i64(self.written_at.0);
@@ -166,6 +173,9 @@ impl TransactionRecord {
         if !self.reserved.is_empty() {
             put_participants(&mut bytes, &self.reserved);
         }
+        if !self.elections.is_empty() {
+            put_elections(&mut bytes, &self.elections);
+        }
         bytes.into()
     }
 
@@ -174,7 +184,8 @@ impl TransactionRecord {
     /// # Errors
     /// A description of what is wrong with the record.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, VERSION)?;
+        let has_elections = bytes.first() == Some(&VERSION_WITH_ELECTIONS);
+        let mut reader = Reader::open(bytes, if has_elections { VERSION_WITH_ELECTIONS } else { VERSION })?;
         let phase = reader.u8()?;
         let flags = reader.u8()?;
         if flags & (LAST | NEXT) == NEXT || (flags & BODY != 0 && phase != OPEN) {
@@ -198,12 +209,13 @@ impl TransactionRecord {
             _ => return Err(format!("unknown phase {phase}")),
         };
         let reserved = if flags & RESERVED == 0 { Participants::default() } else { participants(&mut reader)? };
+        let elections = if has_elections { elections(&mut reader)? } else { UncleanElections::new() };
         reader.end()?;
         let epoch_max = LAST_EPOCH - i16::from(successor.is_none());
         if phase != Phase::Idle && producer.epoch.0 > epoch_max {
             return Err(format!("no transaction can follow one of epoch {}", producer.epoch));
         }
-        Ok(Self { producer, timeout_ms, written_at, phase, last, successor, response, pairs, reserved })
+        Ok(Self { producer, timeout_ms, written_at, phase, last, successor, response, pairs, reserved, elections })
     }
 }
 
@@ -220,12 +232,22 @@ fn put_contents(bytes: &mut Vec<u8>, contents: &Contents) {
 
 fn put_participants(bytes: &mut Vec<u8>, Participants { partitions, groups }: &Participants) {
     bytes.put_u32(u32::try_from(partitions.len()).expect("their number is limited"));
-    for partition in partitions {
-        bytes.put_slice(partition.topic.0.as_bytes());
-        bytes.put_u32(partition.partition.0);
-    }
+    partitions.iter().for_each(|at| put_partition(bytes, *at));
     bytes.put_u16(u16::try_from(groups.len()).expect("their number is limited"));
     groups.iter().for_each(|group| put_text(bytes, group.as_str()));
+}
+
+fn put_elections(bytes: &mut Vec<u8>, elections: &UncleanElections) {
+    bytes.put_u32(u32::try_from(elections.len()).expect("their number is limited"));
+    for (at, epoch) in elections {
+        put_partition(bytes, *at);
+        bytes.put_i32(epoch.0);
+    }
+}
+
+fn put_partition(bytes: &mut Vec<u8>, at: TopicPartition) {
+    bytes.put_slice(at.topic.0.as_bytes());
+    bytes.put_u32(at.partition.0);
 }
 
 fn producer_id(reader: &mut Reader<'_>) -> Result<ProducerId, String> {
@@ -279,14 +301,21 @@ fn contents(reader: &mut Reader<'_>, has_body: bool) -> Result<Box<Contents>, St
 fn participants(reader: &mut Reader<'_>) -> Result<Participants, String> {
     let mut participants = Participants::default();
     for _ in 0..reader.u32()? {
-        let topic = TopicId(Uuid::from_u128(reader.u128()?));
-        let partition = PartitionIndex(reader.u32()?);
-        participants.partitions.insert(TopicPartition { topic, partition });
+        participants.partitions.insert(partition(reader)?);
     }
     for _ in 0..reader.u16()? {
         participants.groups.insert(reader.name(GroupName::new)?);
     }
     Ok(participants)
+}
+
+fn elections(reader: &mut Reader<'_>) -> Result<UncleanElections, String> {
+    (0..reader.u32()?).map(|_| Ok((partition(reader)?, LeaderEpoch(reader.u32()?.cast_signed())))).collect()
+}
+
+fn partition(reader: &mut Reader<'_>) -> Result<TopicPartition, String> {
+    let topic = TopicId(Uuid::from_u128(reader.u128()?));
+    Ok(TopicPartition { topic, partition: PartitionIndex(reader.u32()?) })
 }
 
 #[cfg(test)]
@@ -354,6 +383,7 @@ mod tests {
                 successor: successor.map(ProducerId),
                 pairs: last.map(|last| Box::new(ClientPairs { client: last.next, replaced: Some(last.transaction) })),
                 response,
+                elections: other.participants.partitions.iter().copied().zip((1..).map(LeaderEpoch)).collect(),
                 reserved: other.participants,
             },
         )
@@ -411,6 +441,7 @@ mod tests {
                 response: None,
                 pairs: None,
                 reserved: Participants::default(),
+                elections: UncleanElections::new(),
             };
             assert_eq!(TransactionRecord::decode(&record.encode()).is_ok(), is_valid, "{record:?}");
         }
@@ -445,6 +476,7 @@ mod tests {
             successor: Some(ProducerId(13)),
             pairs: None,
             reserved: Participants::default(),
+            elections: UncleanElections::new(),
             response: Some(Box::new(StoredResponse { body: BodyDigest([7; 32]), bytes: Bytes::from_static(b"ok") })),
         };
         let head = [&[1, 4, 15, 0, 0, 0, 0, 0, 0, 0, 9, 1, 2][..], &10u64.to_be_bytes(), &11i64.to_be_bytes()].concat();
@@ -468,6 +500,11 @@ mod tests {
         let reserving = TransactionRecord { reserved: participants, ..open.clone() };
         let reserved = &contents[40..];
         assert_eq!(reserving.encode(), [&[1, 1, 151], &head[3..], &last, &successor, &contents, reserved].concat());
+
+        let elected =
+            TransactionRecord { elections: [(partition_of(0x0102, 3), LeaderEpoch(5))].into(), ..open.clone() };
+        let elections = [&[0, 0, 0, 1][..], &topic, &[0, 0, 0, 3, 0, 0, 0, 5]].concat();
+        assert_eq!(elected.encode(), [&[2], &head[1..], &last, &successor, &contents, &elections].concat());
 
         let pairs = ClientPairs { client: Some(producer_of(9, 2)), replaced: Some(producer_of(9, 1)) };
         let of_kafka = TransactionRecord { pairs: Some(Box::new(pairs)), ..open };

@@ -1,12 +1,13 @@
 //! Requests to the coordinator of transactions, and their results.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::ops::AddAssign;
 
 use bytes::Bytes;
 use levada_extension::TopicPartition;
 use levada_model::{
-    GroupName, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TransactionOutcome, TransactionalId,
+    GroupName, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TransactionOutcome, TransactionalId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,17 @@ use crate::CoordinatorRecord;
 
 /// The longest time-out of a transaction that an operator can allow: a day. An open one stops all `read_committed` readers.
 pub const TRANSACTION_TIMEOUT_MS_CEILING: u64 = 24 * 60 * 60 * 1000;
+
+/// The epoch that the last unclean election began, for partitions that had one.
+pub type UncleanElections = BTreeMap<TopicPartition, LeaderEpoch>;
+
+/// What a coordinator needs to know about unclean elections.
+pub trait ElectionsView: Debug + Send + Sync {
+    /// Those of the participants. A group counts as its partition of `__consumer_offsets`.
+    fn last_unclean(&self, participants: &Participants) -> UncleanElections;
+    /// Whether every node that may load the coordinator can read a record with elections.
+    fn may_store(&self) -> bool;
+}
 
 /// The settings of a coordinator of transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]

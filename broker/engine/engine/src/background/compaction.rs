@@ -12,10 +12,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_engine_errors::TopicError;
-use levada_log::{CompactionPass, CompactionState, UncompactedReason};
+use levada_log::{CompactionPass, CompactionState, Journal, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
 use levada_node_context::Context;
 use levada_partition::{CompactError, FenceError, Partition, remedy};
+use levada_running_coordinators::{GroupKind, Kind, TransactionKind};
 use levada_threads::{run_blocking, spawn_task};
 use levada_topic_catalog::Topic;
 use parking_lot::Mutex;
@@ -30,6 +31,8 @@ pub use types::{CompactedPartition, CompactedTopic, CompactionFailure, Partition
 
 /// The least time between two searches for failed logs that can be retried, whatever a clock says.
 const RETRY_SEARCH_MIN: Duration = Duration::from_secs(1);
+/// A start reads the whole log of each coordinator, so these logs roll early. A smaller segment is not worth the syncs of a pass.
+const COORDINATOR_SEGMENT_BYTES_MIN: u64 = 256 << 10;
 
 /// The result of a requested pass.
 type PassResult = Result<Option<CompactionPass>, CompactError>;
@@ -106,6 +109,11 @@ impl Compaction {
                 Some(Ok(pass)) => compacted.partitions.push(CompactedPartition::new(partition.index(), pass)),
                 Some(Err(error)) => failed.push((partition, error)),
             }
+        }
+        // A client that erases a record expects that no copy is left now. Otherwise the next maintenance does this.
+        if compacted.is_done && failed.is_empty() {
+            let directory = self.context.directory.clone();
+            run_blocking(move || directory.empty_journal(Journal::erase)).await;
         }
         match failed.into_iter().find_map(|(partition, error)| self.topic_error(&topic, &partition, error)) {
             None => Ok(compacted),
@@ -225,7 +233,15 @@ impl Cleaner {
     fn run_pass(&self, partition: &Partition, forced: bool) -> PassResult {
         let _pass = self.pass.lock();
         let (topic, index) = partition.key();
-        let kept_from = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image().kept_from(topic, index);
+        let image = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image();
+        if image
+            .topics
+            .by_id(topic)
+            .is_some_and(|(name, _)| [GroupKind::topic(), TransactionKind::topic()].contains(name))
+        {
+            partition.roll_if_outgrown(COORDINATOR_SEGMENT_BYTES_MIN)?;
+        }
+        let kept_from = image.kept_from(topic, index);
         partition.compact(forced, kept_from)
     }
 }

@@ -59,7 +59,7 @@ async fn begun(
     sender: &Arc<TestSender>,
 ) -> (Arc<ShardSet<TransactionKind>>, TransactionsCoordinator, TransactionHandle) {
     // The engine's own coordinators have loaded nothing, so only these use the log.
-    let kind = TransactionKind::new(sender.clone());
+    let kind = TransactionKind::new(&engine.parts.context, sender.clone());
     let transactions = Arc::new(ShardSet::new(kind, engine.parts.context.clone(), engine.parts.topics.clone()));
     let coordinator = transactions.ensure_route(id.as_str()).await.expect("created").here().expect("the only node");
     let started = coordinator.step(|machine, now, _| machine.init(now, id, 10_000, Some(ProducerId(5))));

@@ -419,7 +419,7 @@ impl Difference<'_> {
     fn assignment(&self, index: PartitionIndex) -> Assignment<'_> {
         let view = RowView { row: self.row(index), rules: self.rules, nodes: self.nodes };
         let tier = self.whole.tier_marks(self.image, index);
-        Assignment { node: self.node, incarnation: self.incarnation, view, tier }
+        Assignment { node: self.node, incarnation: self.incarnation, topic: self.name, view, tier }
     }
 
     /// The partitions whose logs have to be opened.

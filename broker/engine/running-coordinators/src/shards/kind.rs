@@ -1,10 +1,13 @@
 //! The differences between the kinds of coordinators: the machine, its topic, and the effects of a step.
 
+use std::sync::Arc;
+
 use levada_coordinator::{CoordinatorRecord, Now, Producer, TransactionOutcome};
 use levada_log::{BatchBuf, BatchBuilder, Marker, NewBatch, SequenceCheck, TransactionEnd};
 use levada_model::{LeaderEpoch, PartitionIndex, ProducerId, Record, Sequence, Tick, Timestamp, TopicName};
 use levada_topic_catalog::Catalog;
 
+use super::ShardSet;
 use super::calls::CoordinatorCall;
 use super::context::ShardContext;
 use super::error::CallError;
@@ -51,6 +54,9 @@ pub trait Kind: Send + Sync + Sized + 'static {
 
     /// Runs the timers that have ended.
     fn tick(machine: &mut Self::Machine, now: Now, topics: &Catalog) -> Self::Step<()>;
+
+    /// Is called after the node has followed changes of the metadata.
+    fn follow_metadata(_set: &Arc<ShardSet<Self>>) {}
 
     /// Splits the result of a step.
     fn parts<T>(step: Self::Step<T>) -> StepParts<T, Self>;

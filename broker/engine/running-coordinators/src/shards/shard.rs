@@ -497,8 +497,15 @@ impl<K: Kind> Load<K> {
             sleep(wait).await;
         }
         let (partition, epoch) = loading::wait_until_complete(&self.set, &self.partition).await?;
-        let mut machine = self.set.upgrade().ok_or(LoadError::Closing)?.kind().machine(partition.index(), epoch);
-        let end = loading::replay::<K>(&partition, &mut machine).await?;
+        let (machine, end) = loop {
+            let dropped_end = partition.dropped_end();
+            let mut machine = self.set.upgrade().ok_or(LoadError::Closing)?.kind().machine(partition.index(), epoch);
+            let end = loading::replay::<K>(&partition, &mut machine).await?;
+            // Otherwise the replay may have read a record, and missed its tombstone or marker.
+            if partition.dropped_end() == dropped_end {
+                break (machine, end);
+            }
+        };
         let set = self.set.upgrade().ok_or(LoadError::Closing)?;
         tracing::debug!(coordinator = K::NAME, partition = %partition.index(), %epoch, %end, "a coordinator is loaded");
         self.shard.install(&set, machine, partition, epoch, end)?;

@@ -1,29 +1,32 @@
 //! Transactions as a kind of coordinators: the machine, its topic, and the markers that it sends.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use levada_coordinator::{
     Now, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
 };
 use levada_engine_errors::TransactionError;
 use levada_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Tick, TopicName, TransactionalId, limits};
+use levada_node_context::Context;
 use levada_topic_catalog::Catalog;
 
 use super::coordinator::TransactionCall;
+use super::elections::ImageElections;
 use super::markers::{MarkerSender, Sent};
 use super::participants::KnownPartitions;
-use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored};
+use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored};
 
 /// The kind of the coordinators of transactions.
 pub struct TransactionKind {
+    context: Weak<Context>,
     markers: Arc<dyn MarkerSender>,
     pub(super) known: KnownPartitions,
 }
 
 impl TransactionKind {
     /// The coordinators give the markers of ended transactions to this sender.
-    pub fn new(markers: Arc<dyn MarkerSender>) -> Self {
-        Self { markers, known: KnownPartitions::default() }
+    pub fn new(context: &Arc<Context>, markers: Arc<dyn MarkerSender>) -> Self {
+        Self { context: Arc::downgrade(context), markers, known: KnownPartitions::default() }
     }
 }
 
@@ -44,13 +47,15 @@ impl Kind for TransactionKind {
     }
 
     fn machine(&self, partition: PartitionIndex, epoch: LeaderEpoch) -> TransactionCoordinator {
-        TransactionCoordinator::new(TransactionOptions {
+        let mut machine = TransactionCoordinator::new(TransactionOptions {
             partition,
             coordinator_epoch: epoch.0,
             id_expiration_ms: limits::TRANSACTIONAL_ID_EXPIRATION_MS,
             execute_response_ms: limits::EXECUTE_ANSWER_MS,
             marker_retry_ms: limits::MARKER_RETRY_MS,
-        })
+        });
+        machine.watch_elections(Arc::new(ImageElections(self.context.clone())));
+        machine
     }
 
     fn replay(machine: &mut TransactionCoordinator, stored: Stored<'_>) -> Result<(), String> {
@@ -72,6 +77,10 @@ impl Kind for TransactionKind {
 
     fn tick(machine: &mut TransactionCoordinator, now: Now, _: &Catalog) -> TransactionStep<()> {
         machine.tick(now)
+    }
+
+    fn follow_metadata(set: &Arc<ShardSet<Self>>) {
+        set.step_loaded(|machine, now, _| machine.follow_elections(now));
     }
 
     fn parts<T>(step: TransactionStep<T>) -> StepParts<T, Self> {

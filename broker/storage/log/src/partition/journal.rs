@@ -159,7 +159,8 @@ impl Journal {
         self.without_appends(writer, &|writer| {
             // A write that failed may have ended anywhere.
             let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
-            write_zeros(&*file, ENTRIES_AT..writer.used_end.min(file_bytes)).map_err(StorageError::at("write", &self.path))?;
+            write_zeros(&*file, ENTRIES_AT..writer.used_end.min(file_bytes))
+                .map_err(StorageError::at("write", &self.path))?;
             file.sync_data().map_err(StorageError::at("sync", &self.path))?;
             writer.used_end = ENTRIES_AT;
             Ok(())
@@ -264,7 +265,11 @@ impl Journal {
     }
 
     /// Does long work on the file. Meanwhile logs sync their own segments, and after a failure they continue to.
-    fn without_appends(&self, writer: &mut Writer, work: &dyn Fn(&mut Writer) -> Result<(), StorageError>) -> Result<(), Arc<StorageError>> {
+    fn without_appends(
+        &self,
+        writer: &mut Writer,
+        work: &dyn Fn(&mut Writer) -> Result<(), StorageError>,
+    ) -> Result<(), Arc<StorageError>> {
         if let Some(failure) = &writer.failure {
             return Err(failure.clone());
         }

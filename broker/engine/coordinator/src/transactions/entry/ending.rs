@@ -6,7 +6,7 @@ use super::super::record::{Contents, Ended, LAST_EPOCH, Phase, StoredResponse};
 use super::epochs::EpochStatus;
 use super::{Context, Entry, MissingMarkers};
 use crate::timers::after;
-use crate::{EndError, Participants, Producer, Progress, TransactionOutcome, WriteMarkers};
+use crate::{EndError, Participants, Producer, Progress, TransactionError, TransactionOutcome, WriteMarkers};
 
 impl Entry {
     /// Ends a transaction, with the response to store for a repeated request.
@@ -21,6 +21,9 @@ impl Entry {
             EpochStatus::Ending(ending) if ending == outcome => return Ok(self.wait()),
             EpochStatus::Ended(ended, next) if ended == outcome => return Ok(Progress::Done(next)),
             _ => self.check_open(producer)?,
+        }
+        if outcome == TransactionOutcome::Commit && self.abort_after_election(ctx) {
+            return Err(TransactionError::TransactionEnded { outcome: TransactionOutcome::Abort }.into());
         }
         let limit = limits::EXECUTE_ANSWER_BYTES_MAX;
         if response.as_ref().is_some_and(|response| response.bytes.len() > limit) {
@@ -85,6 +88,7 @@ impl Entry {
                 self.end_reservations();
             }
         }
+        self.forget_elections(ctx);
         match contents {
             Some(contents) => {
                 self.record.phase = Phase::Ending { contents, outcome, fences };

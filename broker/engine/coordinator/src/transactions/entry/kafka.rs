@@ -99,6 +99,10 @@ impl Entry {
 
     /// Decides the outcome of the open transaction. Without one, only a retry of the last end is accepted.
     fn end_older(&mut self, ctx: &mut Context<'_>, outcome: TransactionOutcome) -> Result<Producer, TransactionError> {
+        // As after a time-out, the client's pair is no longer valid.
+        if outcome == TransactionOutcome::Commit && self.abort_after_election(ctx) {
+            return Err(TransactionError::ProducerFenced);
+        }
         let ended = match self.record.phase {
             Phase::Open(_) => {
                 let pairs = self.record.pairs.take();

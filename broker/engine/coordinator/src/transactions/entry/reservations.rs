@@ -18,6 +18,7 @@ const DROP_INTERVAL_EPOCHS: i16 = 64;
 impl Entry {
     /// Adds participants that the open transaction lacks.
     pub(super) fn add_participants(&mut self, ctx: &mut Context<'_>, new: &Participants) {
+        self.note_elections(ctx, new);
         let reserved = &mut self.record.reserved;
         if !reserved.contains_all(new) {
             self.changed = true;

@@ -153,7 +153,8 @@ impl Opening<'_> {
         self.recovery.scanned_bytes += end.position - from.position;
         let len = segment.bytes(self.state)?;
         if len > end.position {
-            let cut_bytes = bytes_without_zeros(&*file, end.position, len).map_err(StorageError::at("recover", path))?;
+            let cut_bytes =
+                bytes_without_zeros(&*file, end.position, len).map_err(StorageError::at("recover", path))?;
             let stays_active = self.listing.segments.last() == Some(&segment.base_offset())
                 && end.offset >= recovery_point.max(self.log_start());
             // A quiet log is left as it is, so that it needs no sync.
