@@ -15,6 +15,7 @@ use crate::{LoginError, SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
 
 const CHECKSUM_CHARS: usize = 8;
 const ID_CHARS: usize = 16;
+const SECRET_CHARS: usize = 64;
 
 /// A text that must reach no log. `Debug` does not show it. Its serialized form is the text.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -157,6 +158,23 @@ impl Token {
         secret.iter().for_each(|byte| write!(text, "{byte:02x}").expect("a string takes every text"));
         text += &checksum(&text);
         Self { id, secret: Secret(text) }
+    }
+
+    /// A token that an operator has made. It needs no checksum, which few tools for secrets could compute.
+    ///
+    /// # Errors
+    /// The rule, when the text has another form.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let id = SecretKind::Token.id_in(text);
+        let secret =
+            id.and_then(|id| text.strip_prefix(&format!("{}{id}_", SecretKind::Token.prefix()))).unwrap_or_default();
+        let has_length = (SECRET_CHARS..=SECRET_CHARS + CHECKSUM_CHARS).contains(&secret.len());
+        match id {
+            Some(id) if has_length && secret.bytes().all(|c| c.is_ascii_hexdigit()) => {
+                Ok(Self { id, secret: Secret(text.to_owned()) })
+            }
+            _ => Err("expected a token, as from `echo lvd_$(openssl rand -hex 8)_$(openssl rand -hex 32)`"),
+        }
     }
 
     /// The verifier of a token. It takes milliseconds.

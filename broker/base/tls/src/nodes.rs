@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use levada_access::{Fingerprint, NodeKeys};
+use levada_access::{Fingerprint, JoinSecrets, NodeKeys};
 use parking_lot::Mutex;
 use rcgen::PublicKeyData;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -37,6 +37,7 @@ pub struct NodeTls {
     path: PathBuf,
     own: Mutex<Option<Arc<OwnKey>>>,
     known: Mutex<Arc<NodeKeys>>,
+    join_secrets: Mutex<Option<JoinSecrets>>,
 }
 
 struct OwnKey {
@@ -55,7 +56,7 @@ impl NodeTls {
     /// # Errors
     /// When the file cannot be used.
     pub fn open(path: PathBuf) -> Result<Self, TlsError> {
-        let tls = Self { path, own: Mutex::default(), known: Mutex::default() };
+        let tls = Self { path, own: Mutex::default(), known: Mutex::default(), join_secrets: Mutex::default() };
         if tls.path.exists() {
             tls.own_key()?;
         }
@@ -91,6 +92,17 @@ impl NodeTls {
         }
     }
 
+    /// None if the node has no file of join secrets.
+    #[must_use]
+    pub fn join_secrets(&self) -> Option<JoinSecrets> {
+        self.join_secrets.lock().clone()
+    }
+
+    /// Uses these join secrets from now on.
+    pub fn set_join_secrets(&self, secrets: JoinSecrets) {
+        *self.join_secrets.lock() = Some(secrets);
+    }
+
     /// Runs the handshake of a caller. Its [key](Stream::node_key) may be any.
     #[must_use]
     pub fn accept(self: Arc<Self>, stream: TcpStream) -> Handshake {
@@ -101,14 +113,22 @@ impl NodeTls {
     #[must_use]
     pub fn connect(self: Arc<Self>, stream: TcpStream) -> Handshake {
         Box::pin(async move {
-            // An address as the name sends none.
-            let handshake =
-                TlsConnector::from(self.loaded()?.client.clone()).connect(Ipv4Addr::UNSPECIFIED.into(), stream);
-            let stream = Stream::Tls(Box::new(handshake.await.map_err(no_node)?.into()));
+            let stream = self.clone().connect_any(stream).await?;
             match stream.node_key().filter(|key| self.keys().contains(key)) {
                 Some(_) => Ok(stream),
                 None => Err(io::Error::other("the key of the other end is not that of a node of this cluster")),
             }
+        })
+    }
+
+    /// Runs the handshake with any node. The caller must make it prove a join secret.
+    #[must_use]
+    pub fn connect_any(self: Arc<Self>, stream: TcpStream) -> Handshake {
+        Box::pin(async move {
+            // An address as the name sends none.
+            let handshake =
+                TlsConnector::from(self.loaded()?.client.clone()).connect(Ipv4Addr::UNSPECIFIED.into(), stream);
+            Ok(Stream::Tls(Box::new(handshake.await.map_err(no_node)?.into())))
         })
     }
 

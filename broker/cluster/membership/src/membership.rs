@@ -3,6 +3,7 @@
 //! Not here: heartbeats and what the controller does about replicas (the engine).
 
 mod calls;
+mod founding;
 mod keys;
 mod lost;
 mod voters;
@@ -15,10 +16,11 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_metadata::Command;
-use levada_model::{ClusterId, Feature, NodeId};
+use levada_model::{ClusterId, DirectoryId, Feature, Incarnation, NodeId};
 use levada_partition::LogDirectory;
-use levada_peers::{PeerError, PeerRejection};
+use levada_peers::{PeerCall, PeerError, PeerRejection};
 use levada_threads::{WatchedValue, boxed, run_blocking};
+use parking_lot::Mutex;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -71,6 +73,8 @@ pub struct Membership {
     metadata: Arc<ReplicatedMetadata>,
     stage: WatchedValue<NodeStage>,
     has_handed_over: AtomicBool,
+    /// The directory that this node has last found empty at the first address of its list.
+    empty_founder: Mutex<Option<DirectoryId>>,
     progress: Mutex<CatchUpProgress>,
 }
 
@@ -86,7 +90,15 @@ impl Membership {
     /// Nothing runs before [`start`](Self::start).
     pub fn new(node: Arc<dyn LocalNode>, directory: Arc<LogDirectory>, metadata: Arc<ReplicatedMetadata>) -> Self {
         let stage = WatchedValue::new(NodeStage::Starting("the node contacts its cluster".to_owned()));
-        Self { node, directory, metadata, stage, has_handed_over: AtomicBool::new(false), progress: Mutex::default() }
+        Self {
+            node,
+            directory,
+            metadata,
+            stage,
+            has_handed_over: AtomicBool::new(false),
+            empty_founder: Mutex::default(),
+            progress: Mutex::default(),
+        }
     }
 
     /// Starts the tasks. They run before the node is registered: it may have to be the controller for that.
@@ -100,7 +112,7 @@ impl Membership {
         }
     }
 
-    /// Joins the cluster if the directory has none, and registers. It never returns if the node fails.
+    /// Founds or joins a cluster if the directory has none, and registers. It never returns if the node fails.
     #[boxed]
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
@@ -111,6 +123,7 @@ impl Membership {
             Some(member) => member,
             None => self.join().await,
         };
+        let is_new = metadata.image().nodes.get(node).is_none_or(|own| own.incarnation == Incarnation(0));
         metadata.start(cluster, node);
         self.check_new_address().await;
         self.set_waiting(metadata.no_quorum().to_string());
@@ -118,6 +131,10 @@ impl Membership {
             self.check_new_address().await;
         }
         tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
+        if is_new {
+            while !self.succeeds(self.drain_predecessors(node).await).await {}
+        }
+        self.complete_founding().await;
         self.resign_lost(node).await;
         self.set_waiting("the node opens its logs".to_owned());
         if member.is_none() {
@@ -192,27 +209,76 @@ impl Membership {
         }
     }
 
+    /// The cluster has found this new directory at the address of those nodes, so they have lost their disks. A drain moves only
+    /// the replicas that another node can supply.
+    async fn drain_predecessors(&self, successor: NodeId) -> Result<(), MetadataError> {
+        let nodes = self.metadata.image().nodes.clone();
+        let earlier: Vec<_> = nodes.earlier_at_address_of(successor).filter(|node| nodes.is_member(*node)).collect();
+        for node in earlier {
+            if let Some(incarnation) = nodes.live_incarnation(node) {
+                self.metadata.propose(Command::EndNode { node, incarnation }).await?;
+            }
+            self.metadata.propose(Command::DrainNode { node, draining: true }).await?;
+            tracing::warn!(%node, %successor, "a node with a new disk replaces the node that had its address");
+        }
+        Ok(())
+    }
+
     async fn join(&self) -> (ClusterId, NodeId) {
         let host = &self.metadata.host;
+        let may_found = host.options.invitation.is_none() && host.options.join.contains(&host.options.advertise);
+        let member = if may_found {
+            loop {
+                match self.found_or_join().await {
+                    Ok(member) => break member,
+                    Err(reasons) => self.wait_to_join(&reasons).await,
+                }
+            }
+        } else {
+            self.try_addresses(|address| Box::pin(self.join_at(address))).await
+        };
+        host.identity.lock().member = Some(member);
+        while !self.succeeds(self.metadata.store_identity().await).await {}
+        member
+    }
+
+    async fn join_at(&self, address: &str) -> Result<(ClusterId, NodeId), String> {
+        let host = &self.metadata.host;
+        if host.options.has_join_secret && host.options.invitation.is_none() {
+            self.enroll_at(address).await?;
+        }
         let call = Join { directory: host.identity.lock().directory, details: host.options.details() };
+        self.ask_to_join(address, &call).await
+    }
+
+    /// Tries the addresses of `--join` in turn, until one attempt succeeds.
+    async fn try_addresses<'a, T>(&'a self, attempt: impl Fn(&'a str) -> BoxFuture<'a, Result<T, String>>) -> T {
         loop {
             let mut reasons = Vec::new();
-            for address in &host.options.join {
-                match host.peers.call_address(address, None, &call, Vec::new(), self.after(JOIN_TIMEOUTS)).await {
-                    Ok((Ok(member), _)) => {
-                        host.identity.lock().member = Some(member);
-                        while !self.succeeds(self.metadata.store_identity().await).await {}
-                        return member;
-                    }
-                    Ok((Err(JoinError::Rejected(reason)), _)) => {
-                        self.fail(NodeFailure::Rejected(reason));
-                        return std::future::pending().await;
-                    }
-                    Ok((Err(JoinError::Later(reason)), _)) => reasons.push(format!("{address}: {reason}")),
-                    Err(error) => reasons.push(format!("{address}: {error}")),
+            for address in &self.metadata.host.options.join {
+                match attempt(address).await {
+                    Ok(result) => return result,
+                    Err(reason) => reasons.push(format!("{address}: {reason}")),
                 }
             }
             self.wait_to_join(&reasons).await;
+        }
+    }
+
+    /// Fails with the reason for a later attempt. It never returns if the cluster rejects this node.
+    async fn ask_to_join<T, C: PeerCall<Response = Result<T, JoinError>>>(
+        &self,
+        address: &str,
+        call: &C,
+    ) -> Result<T, String> {
+        match self.metadata.host.peers.call_address(address, None, call, Vec::new(), self.after(JOIN_TIMEOUTS)).await {
+            Ok((Ok(response), _)) => Ok(response),
+            Ok((Err(JoinError::Later(reason)), _)) => Err(reason),
+            Ok((Err(JoinError::Rejected(reason)), _)) => {
+                self.fail(NodeFailure::Rejected(reason));
+                std::future::pending().await
+            }
+            Err(error) => Err(error.to_string()),
         }
     }
 
@@ -249,6 +315,12 @@ impl Membership {
 
     /// Reports that the topics are open.
     pub fn set_ready(&self) {
+        if !self.metadata.host.options.first_admins.changes.is_empty() && !self.metadata.image().access.has_principals()
+        {
+            tracing::warn!(
+                "--admin-token-file and --admin-group count only for a new cluster; use `levada grant` with the operator token"
+            );
+        }
         self.node.set_ready();
         self.stage.modify(|stage| {
             if matches!(stage, NodeStage::Starting(_)) {

@@ -5,6 +5,7 @@
 
 mod access_tables;
 mod backend;
+mod first_image;
 mod host;
 mod identity;
 mod rebalance_table;
@@ -30,6 +31,7 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 pub use backend::FileBackend;
+pub(crate) use first_image::FirstNode;
 pub use host::OnWriteError;
 pub(crate) use host::{QuorumCall, QuorumResponse};
 pub use recovery::{RecoveredCluster, RecoveryLosses};

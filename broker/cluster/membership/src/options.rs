@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_access::Invitation;
+use levada_access::{FirstAdmins, Invitation};
 use levada_model::{FEATURE_LEVEL, FeatureLevel};
 use levada_peers::{PeerClient, PeerError, PeerFuture, PeerMessage, Peers};
 use levada_raft::QuorumOptions;
@@ -23,10 +23,14 @@ pub struct ClusterOptions {
     pub kafka_listeners: BTreeMap<String, String>,
     /// Nodes of one rack can fail together.
     pub rack: Option<String>,
-    /// Addresses of nodes of the cluster. With any, an empty directory joins or waits; it never founds a cluster.
+    /// Addresses of nodes of the cluster. With any, an empty directory founds a cluster only together with all of them.
     pub join: Vec<String>,
     /// Lets the cluster accept the key of this node. It is ignored once that has happened.
     pub invitation: Option<Invitation>,
+    /// Whether the transport has a join secret. The node then founds a secured cluster, and joins one without an invitation.
+    pub has_join_secret: bool,
+    /// Stored if this node founds a cluster.
+    pub first_admins: FirstAdmins,
     /// The number of voters that this node aims at while it is the controller. It does not lower a higher number.
     pub voters: usize,
     /// The times of heartbeats and replicas.
@@ -56,6 +60,8 @@ impl Default for ClusterOptions {
             rack: None,
             join: Vec::new(),
             invitation: None,
+            has_join_secret: false,
+            first_admins: FirstAdmins::default(),
             voters: 3,
             timing: ClusterTiming::default(),
             election_timeout,

@@ -1,4 +1,4 @@
-//! What follows from the number of nodes: the replicas of internal topics, and the work that cannot end without an operator.
+//! What follows from the number of nodes: the replicas of internal topics, the end of replaced nodes, and the work that cannot end without an operator.
 //!
 //! Nothing here is part of `apply`: the controller proposes usual commands, so these rules can change between versions.
 
@@ -24,6 +24,15 @@ impl Image {
             self.topics.range(prefix.clone()..).take_while(|(name, _)| name.as_str().starts_with(prefix.as_str()));
         let internal = near.filter(|(name, _)| name.is_internal());
         internal.filter_map(|(name, topic)| follow_voters(name, topic, factor)).collect()
+    }
+
+    /// Removes each replaced node that has no vote and no replica left. A node with a partition's last whole replica keeps that.
+    #[must_use]
+    pub fn removals_of_replaced(&self, voters: &[NodeId]) -> Vec<Command> {
+        let replaced = self.nodes.working().flat_map(|node| self.nodes.predecessors(node));
+        let unused =
+            replaced.filter(|node| !voters.contains(node) && self.all_rows().all(|row| !row.replicas.contains(node)));
+        unused.map(|node| Command::RemoveNode { node }).collect()
     }
 
     /// Why the cluster will not get in sync, or a node not get empty, until an operator acts. Each has its remedy.

@@ -18,8 +18,14 @@ pub use message::PeerMessage;
 
 /// A transport sends the calls whose names begin with this over TLS, also while [`NodeKeys::is_required`] is false.
 pub const TLS_CALL_PREFIX: &str = "quorum-tls-";
-/// The only call that a transport accepts from a key that it does not know. It carries an invitation.
+/// The only call that a transport accepts from any key. It carries an invitation.
 pub const REDEEM_CALL: &str = "quorum-tls-redeem";
+/// Asks a node whether it has a cluster.
+pub const FOUNDING_CALL: &str = "quorum-founding";
+/// Asks a cluster to accept the caller's key.
+pub const ENROLL_CALL: &str = "quorum-tls-enroll";
+/// In these calls, a transport with a join secret recognises the other end by that secret, and not by a known key.
+pub const JOIN_SECRET_CALLS: [&str; 2] = [FOUNDING_CALL, ENROLL_CALL];
 
 /// The transport between nodes: HTTP in the program, a seeded network in the simulation.
 ///

@@ -19,7 +19,7 @@ use crate::host::{Host, State, Stored};
 use crate::member::{LogChange, Member, QuorumOptions, Status};
 use crate::network::{Request, Response};
 use crate::proposals::Proposer;
-use crate::types::{LogHead, LogId, Membership, Vote, decode, encode, is_only_voter};
+use crate::types::{LogHead, LogId, Machine, Membership, Progress, Vote, decode, encode, is_only_voter};
 
 /// A member counts as caught up while it lacks at most this number of entries.
 const LAG_ENTRIES_MAX: u64 = 100;
@@ -102,6 +102,41 @@ impl Quorum {
         self.member.set_machine(machine);
         self.member.set_leader(Some(node.0));
         Ok(())
+    }
+
+    /// Before the start of an empty node, begins a new quorum with this state. The first `voters` of its `nodes` vote, and elect a
+    /// leader as usual. The caller must [`flush`](Self::flush) it.
+    pub fn begin(&self, state: Arc<dyn State>, nodes: &[NodeId], voters: usize) {
+        let last = Some(LogId::new(Vote::new(1, nodes[0].0).leader_id, 0));
+        let voters: BTreeSet<_> = nodes[..voters].iter().map(|node| node.0).collect();
+        let nodes: BTreeSet<_> = nodes.iter().map(|node| node.0).collect();
+        let members = StoredMembership::new(last, Membership::new(vec![voters], nodes));
+        self.begin_with(Machine { progress: Progress { last, members, ..Progress::default() }, state });
+    }
+
+    /// All that this node has applied, for [`begin_with_snapshot`](Self::begin_with_snapshot) at another node.
+    #[must_use]
+    pub fn snapshot(&self) -> Vec<Bytes> {
+        let Machine { progress, state } = self.member.machine();
+        vec![encode(&progress).into(), state.encode().into()]
+    }
+
+    /// As [`begin`](Self::begin), with the snapshot of any member. That needs no leader, because applied entries are committed.
+    ///
+    /// # Errors
+    /// When this version cannot read it. Nothing has changed then.
+    pub fn begin_with_snapshot(&self, snapshot: &[Bytes]) -> Result<(), String> {
+        let [progress, state] = snapshot else { return Err("a snapshot has two parts".to_owned()) };
+        self.begin_with(Machine { progress: decode(progress)?, state: self.member.host.decode(state)? });
+        Ok(())
+    }
+
+    fn begin_with(&self, machine: Machine) {
+        assert!(self.proposer.get().is_none(), "the quorum has started");
+        let last = machine.progress.last;
+        let vote = last.map(|last| Vote { leader_id: last.leader_id, committed: false });
+        self.member.log.lock().head = LogHead { vote, purged: last };
+        self.member.set_machine(machine);
     }
 
     /// Makes the disk match the memory. Blocks.

@@ -72,6 +72,12 @@ pub enum PlantedFault {
     BaseWithNewestMembers,
     /// A leader changes the voters before an entry of its own term is committed.
     EarlyChangeOfVoters,
+    /// The first listed node founds a cluster without the nodes that do not respond.
+    SilenceIsEmpty,
+    /// The first listed node founds a cluster with nodes that have not seen its present directory.
+    FounderNotSeen,
+    /// A new cluster serves before each listed node has stored its id.
+    FoundingUnguarded,
 }
 
 #[cfg(feature = "sim")]

@@ -118,6 +118,12 @@ impl Nodes {
         self.earlier_at_address_of(node).filter(|other| self.is_draining(*other) && !self.is_live(*other))
     }
 
+    /// Whether the node was removed, and a later node has its address.
+    #[must_use]
+    pub fn is_replaced(&self, node: NodeId) -> bool {
+        !self.is_member(node) && self.members().any(|(later, _)| self.earlier_at_address_of(later).any(|it| it == node))
+    }
+
     /// The rack of a node.
     #[must_use]
     pub fn rack(&self, node: NodeId) -> Option<&str> {

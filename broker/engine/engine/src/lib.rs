@@ -74,7 +74,8 @@ pub use levada_metadata::{
 pub use levada_node_context::{DiskReport, EngineStore, Watermarks};
 pub use levada_partition::{Durations, FenceError, Isolation, PartitionError, PartitionUnavailable, SyncStats};
 pub use levada_peers::{
-    PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL, TLS_CALL_PREFIX,
+    JOIN_SECRET_CALLS, PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL,
+    TLS_CALL_PREFIX,
 };
 pub use levada_reads::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,

@@ -337,7 +337,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CLIENT_CA", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_client_ca: Option<PathBuf>,
-    /// Nodes of the cluster to join, separated by commas. Without it, an empty data directory founds a new cluster.
+    /// Nodes of the cluster to join, separated by commas. If all of them are empty and have the same list, they found a cluster
+    /// together. Without it, an empty data directory founds a new cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     join: Option<Vec<String>>,
@@ -350,6 +351,19 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_CLUSTER_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_secret_file: Option<PathBuf>,
+    /// A file with secrets, one on each line. Nodes that have one in common found or join a cluster with TLS between them, without
+    /// an invitation. The file is read again every 10 seconds.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN_SECRET_FILE", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    join_secret_file: Option<PathBuf>,
+    /// A new cluster gets the administrator `admin` with the token in this file. An existing cluster does not change.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADMIN_TOKEN_FILE", value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    admin_token_file: Option<PathBuf>,
+    /// A new cluster grants `admin` to this group of the company login. An existing cluster does not change.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADMIN_GROUP", value_name = "NAME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    admin_group: Option<String>,
     /// The rack or zone of this node. The replicas of a partition are placed in different racks.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_RACK", value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -485,6 +499,9 @@ pub(crate) struct ServeConfig {
     pub(crate) join: Vec<String>,
     pub(crate) advertise: Option<String>,
     pub(crate) cluster_secret_file: Option<PathBuf>,
+    pub(crate) join_secret_file: Option<PathBuf>,
+    pub(crate) admin_token_file: Option<PathBuf>,
+    pub(crate) admin_group: Option<String>,
     pub(crate) rack: Option<String>,
     pub(crate) voters: usize,
     pub(crate) catch_up_bytes_per_second: Option<u64>,
@@ -590,6 +607,9 @@ impl From<NodeOptions> for ServeConfig {
             join: cluster.join,
             advertise: cluster.advertise,
             cluster_secret_file: None,
+            join_secret_file: None,
+            admin_token_file: None,
+            admin_group: None,
             rack: cluster.rack,
             voters: cluster.voters,
             catch_up_bytes_per_second: cluster.catch_up_bytes_per_second,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use levada_access::Invitation;
+use levada_access::{Invitation, Subject, Token};
 use levada_backup::BackupOptions;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
@@ -88,6 +88,8 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let mut options = NodeOptions { store, ..config.options() };
     (options.jwt, options.server.oidc) = (company_login::jwt(&config)?, company_login::oidc(&config)?);
     config.cluster_secret_file.iter().try_for_each(|path| read_cluster_secret(path, &mut options))?;
+    options.cluster.admin_token = config.admin_token_file.as_deref().map(read_admin_token).transpose()?;
+    options.cluster.admin_group = config.admin_group.as_deref().map(parse_admin_group).transpose()?;
     let started = match start_node(options.clone(), modules).await {
         Err(error @ StartError::Kafka { .. }) if config.kafka_listen.is_none() => {
             note(format!("warning: the demo runs without Kafka clients: {error}"));
@@ -150,6 +152,19 @@ fn read_cluster_secret(path: &Path, options: &mut NodeOptions) -> Result<(), Usa
         Ok(())
     });
     read.map_err(|rule| Usage(OptionError::new("--cluster-secret-file", path.display(), rule).to_string()))
+}
+
+fn read_admin_token(path: &Path) -> Result<Token, Usage> {
+    let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| {
+        Token::parse(levada_input_formats::decode_document(&bytes).unwrap_or_default().trim()).map_err(str::to_owned)
+    });
+    read.map_err(|rule| Usage(OptionError::new("--admin-token-file", path.display(), rule).to_string()))
+}
+
+/// It also accepts the form of `levada grant`, `group:NAME`.
+fn parse_admin_group(name: &str) -> Result<Subject, Usage> {
+    Subject::group(name.strip_prefix("group:").unwrap_or(name))
+        .map_err(|error| Usage(format!("--admin-group: {error}")))
 }
 
 /// Starts the node; with the limits of modules, it runs modules.
@@ -220,6 +235,9 @@ impl ServeConfig {
             cluster: ClusterSettings {
                 join: self.join.clone(),
                 invitation: None,
+                join_secret_file: self.join_secret_file.clone(),
+                admin_token: None,
+                admin_group: None,
                 advertise: self.advertise.clone(),
                 rack: self.rack.clone(),
                 voters: self.voters,

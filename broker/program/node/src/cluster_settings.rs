@@ -3,12 +3,14 @@
 //! Not here: the secret of the cluster, which only the HTTP server knows.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use levada_access::Invitation;
+use levada_access::{FirstAdmins, Invitation, Subject, Token};
 use levada_engine::{ClusterOptions, ClusterTiming};
 use levada_http::{OptionError, Server, ServerOptions};
 use levada_kafka::KafkaEndpoint;
+use levada_model::{Clock, SystemClock};
 
 /// Time-outs of nodes and replicas. An idle node sends a heartbeat and a fetch twice a second.
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(60 * 60);
@@ -22,6 +24,12 @@ pub struct ClusterSettings {
     pub join: Vec<String>,
     /// Lets a cluster with TLS accept this node. Its addresses are used if `join` is empty.
     pub invitation: Option<Invitation>,
+    /// The file with the secrets that let any number of nodes found or join a cluster with TLS.
+    pub join_secret_file: Option<PathBuf>,
+    /// The token of the principal `admin` in a cluster that this node founds.
+    pub admin_token: Option<Token>,
+    /// The group that administers a cluster that this node founds.
+    pub admin_group: Option<Subject>,
     /// The `host:port` at which the other nodes reach this one; none: the address on which it listens.
     pub advertise: Option<String>,
     /// The rack of the node.
@@ -49,6 +57,9 @@ impl Default for ClusterSettings {
         Self {
             join,
             invitation: None,
+            join_secret_file: None,
+            admin_token: None,
+            admin_group: None,
             advertise: None,
             rack,
             voters,
@@ -66,7 +77,17 @@ impl ClusterSettings {
     pub(crate) fn check(&self, server: &ServerOptions) -> Result<(), OptionError> {
         self.join.iter().try_for_each(|address| OptionError::check_node_address("--join", address))?;
         self.advertise.iter().try_for_each(|address| OptionError::check_node_address("--advertise", address))?;
-        let expects_peers = !self.join.is_empty() || self.invitation.is_some() || server.cluster_secret.is_some();
+        if let Some(flag) = self.admin_flag()
+            && !self.join.is_empty()
+            && self.join_secret_file.is_none()
+        {
+            let rule = format!("with {flag}, the nodes need TLS between them; give all nodes --join-secret-file");
+            return Err(OptionError::new("--join", self.join.join(","), rule));
+        }
+        let expects_peers = !self.join.is_empty()
+            || self.join_secret_file.is_some()
+            || self.invitation.is_some()
+            || server.cluster_secret.is_some();
         if expects_peers && self.advertise.is_none() && server.listen.ip().is_unspecified() {
             let rule = "other nodes cannot connect to this address; name the one that they should use with --advertise";
             return Err(OptionError::new("--listen", server.listen, rule));
@@ -91,12 +112,24 @@ impl ClusterSettings {
         OptionError::check_time("--replace-dead-node-ms", self.replace_dead_node)
     }
 
+    /// An option that names a first administrator.
+    pub(crate) fn admin_flag(&self) -> Option<&'static str> {
+        match (&self.admin_token, &self.admin_group) {
+            (Some(_), _) => Some("--admin-token-file"),
+            (_, Some(_)) => Some("--admin-group"),
+            (None, None) => None,
+        }
+    }
+
     /// The options of the engine, with the ports that the listeners got.
     pub(crate) fn options(&self, server: &Server, kafka: &[KafkaEndpoint]) -> ClusterOptions {
         let advertise = self.advertise.clone().unwrap_or_else(|| server.address().to_string());
         let [session_ms, replica_lag_ms, replace_dead_ms] =
             [self.node_timeout, self.replica_lag, self.replace_dead_node]
                 .map(|time| u64::try_from(time.as_millis()).expect("the settings were checked"));
+        let mut first_admins = FirstAdmins::default();
+        self.admin_token.iter().for_each(|token| first_admins.add_token(token, SystemClock.now()));
+        self.admin_group.iter().for_each(|group| first_admins.add(group, SystemClock.now()));
         ClusterOptions {
             peers: Some(server.peers()),
             kafka_address: kafka.iter().find(|it| it.name.is_none()).map(|it| kafka_address(it, &advertise)),
@@ -113,6 +146,8 @@ impl ClusterSettings {
                 .map_or(&self.join, |invitation| &invitation.addresses)
                 .clone(),
             invitation: self.invitation.clone(),
+            has_join_secret: self.join_secret_file.is_some(),
+            first_admins,
             voters: self.voters,
             catch_up_bytes_per_second: self.catch_up_bytes_per_second,
             auto_rebalance: self.auto_rebalance,

@@ -168,7 +168,7 @@ impl NodeOptions {
             ("--oidc-issuer", self.server.oidc.is_some()),
             ("--tls-client-ca", self.tls.client_authorities.is_some()),
         ];
-        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag)).or(self.cluster.admin_flag())
     }
 
     /// The checked options of the Kafka listener, if there is one.

@@ -8,7 +8,7 @@ use levada_http::OptionError;
 use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
 use levada_model::{Clock, SystemClock, Vital};
 use levada_threads::run_blocking;
-use levada_tls::{AUTHORITY_FILE, Acceptor, CertificateSource, NodeTls, TlsError};
+use levada_tls::{AUTHORITY_FILE, Acceptor, CertificateSource, NodeTls, TlsError, read_join_secrets};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
@@ -89,6 +89,12 @@ impl Tls {
         if let Some(acceptor) = &tls.clients {
             tls.reloading.spawn(reload(acceptor.clone(), tls.expiry.clone(), tls.has_failed.clone()));
         }
+        if let Some(path) = &options.cluster.join_secret_file {
+            tls.nodes.set_join_secrets(read_join_secrets(path)?);
+            // An empty node must already answer the others over TLS.
+            tls.nodes.own_key()?;
+            tls.reloading.spawn(reload_join_secrets(tls.nodes.clone(), path.clone()));
+        }
         Ok(tls)
     }
 
@@ -119,6 +125,24 @@ async fn reload(acceptor: Acceptor, expiry: Gauge, has_failed: Gauge) {
         }
         last_error = reloaded.err();
         has_failed.set(last_error.is_some().into());
+    }
+}
+
+/// An invalid file ends all secrets, because the operator may have meant to withdraw one. That affects only new nodes.
+async fn reload_join_secrets(nodes: Arc<NodeTls>, path: PathBuf) {
+    let _vital = Vital;
+    loop {
+        sleep_until(Instant::now() + Duration::from_millis(KEY_RELOAD_INTERVAL_MS)).await;
+        let path = path.clone();
+        let read = run_blocking(move || read_join_secrets(&path)).await;
+        let secrets = read.clone().unwrap_or_default();
+        if nodes.join_secrets().as_ref() != Some(&secrets) {
+            nodes.set_join_secrets(secrets);
+            match read {
+                Ok(_) => tracing::info!("the join secrets have changed"),
+                Err(error) => tracing::warn!(%error, "the node accepts no join secret"),
+            }
+        }
     }
 }
 

@@ -24,6 +24,8 @@ pub(crate) const PATH_PREFIX: &str = "/peer/v1/";
 const MESSAGE: &str = "application/vnd.levada.peer";
 /// The media type of a rejection. It distinguishes the node's own response from that of a proxy.
 const REJECTION: &str = "application/vnd.levada.peer-rejection+json";
+/// The header in which each end of a call proves a join secret.
+const JOIN_PROOF: &str = "levada-join-proof";
 
 /// The chunks of a message as a body of known length. They reach the socket without a copy.
 struct MessageBody(std::vec::IntoIter<Bytes>);
@@ -43,6 +45,11 @@ impl http_body::Body for MessageBody {
     fn size_hint(&self) -> SizeHint {
         SizeHint::with_exact(self.0.as_slice().iter().map(|chunk| chunk.len() as u64).sum())
     }
+}
+
+/// The proof of a join secret in a request or a response; empty if there is none.
+fn join_proof(headers: &http::HeaderMap) -> &str {
+    headers.get(JOIN_PROOF).and_then(|proof| proof.to_str().ok()).unwrap_or_default()
 }
 
 /// Reads a whole body, with one copy. Even a single piece is copied: it is a part of the connection's buffer, and a small batch in

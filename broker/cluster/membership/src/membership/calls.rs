@@ -9,6 +9,7 @@ use levada_threads::{boxed, random_id};
 use serde::{Deserialize, Serialize};
 
 use super::Membership;
+use super::founding::ReadFoundingState;
 use crate::metadata::{Change, Metadata, MetadataError, QuorumCall, QuorumResponse};
 
 /// A node waits for this number of election timeouts when it calls another one back.
@@ -77,6 +78,9 @@ impl Membership {
         match name {
             QuorumCall::NAME => host.peers.serve_with_parts(message, |request| self.serve_quorum(request)).await,
             Join::NAME => host.peers.serve(message, |join| self.admit(join)).await,
+            ReadFoundingState::NAME => {
+                host.peers.serve_with_parts(message, |request| self.serve_founding(request)).await
+            }
             Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
             ReachBack::NAME => host.peers.serve(message, |call| self.serve_reach_back(call)).await,
             ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,
@@ -130,9 +134,7 @@ impl Membership {
 
     /// Adds a node to the metadata, if it answers at its address.
     async fn admit(&self, Join { directory, details }: Join) -> Result<(ClusterId, NodeId), JoinError> {
-        if !self.node.is_ready() {
-            return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
-        }
+        self.check_admission(&details.address).map_err(JoinError::Later)?;
         self.node.check_join().map_err(JoinError::Rejected)?;
         self.reach_back(directory, &details.address).await.map_err(JoinError::Later)?;
         match self.metadata.propose(Command::AddNode { directory, details }).await {

@@ -1,4 +1,4 @@
-//! How nodes come to know each other's keys: all at once when a cluster is secured, and a new node through an invitation.
+//! How nodes come to know each other's keys: all at once when a cluster is secured, and a new node through an invitation or the join secret.
 //!
 //! A node that was down may not know the key of the controller, which then cannot send it the metadata. So a node without a
 //! controller asks the nodes that it knows for their list. Not here: TLS itself (the transport).
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{AuditEntry, Fingerprint, Invitation, NodeKeys, TrustChange};
-use levada_metadata::Command;
+use levada_metadata::{Command, NodeRefusal};
 use levada_model::limits::INVITATION_LIFETIME_MS;
-use levada_model::{ClusterCause, ClusterError, DirectoryId, NodeId, Principal};
-use levada_peers::{PeerCall, PeerError, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
+use levada_model::{ClusterCause, ClusterError, ClusterId, DirectoryId, NodeId, Principal};
+use levada_peers::{ENROLL_CALL, PeerCall, PeerError, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -41,6 +41,16 @@ struct Redeem {
     key: Fingerprint,
 }
 
+/// Asks the cluster to accept the key of a sender that has the join secret.
+#[derive(Serialize, Deserialize)]
+struct Enroll {
+    /// That of the sender's directory.
+    cluster: Option<ClusterId>,
+    directory: DirectoryId,
+    key: Fingerprint,
+    address: String,
+}
+
 impl PeerCall for ReadOwnKey {
     const NAME: &'static str = "quorum-own-key";
     type Response = Result<(DirectoryId, Fingerprint), String>;
@@ -59,6 +69,12 @@ impl PeerCall for ReadKeys {
 
 impl PeerCall for Redeem {
     const NAME: &'static str = REDEEM_CALL;
+    const BEFORE_JOINING: bool = true;
+    type Response = Result<Arc<NodeKeys>, JoinError>;
+}
+
+impl PeerCall for Enroll {
+    const NAME: &'static str = ENROLL_CALL;
     const BEFORE_JOINING: bool = true;
     type Response = Result<Arc<NodeKeys>, JoinError>;
 }
@@ -98,6 +114,7 @@ impl Membership {
             (CheckKeys::NAME, Some(_)) => peers.serve(message, |CheckKeys| self.check_keys()).await,
             (ReadKeys::NAME, Some(tls)) => peers.serve(message, |ReadKeys| async move { tls.keys() }).await,
             (Redeem::NAME, Some(_)) => peers.serve(message, |call| self.serve_redeem(call)).await,
+            (Enroll::NAME, Some(_)) => peers.serve(message, |call| self.serve_enroll(call)).await,
             _ => Err(PeerRejection::UnknownCall(name.to_owned())),
         }
     }
@@ -105,12 +122,13 @@ impl Membership {
     /// Returns when the cluster has the key of this node, if it needs one. It never returns if it fails.
     pub(super) async fn ensure_key(&self) {
         let Some(tls) = self.metadata.host.peers.tls() else { return };
-        let ensured = match &self.metadata.host.options.invitation {
+        let host = &self.metadata.host;
+        let member = host.identity.lock().member;
+        let lacks_metadata = member.is_some_and(|(_, node)| self.metadata.image().nodes.get(node).is_none());
+        let ensured = match &host.options.invitation {
             Some(invitation) => self.redeem(invitation, &*tls).await,
-            None if tls.keys().is_required && !self.other_members().is_empty() => {
-                let lost = "the cluster does not know the key in tls/node.key; start this node with a new `levada cluster invite`";
-                self.own_key().await.and_then(|(_, key)| tls.keys().contains(&key).then_some(()).ok_or(lost.to_owned()))
-            }
+            None if tls.keys().is_required && !self.other_members().is_empty() => self.restore_key(&*tls).await,
+            None if host.options.has_join_secret && lacks_metadata => self.restore_key(&*tls).await,
             None => Ok(()),
         };
         if let Err(reason) = ensured {
@@ -176,21 +194,63 @@ impl Membership {
         }
         tls.offer_keys(&invitation.nodes);
         let call = Redeem { secret: invitation.secret.clone(), directory, key };
-        loop {
-            let mut reasons = Vec::new();
-            for address in &host.options.join {
-                match host.peers.call_address(address, None, &call, Vec::new(), self.after(JOIN_TIMEOUTS)).await {
-                    Ok((Ok(keys), _)) => {
-                        tls.offer_keys(&keys);
-                        return Ok(());
-                    }
-                    Ok((Err(JoinError::Rejected(reason)), _)) => return Err(reason),
-                    Ok((Err(JoinError::Later(reason)), _)) => reasons.push(format!("{address}: {reason}")),
-                    Err(error) => reasons.push(format!("{address}: {error}")),
-                }
-            }
-            self.wait_to_join(&reasons).await;
+        let keys = self.try_addresses(|address| Box::pin(self.ask_to_join(address, &call))).await;
+        tls.offer_keys(&keys);
+        Ok(())
+    }
+
+    /// Lets the cluster accept this node's key because of the join secret.
+    pub(super) async fn enroll_at(&self, address: &str) -> Result<(), String> {
+        let host = &self.metadata.host;
+        let (directory, key) = self.own_key().await?;
+        let cluster = host.identity.lock().member.map(|(cluster, _)| cluster);
+        let call = Enroll { cluster, directory, key, address: host.options.advertise.clone() };
+        let keys = self.ask_to_join(address, &call).await?;
+        host.peers.tls().inspect(|tls| tls.offer_keys(&keys));
+        Ok(())
+    }
+
+    /// For a member of a secured cluster, which may have lost its key, or have stopped before it got the metadata.
+    async fn restore_key(&self, tls: &dyn PeerTls) -> Result<(), String> {
+        let options = &self.metadata.host.options;
+        let (_, key) = self.own_key().await?;
+        if tls.keys().contains(&key) {
+            return Ok(());
         }
+        if !options.has_join_secret || options.join.is_empty() {
+            let lost =
+                "the cluster does not know the key in tls/node.key; start this node with a new `levada cluster invite`";
+            return Err(lost.to_owned());
+        }
+        self.try_addresses(|address| Box::pin(self.enroll_at(address))).await;
+        Ok(())
+    }
+
+    /// The transport has checked the join secret. A repeated call changes nothing.
+    async fn serve_enroll(
+        &self,
+        Enroll { cluster, directory, key, address }: Enroll,
+    ) -> Result<Arc<NodeKeys>, JoinError> {
+        let image = self.metadata.image();
+        if image.trust.nodes.keys.get(&directory) == Some(&key) {
+            return Ok(image.trust.nodes.clone());
+        }
+        self.check_admission(&address).map_err(JoinError::Later)?;
+        if cluster.is_some_and(|cluster| cluster != image.cluster_id) {
+            return Err(JoinError::Later("it belongs to another cluster than this data directory".to_owned()));
+        }
+        if !image.trust.nodes.is_required {
+            return Err(JoinError::Later(
+                "a join secret needs a secured cluster; run `levada cluster secure`".to_owned(),
+            ));
+        }
+        if let Some((id, _)) =
+            image.nodes.0.iter().find(|(id, node)| node.directory == directory && !image.nodes.is_member(**id))
+        {
+            return Err(JoinError::Rejected(NodeRefusal::Removed(*id).to_string()));
+        }
+        let change = TrustChange::AddKeys([(directory, key.clone())].into());
+        self.accept_key("accept node with join secret", &key, change).await
     }
 
     /// Anyone can make this call. A wrong secret costs no call to another node, and a repeated call changes nothing.
@@ -205,8 +265,19 @@ impl Membership {
             return Ok(trust.nodes.clone());
         }
         trust.check_invitation(&secret, now).map_err(|refusal| JoinError::Rejected(refusal.to_string()))?;
-        let entry = AuditEntry::new(&Principal::broker(), "accept invited node", format!("key {key}"), now);
-        let mut command = Command::ChangeTrust(TrustChange::Redeem { secret, now, directory, key });
+        let change = TrustChange::Redeem { secret, now, directory, key: key.clone() };
+        self.accept_key("accept invited node", &key, change).await
+    }
+
+    /// Stores the key of a new node, and returns the keys of all.
+    async fn accept_key(
+        &self,
+        action: &str,
+        key: &Fingerprint,
+        change: TrustChange,
+    ) -> Result<Arc<NodeKeys>, JoinError> {
+        let entry = AuditEntry::new(&Principal::broker(), action, format!("key {key}"), self.directory.clock().wall());
+        let mut command = Command::ChangeTrust(change);
         if !self.metadata.image().audit.is_unused() {
             command = Command::Audited { entries: vec![Arc::new(entry)], command: Box::new(command) };
         }

@@ -122,6 +122,6 @@ impl Candidates<'_> {
 }
 
 /// The largest odd number up to `count`, and at least 1. One more voter would tolerate no more failures.
-fn odd(count: usize) -> usize {
+pub(super) fn odd(count: usize) -> usize {
     count.saturating_sub(1) | 1
 }

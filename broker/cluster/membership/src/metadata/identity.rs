@@ -16,6 +16,9 @@ pub(crate) struct Identity {
     pub(crate) directory: DirectoryId,
     /// None until it has founded or joined a cluster.
     pub(crate) member: Option<(ClusterId, NodeId)>,
+    /// Set until all nodes that found a cluster together have registered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_founding: bool,
     pub(crate) history: History,
     /// Set for ever when the cluster knows a newer state of this directory.
     pub(crate) is_old_copy: bool,
@@ -47,6 +50,7 @@ impl Identity {
         Self {
             directory: DirectoryId(random_id()),
             member: None,
+            is_founding: false,
             history: History::default(),
             is_old_copy: false,
             writes: WriteCounts::default(),

@@ -86,20 +86,20 @@ impl ReplicatedMetadata {
         kept: bool,
         next_command: &dyn Fn(&Image, NodeId) -> Option<Command>,
     ) -> Result<bool, OpenError> {
-        let Identity { directory, member, is_old_copy, .. } = self.host.identity.lock().clone();
+        let Identity { member, is_founding, is_old_copy, .. } = self.host.identity.lock().clone();
         let stored_id = self.image().cluster_id;
         let (cluster, node) = match member {
             Some((_, node)) if is_old_copy => return Err(NodeFailure::OldCopy(node).into()),
-            Some((cluster, node)) if self.quorum.is_only_voter(node) => (cluster, node),
+            Some((cluster, node)) if self.quorum.is_only_voter(node) && !is_founding => (cluster, node),
             None if !stored_id.0.is_nil() => (stored_id, FIRST_NODE),
             None if self.host.options.join.is_empty() => (ClusterId(random_id()), FIRST_NODE),
             Some(_) | None => return Ok(false),
         };
+        let first = member.is_none().then(|| self.as_first_node()).transpose().map_err(NodeFailure::Broken)?;
         let mut is_registered = false;
         let led = self.lead_alone(node, |image| {
             if member.is_none() {
-                image.cluster_id = cluster;
-                image.apply(&Command::AddNode { directory, details: self.host.options.details() })?;
+                self.fill_first_image(image, cluster, first.as_slice())?;
             }
             // A node that was removed must still pass its vote on.
             if image.nodes.is_member(node) {

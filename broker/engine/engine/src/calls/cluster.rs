@@ -80,7 +80,10 @@ impl Engine {
     #[boxed]
     pub async fn drain_node(&self, who: &Principal, node: NodeId, draining: bool) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
-        self.propose_admin(who, Command::DrainNode { node, draining }).await.map(drop)
+        match self.propose_admin(who, Command::DrainNode { node, draining }).await {
+            Err(_) if draining && self.image().nodes.is_replaced(node) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Removes a dead or drained node for ever.
@@ -90,7 +93,11 @@ impl Engine {
     #[boxed]
     pub async fn remove_node(&self, who: &Principal, node: NodeId) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
-        self.propose_admin(who, Command::RemoveNode { node }).await.map(drop)
+        match self.propose_admin(who, Command::RemoveNode { node }).await {
+            // A script that replaces a node must not fail because the controller was faster.
+            Err(_) if self.image().nodes.is_replaced(node) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Begins to move a partition to these replicas. Without replicas it cancels the running reassignment.

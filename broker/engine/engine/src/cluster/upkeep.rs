@@ -1,5 +1,5 @@
-//! The task of the controller that keeps internal topics as safe as the quorum, runs a rebalance, and begins one when a node has
-//! joined. All its state is in the metadata, except the wait after a join. Not here: the rules (`levada_metadata`).
+//! The task of the controller that keeps internal topics as safe as the quorum, removes replaced nodes, runs a rebalance, and begins
+//! one when a node has joined. All its state is in the metadata, except the wait after a join. Not here: the rules (`levada_metadata`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,9 @@ pub(crate) async fn run_upkeep(context: Arc<Context>) {
 
 /// Returns whether a later round can find work in the same image.
 async fn run_round(context: &Context, image: &Arc<Image>, joined: &mut Joined) -> bool {
-    let mut commands = image.internal_topic_changes(context.metadata.voters().len());
+    let voters = context.metadata.voters();
+    let mut commands = image.internal_topic_changes(voters.len());
+    commands.extend(image.removals_of_replaced(&voters));
     commands.extend(image.next_rebalance_change(&full_nodes(context)).map(Command::Rebalance));
     commands.extend(begin_after_join(context, image, joined).await);
     let is_waiting = !commands.is_empty() || joined.is_some() || image.running_rebalance().is_some();

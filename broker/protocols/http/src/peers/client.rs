@@ -14,15 +14,17 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use levada_access::{Fingerprint, NodeKeys};
-use levada_engine::{PeerError, PeerFuture, PeerMessage, PeerTls, Peers, TLS_CALL_PREFIX};
+use levada_access::{Fingerprint, NodeKeys, Prover};
+use levada_engine::{JOIN_SECRET_CALLS, PeerError, PeerFuture, PeerMessage, PeerTls, Peers, TLS_CALL_PREFIX};
 use levada_model::limits::PEER_BODY_BYTES_MAX;
 use levada_tls::{NodeTls, Stream};
+use tokio::net::TcpStream;
 use tokio::sync::SetOnce;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tower::{BoxError, Service};
 
-use super::{MESSAGE, MessageBody, PATH_PREFIX, REJECTION, read_body};
+use super::{JOIN_PROOF, MESSAGE, MessageBody, PATH_PREFIX, REJECTION, join_proof, read_body};
 use crate::options::ClusterSecret;
 
 /// Shorter than the deadlines of client requests, so that a call to an unreachable machine ends as "not sent".
@@ -79,6 +81,11 @@ impl Peers for HttpPeers {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
         // It fails for all later calls.
         let _ = self.first_call.set(());
+        if JOIN_SECRET_CALLS.contains(&name)
+            && let Some(keys) = self.keys.as_ref().filter(|keys| keys.0.join_secrets().is_some())
+        {
+            return Box::pin(call_with_join_secret(keys.0.clone(), address.to_owned(), name, message));
+        }
         let is_tls =
             self.keys.as_ref().is_some_and(|keys| keys.keys().is_required || name.starts_with(TLS_CALL_PREFIX));
         let scheme = if is_tls { "https" } else { "http" };
@@ -136,6 +143,37 @@ impl Service<Uri> for Connector {
     }
 }
 
+/// Makes one call on a connection of its own, because the proofs depend on the key of the other end. The request is sent before that
+/// end has proved anything, so it must have no secret.
+async fn call_with_join_secret(
+    tls: Arc<NodeTls>,
+    address: String,
+    name: &str,
+    message: PeerMessage,
+) -> Result<PeerMessage, PeerError> {
+    let connecting = async { tls.clone().connect_any(TcpStream::connect(&address).await?).await };
+    let stream = timeout(CONNECT_TIMEOUT, connecting).await.map_err(not_sent)?.map_err(not_sent)?;
+    let secrets = tls.join_secrets().unwrap_or_default();
+    let caller = tls.own_key().map_err(not_sent)?;
+    let receiver = stream.node_key().ok_or_else(|| not_sent("no node answers there"))?;
+    let request = Request::post(format!("{PATH_PREFIX}{name}"))
+        .header(header::HOST, &address)
+        .header(header::CONTENT_TYPE, MESSAGE)
+        .header(JOIN_PROOF, secrets.prove(Prover::Caller, &caller, &receiver))
+        .body(MessageBody(message.into_chunks().into_iter()))
+        .map_err(not_sent)?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(not_sent)?;
+    // The connection ends with this call.
+    let mut running = JoinSet::new();
+    running.spawn(connection);
+    let response = sender.send_request(request).await.map_err(maybe_sent)?;
+    let is_proved = secrets.accepts(join_proof(response.headers()), Prover::Receiver, &caller, &receiver);
+    // A rejection needs no proof: the caller only tries again.
+    let message = read_response(response).await?;
+    if is_proved { Ok(message) } else { Err(maybe_sent("the other end has not proved the join secret")) }
+}
+
 /// The pool takes another connection if one closes before the first byte is written. So only a failure to connect is left
 /// as proof that nothing was sent.
 fn send_error(error: &legacy::Error) -> PeerError {
@@ -163,6 +201,10 @@ async fn read_response(response: Response<Incoming>) -> Result<PeerMessage, Peer
         // A proxy may have passed the call on.
         _ => Err(maybe_sent(format!("the address returned {}, and is no node of a Levada cluster", head.status))),
     }
+}
+
+fn not_sent(error: impl ToString) -> PeerError {
+    PeerError::NotSent(error.to_string())
 }
 
 fn maybe_sent(error: impl ToString) -> PeerError {

@@ -9,14 +9,14 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{Method, StatusCode, header};
 use hyper::body::Incoming;
-use levada_access::Fingerprint;
-use levada_engine::{Engine, PeerMessage, PeerRejection, REDEEM_CALL};
+use levada_access::{Fingerprint, Prover};
+use levada_engine::{Engine, JOIN_SECRET_CALLS, PeerMessage, PeerRejection, REDEEM_CALL};
 use levada_model::limits::PEER_BODY_BYTES_MAX;
 use levada_tls::NodeTls;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use super::{MESSAGE, MessageBody, PATH_PREFIX, REJECTION, read_body};
+use super::{JOIN_PROOF, MESSAGE, MessageBody, PATH_PREFIX, REJECTION, join_proof, read_body};
 use crate::login::is_from_proxy;
 use crate::options::ClusterSecret;
 use crate::other_nodes;
@@ -39,12 +39,14 @@ pub(crate) struct PeerEndpoint {
 }
 
 /// What the caller has proved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PeerCaller {
     /// It is a node.
     Node,
     /// Nothing yet; its call has an invitation.
     Guest,
+    /// It has a join secret. The response needs this proof.
+    Joining(String),
 }
 
 impl PeerEndpoint {
@@ -70,13 +72,17 @@ impl PeerEndpoint {
         let keys = self.tls.as_ref().map(|tls| tls.keys()).unwrap_or_default();
         let reason = match key {
             _ if !is_call => "this path is only for the nodes of the cluster",
+            Some(key) if JOIN_SECRET_CALLS.contains(&call_name(head)) => match self.answer_join_proof(head, key) {
+                Some(proof) => return Ok(PeerCaller::Joining(proof)),
+                None => "the nodes have no join secret in common: start all nodes with the same --join-secret-file",
+            },
             Some(key) if keys.contains(key) => return Ok(PeerCaller::Node),
             Some(_) if call_name(head) == REDEEM_CALL => return Ok(PeerCaller::Guest),
             Some(_) => {
                 "the cluster does not know the key of the caller: it was removed, or needs `levada cluster invite`"
             }
             None if keys.is_required => {
-                "the nodes of this cluster use TLS: start a new one with the file of `levada cluster invite`"
+                "the nodes of this cluster use TLS: start a new one with the file of `levada cluster invite`, or with --join-secret-file"
             }
             None => match self.check_secret(head, from) {
                 Ok(()) => return Ok(PeerCaller::Node),
@@ -96,7 +102,7 @@ impl PeerEndpoint {
         let engine = self.engine.get().ok_or(PeerRejection::NotReady)?;
         let (bytes_max, time_max) = match caller {
             PeerCaller::Node => (PEER_BODY_BYTES_MAX, BODY_TIMEOUT),
-            PeerCaller::Guest => (GUEST_BODY_BYTES_MAX, GUEST_BODY_TIMEOUT),
+            PeerCaller::Guest | PeerCaller::Joining(_) => (GUEST_BODY_BYTES_MAX, GUEST_BODY_TIMEOUT),
         };
         let body = timeout(time_max, read_body(body, bytes_max)).await.map_err(malformed)?.map_err(malformed)?;
         let name = call_name(head);
@@ -107,8 +113,18 @@ impl PeerEndpoint {
         };
         let body = Body::new(MessageBody(message.into_chunks().into_iter()));
         // A guest may have the permit of a node, which it must not keep.
-        let close = (caller == PeerCaller::Guest).then_some([(header::CONNECTION, "close")]);
-        Ok(([(header::CONTENT_TYPE, MESSAGE)], close, body).into_response())
+        let close = (caller != PeerCaller::Node).then_some([(header::CONNECTION, "close")]);
+        let proof = if let PeerCaller::Joining(proof) = caller { Some([(JOIN_PROOF, proof)]) } else { None };
+        Ok(([(header::CONTENT_TYPE, MESSAGE)], close, proof, body).into_response())
+    }
+
+    /// This node's proof of the join secret, if the caller's is valid.
+    fn answer_join_proof(&self, head: &Parts, caller: &Fingerprint) -> Option<String> {
+        let tls = self.tls.as_ref()?;
+        let secrets = tls.join_secrets()?;
+        let receiver = tls.own_key().ok()?;
+        let is_proved = secrets.accepts(join_proof(&head.headers), Prover::Caller, caller, &receiver);
+        is_proved.then(|| secrets.prove(Prover::Receiver, caller, &receiver))
     }
 
     /// The rule until the cluster is secured. If programs on this machine need a login, they are no nodes either.
@@ -116,9 +132,9 @@ impl PeerEndpoint {
         let is_local = from.to_canonical().is_loopback() && !is_from_proxy(&head.headers);
         match (&self.secret, head.headers.get(header::AUTHORIZATION)) {
             (Some(secret), Some(sent)) if secret.matches(sent) => Ok(()),
-            (None, None) if self.engine.get().is_some_and(Engine::needs_login) => {
-                Err("this node needs a login: start a new node with the file of `levada cluster invite`")
-            }
+            (None, None) if self.engine.get().is_some_and(Engine::needs_login) => Err(
+                "this node needs a login: start a new node with the file of `levada cluster invite`, or all nodes with --join-secret-file",
+            ),
             (None, None) if is_local => Ok(()),
             (None, None) => {
                 Err("nodes on different machines need a secret: start all nodes with the same --cluster-secret-file")

@@ -1,0 +1,68 @@
+//! The secrets with which two nodes recognise each other before the metadata list both keys.
+//!
+//! A secret never travels. A proof is an HMAC of the two keys of one TLS connection, so a party in the middle cannot pass it on.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use levada_model::is_blank;
+
+use crate::{Fingerprint, ScramMechanism, Secret};
+
+/// Any server at a listed address gets a proof, and can then try secrets without a limit.
+const SECRET_CHARS_MIN: usize = 32;
+const SECRETS_MAX: usize = 4;
+
+/// The join secrets of a node. Two nodes need one in common. The default has none, and accepts no proof.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JoinSecrets(Vec<Secret>);
+
+/// Which end of a connection makes a proof.
+#[derive(Clone, Copy, Debug)]
+pub enum Prover {
+    /// The node that has connected.
+    Caller,
+    /// The node that responds.
+    Receiver,
+}
+
+impl JoinSecrets {
+    /// Reads one secret from each line that is not blank.
+    ///
+    /// # Errors
+    /// The rule, when there is none, there are too many, or one is weak.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let lines: Vec<_> =
+            text.lines().map(|line| line.trim_matches(is_blank)).filter(|line| !line.is_empty()).collect();
+        // Without spaces, a comment or the first line of a PEM file cannot become a secret.
+        let are_valid =
+            lines.iter().all(|line| line.len() >= SECRET_CHARS_MIN && line.bytes().all(|c| c.is_ascii_graphic()));
+        if !are_valid || !(1..=SECRETS_MAX).contains(&lines.len()) {
+            return Err(format!(
+                "expected 1 to {SECRETS_MAX} lines, each a secret of {SECRET_CHARS_MIN} or more ASCII characters without spaces; \
+                 `openssl rand -hex 32` makes one"
+            ));
+        }
+        Ok(Self(lines.into_iter().map(|line| Secret::new(line.to_owned())).collect()))
+    }
+
+    /// The proof of all secrets for a connection between these keys. It is valid in an HTTP header.
+    #[must_use]
+    pub fn prove(&self, prover: Prover, caller: &Fingerprint, receiver: &Fingerprint) -> String {
+        let role = match prover {
+            Prover::Caller => "caller",
+            Prover::Receiver => "receiver",
+        };
+        let message = format!("levada join {role} {caller} {receiver}");
+        let tags =
+            self.0.iter().map(|secret| ScramMechanism::Sha256.sign(secret.expose().as_bytes(), message.as_bytes()));
+        tags.map(|tag| BASE64_URL_SAFE_NO_PAD.encode(tag)).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Whether the other end has proved one of these secrets.
+    #[must_use]
+    pub fn accepts(&self, proof: &str, prover: Prover, caller: &Fingerprint, receiver: &Fingerprint) -> bool {
+        self.prove(prover, caller, receiver).split_whitespace().any(|expected| {
+            let expected = Secret::new(expected.to_owned());
+            proof.split_whitespace().take(SECRETS_MAX).any(|tag| expected.matches(tag))
+        })
+    }
+}
