@@ -17,7 +17,7 @@ use levada_engine::{EngineHandle, Fetched, Isolation, PermitPool, Topic, refresh
 use levada_model::limits::FEED_COLUMNS_MAX;
 use levada_model::{MemoryBudget, Offset, Principal, TopicId};
 use levada_sql::{RoutingColumn, RoutingTerm};
-use levada_threads::spawn_task;
+use levada_threads::{core_count, spawn_task};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -27,9 +27,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::weak_map::WeakMap;
 use router::{Router, SubscriptionId};
 use tail::{Tail, TailEnd};
-use unrouted::UnroutedSubscriptions;
+use unrouted::{UnroutedSubscriptions, WakeBudget};
 
-pub use subscription::FeedSubscription;
+pub use subscription::{FeedNews, FeedSubscription};
 pub use tail::FedRead;
 
 /// Stored bytes of one read. It has whole batches, and one at least.
@@ -47,6 +47,7 @@ pub struct Feeds {
     feeds: WeakMap<TopicId, Feed>,
     /// The number of feeds that have a task. Each gets an equal part of the memory.
     running: Arc<AtomicUsize>,
+    wakes: Arc<WakeBudget>,
 }
 
 /// The feed of one topic. Its subscriptions and its task keep it.
@@ -54,6 +55,7 @@ struct Feed {
     engine: EngineHandle,
     topic: Arc<Topic>,
     running: Arc<AtomicUsize>,
+    wakes: Arc<WakeBudget>,
     /// One for each router, because each computes its column for all records.
     columns: PermitPool,
     /// Wakes the task.
@@ -85,7 +87,7 @@ enum Interruption {
 
 impl Feeds {
     pub(crate) fn new(engine: EngineHandle) -> Self {
-        Self { engine, feeds: WeakMap::default(), running: Arc::default() }
+        Self { engine, feeds: WeakMap::default(), running: Arc::default(), wakes: Arc::new(WakeBudget::new(core_count())) }
     }
 
     /// A subscription that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the subscription has news.
@@ -123,7 +125,7 @@ impl Feeds {
         self.feeds.get_or_insert_with(topic.id(), || Feed {
             engine: self.engine.clone(),
             topic: topic.clone(),
-            running: self.running.clone(),
+            running: self.running.clone(), wakes: self.wakes.clone(),
             columns: PermitPool::new(FEED_COLUMNS_MAX, "routing columns of the topic"),
             woken: Arc::default(),
             state: Mutex::default(),
@@ -162,7 +164,7 @@ impl Feed {
     /// Wakes the viewers of all records if reads wait for them. During their pause, it returns the end of that pause.
     fn wake_unrouted(&self) -> Option<Instant> {
         let mut state = self.state.lock();
-        let woken = state.unrouted.take_due();
+        let woken = state.unrouted.take_due(&self.wakes);
         let due_at = state.unrouted.due_at();
         drop(state);
         woken.iter().for_each(|viewer| viewer.notify_one());
@@ -236,7 +238,7 @@ impl Feed {
         }
         let has_more = fetched.next_offset < fetched.last_stable_offset;
         let read = self.prepare(fetched).await?;
-        let woken = self.state.lock().push(read, self.bytes_max());
+        let woken = self.state.lock().push(read, self.bytes_max(), &self.wakes);
         woken.iter().for_each(|viewer| viewer.notify_one());
         if has_more { Err(Interruption::HasMore) } else { Ok(()) }
     }
@@ -272,10 +274,10 @@ impl State {
     }
 
     /// Adds a read to the tail. Returns what wakes the viewers that get it; they should not find the state locked.
-    fn push(&mut self, read: FedRead, bytes_max: usize) -> Vec<Arc<Notify>> {
+    fn push(&mut self, read: FedRead, bytes_max: usize, wakes: &WakeBudget) -> Vec<Arc<Notify>> {
         let tail = self.tail.as_mut().expect("only the task removes the tail");
         self.unrouted.note_read(read.memory_bytes(), bytes_max);
-        let mut woken = self.unrouted.take_due();
+        let mut woken = self.unrouted.take_due(wakes);
         self.routers.iter_mut().for_each(|router| router.route(&read, tail, &mut woken));
         tail.push(read);
         tail.trim(bytes_max);

@@ -37,7 +37,7 @@ mod watcher;
 mod weak_map;
 
 pub use error::{ApplyError, QueryCause, QueryError};
-pub use feed::{FedRead, FeedSubscription, Feeds};
+pub use feed::{FedRead, FeedNews, FeedSubscription, Feeds};
 pub use holder::{HolderError, HolderLines};
 pub use lines::SqlLines;
 pub use service::{QueryService, QueryStats};

@@ -15,7 +15,7 @@ use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use levada_access::{Quota, QuotaExceeded};
-use levada_engine::Engine;
+use levada_engine::{Meter, Engine};
 use levada_model::Principal;
 use tokio::time::sleep;
 
@@ -82,12 +82,17 @@ impl Throttle {
         Ok(Self::admit(engine, who, Quota::BytesIn)?.count_request(request))
     }
 
+    /// The current quotas, for several calls in a row.
+    pub(super) fn meter(&self) -> Meter {
+        self.engine.meter(&self.who)
+    }
+
     /// Checks that the next step of a stream may begin.
     ///
     /// # Errors
     /// When the balance of this quota is used up.
     pub(super) fn check(&self, quota: Quota) -> Result<(), QuotaExceeded> {
-        self.engine.meter(&self.who).check(quota)
+        self.meter().check(quota)
     }
 
     /// Counts a frame of a WebSocket as a request.
@@ -95,12 +100,12 @@ impl Throttle {
     /// # Errors
     /// When the balance of requests is used up.
     pub(super) fn admit_request(&self) -> Result<(), QuotaExceeded> {
-        self.engine.meter(&self.who).admit_request()
+        self.meter().admit_request()
     }
 
     /// Counts bytes that pass in no body.
     pub(super) fn charge(&self, quota: Quota, bytes: usize) {
-        self.engine.meter(&self.who).charge(quota, bytes);
+        self.meter().charge(quota, bytes);
     }
 
     /// Counts the body as it is read, before its decompression.

@@ -32,6 +32,16 @@ pub struct FeedSubscription {
     taken_at: Instant,
 }
 
+/// What a feed has for a viewer that keeps up. With the first two, the viewer is woken for the next read.
+pub enum FeedNews<T> {
+    /// The viewer has all reads.
+    Nothing,
+    /// What the viewer has taken from the only read that it lacked.
+    Taken(T),
+    /// The viewer must use [`FeedSubscription::reads_after`].
+    Other,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SubscriptionKind {
     Unrouted,
@@ -99,6 +109,26 @@ impl FeedSubscription {
             reads.push((read.clone(), next.max(read.fetched().from)));
         }
         Some(reads)
+    }
+
+    /// The common case of [`reads_after`](Self::reads_after), without an allocation: exactly one whole read follows the positions.
+    /// `take` gets that read while the feed is locked. If it returns something, the read is [counted](Self::count_read).
+    pub fn take_news<T>(
+        &self,
+        positions: &[(PartitionIndex, Offset)],
+        take: impl FnOnce(&FedRead) -> Option<T>,
+    ) -> FeedNews<T> {
+        let state = self.feed.state.lock();
+        let Some(mut reads) = state.tail.as_ref().and_then(|tail| tail.reads_after(positions)) else {
+            return FeedNews::Other;
+        };
+        let Some((read, next)) = reads.next() else { return FeedNews::Nothing };
+        if next != read.fetched().from || read.read_at() < self.taken_at || reads.next().is_some() {
+            return FeedNews::Other;
+        }
+        let Some(taken) = take(read) else { return FeedNews::Other };
+        self.count_read(read.fetched());
+        FeedNews::Taken(taken)
     }
 
     /// Counts the memory of something that the viewer has added to the [forms](FedRead::forms) of a read.

@@ -1,12 +1,13 @@
 //! The subscriptions that get all records of a topic, and how often the feed wakes them. Not here: the other subscriptions (`router`).
 //!
-//! Most of the cost of a delivery is the viewer's task and its write, however many records that write has. So the feed pauses after it
-//! has woken many viewers, and they take all records of the pause together. A record after a quiet time wakes them at once.
+//! Most of the cost of a delivery is the viewer's task and its write, however many records that write has. So if the writes would fill
+//! the cores, the feed pauses after it has woken many viewers, and they take all records of the pause together.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use levada_model::Principal;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -15,11 +16,19 @@ use super::router::SubscriptionId;
 
 /// So many subscriptions need no pause.
 const SUBSCRIPTIONS_WITHOUT_PAUSE: usize = 100;
-/// The pause for each further subscription. A write takes about 10 µs, so the writes for a topic take about a fifth of a core.
-const PAUSE_FOR_SUBSCRIPTION: Duration = Duration::from_micros(50);
+/// What a wake-up takes of one core's time. It is about twice the real cost, so that half of the cores stay free for other work.
+const WAKE_TIME: Duration = Duration::from_micros(30);
+/// How far the wake-ups may be ahead of their budget without a pause.
+const BURST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// A pause ends early when its reads have this part (1/N) of the tail's memory, so that the viewers still find them there.
 const TAIL_PART: usize = 4;
+
+/// The time that the cores have for the wake-ups of all feeds of a node.
+pub(super) struct WakeBudget {
+    cores: u32,
+    spent_until: Mutex<Instant>,
+}
 
 #[derive(Default)]
 pub(super) struct UnroutedSubscriptions {
@@ -28,6 +37,24 @@ pub(super) struct UnroutedSubscriptions {
     /// The memory of the reads for which the viewers were not woken yet.
     waiting_bytes: usize,
     paused_until: Option<Instant>,
+}
+
+impl WakeBudget {
+    pub(super) fn new(cores: usize) -> Self {
+        Self { cores: cores as u32, spent_until: Mutex::new(Instant::now()) }
+    }
+
+    /// Counts the wake-ups of so many viewers, and returns the pause after them.
+    fn spend(&self, viewers: usize, now: Instant) -> Duration {
+        if viewers <= SUBSCRIPTIONS_WITHOUT_PAUSE {
+            return Duration::ZERO;
+        }
+        let mut spent_until = self.spent_until.lock();
+        let cost = WAKE_TIME * viewers as u32 / self.cores;
+        let ahead = (spent_until.saturating_duration_since(now) + cost).min(BURST + PAUSE_MAX);
+        *spent_until = now + ahead;
+        ahead.saturating_sub(BURST)
+    }
 }
 
 impl UnroutedSubscriptions {
@@ -63,14 +90,39 @@ impl UnroutedSubscriptions {
     }
 
     /// If reads wait and the pause is over, returns what wakes the viewers, and begins the next pause.
-    pub(super) fn take_due(&mut self) -> Vec<Arc<Notify>> {
+    pub(super) fn take_due(&mut self, budget: &WakeBudget) -> Vec<Arc<Notify>> {
         let now = Instant::now();
         if self.waiting_bytes == 0 || self.paused_until.is_some_and(|until| now < until) {
             return Vec::new();
         }
-        let further_subscriptions = self.subscriptions.len().saturating_sub(SUBSCRIPTIONS_WITHOUT_PAUSE);
-        self.paused_until = Some(now + PAUSE_MAX.min(PAUSE_FOR_SUBSCRIPTION * further_subscriptions as u32));
+        self.paused_until = Some(now + budget.spend(self.subscriptions.len(), now));
         self.waiting_bytes = 0;
         self.viewers().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pause in milliseconds after the last of 100 wake-ups, each of which waits for its record and for the pause before it.
+    fn last_pause_ms(cores: usize, viewers: usize, records_a_second: u32) -> u128 {
+        let budget = WakeBudget::new(cores);
+        let mut now = Instant::now();
+        let mut pause = Duration::ZERO;
+        for _ in 0..100 {
+            now += pause.max(Duration::from_secs(1) / records_a_second);
+            pause = budget.spend(viewers, now);
+        }
+        pause.as_millis()
+    }
+
+    #[test]
+    fn a_feed_pauses_only_if_its_writes_would_fill_the_cores() {
+        assert_eq!(last_pause_ms(2, 4_000, 10), 0);
+        assert_eq!(last_pause_ms(2, 4_000, 100), 60);
+        assert_eq!(last_pause_ms(16, 4_000, 100), 0);
+        assert_eq!(last_pause_ms(2, 100_000, 100), 200);
+        assert_eq!(last_pause_ms(1, 100, 100_000), 0);
     }
 }

@@ -8,18 +8,19 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use levada_queries::FeedNews;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::stream;
+use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use levada_access::Quota;
 use levada_api::media::EVENT_STREAM;
 use levada_api::{Problem, Rendering};
 use levada_engine::{FetchError, Fetched, Positions};
 use levada_log::RecordsError;
-use levada_model::{Denied, Offset, PartitionIndex};
-use tokio::time::Instant;
+use levada_model::{Offset, PartitionIndex};
+use tokio::time::{Instant, timeout_at};
 
 use super::fed_reader::{FedReader, Part};
 use super::partition_read::{NextItem, PartitionRead};
@@ -46,9 +47,9 @@ pub(super) fn response(
 ) -> Response {
     let stream = Box::new(EventStream {
         cursor: positions_of(&reader),
-        denial: Box::pin(reader.permissions.clone().lost()),
+        alarm: FuturesUnordered::new(),
         reader,
-        throttle: throttle.clone(),
+        throttle,
         rendering,
         heartbeat,
         next_heartbeat: Instant::now() + heartbeat,
@@ -58,25 +59,29 @@ pub(super) fn response(
         _registration: registration,
     });
     let events = stream::unfold(stream, |mut stream| async move {
-        let events = stream.step().await?;
+        let events = stream.next_events().await?;
         Some((Ok::<_, Infallible>(events), stream))
     });
-    throttle.count_response(streamed(Body::from_stream(events), EVENT_STREAM))
+    streamed(Body::from_stream(events), EVENT_STREAM)
 }
 
+#[derive(PartialEq, Eq)]
 enum State {
     /// Nothing was written yet.
     New,
     /// Records are being sent.
     Running,
+    /// The stream has all reads of the feed. The cursor may be ahead of the reader.
+    AtEnd,
     /// The last event, an error, was written.
     Ended,
 }
 
 struct EventStream {
     reader: FedReader,
-    /// Returns when the client may not read any more.
-    denial: BoxFuture<'static, Denied>,
+    /// Ends a wait for the feed, at a heartbeat or a lost permission. The set polls its one future only after that was woken.
+    /// Otherwise each delivery would take locks that all streams share.
+    alarm: FuturesUnordered<BoxFuture<'static, ()>>,
     throttle: Throttle,
     /// The position after everything that was written.
     cursor: Positions,
@@ -91,7 +96,62 @@ struct EventStream {
 }
 
 impl EventStream {
-    /// The next events; none after an error.
+    /// The next events, which count for the quota; none after an error.
+    async fn next_events(&mut self) -> Option<Bytes> {
+        if matches!(self.state, State::Running | State::AtEnd) && !self.has_unwritten() {
+            if let Some(events) = self.follow_feed().await {
+                return Some(events);
+            }
+            self.state = State::Running;
+            for (partition, next) in &self.cursor.next {
+                self.reader.log.pass(0, *partition, *next);
+            }
+        }
+        // A stream that waits for the feed keeps no room for this future.
+        let events = Box::pin(self.step()).await?;
+        self.follow_reader();
+        self.throttle.charge(Quota::BytesOut, events.len());
+        Some(events)
+    }
+
+    /// Waits for the feed's next read, and returns the events that another stream has written for it. Nearly all deliveries to many
+    /// viewers are like this. None if anything else has happened, which [`step`](Self::step) then finds.
+    async fn follow_feed(&mut self) -> Option<Bytes> {
+        loop {
+            if self.state == State::AtEnd {
+                self.wait_for_feed().await;
+            }
+            let meter = self.throttle.meter();
+            let may_send = meter.check(Quota::BytesOut).is_ok() && self.reader.permissions.check().is_ok();
+            if !may_send || Instant::now() >= self.next_heartbeat {
+                return None;
+            }
+            match self.reader.written_events(&self.cursor, self.rendering.form, meter.limit_read(CHUNK_BYTES)) {
+                FeedNews::Nothing => self.state = State::AtEnd,
+                FeedNews::Taken((events, partition, next)) => {
+                    self.state = State::AtEnd;
+                    set_position(&mut self.cursor, partition, next);
+                    meter.charge(Quota::BytesOut, events.len());
+                    return Some(events);
+                }
+                FeedNews::Other => return None,
+            }
+        }
+    }
+
+    async fn wait_for_feed(&mut self) {
+        if self.alarm.is_empty() {
+            let alarm = timeout_at(self.next_heartbeat, self.reader.permissions.clone().lost());
+            self.alarm.push(Box::pin(alarm.map(drop)));
+        }
+        tokio::select! {
+            biased;
+            () = self.reader.woken() => {}
+            _ = self.alarm.next() => {}
+        }
+    }
+
+    /// The next events of any kind; none after an error.
     async fn step(&mut self) -> Option<Bytes> {
         let mut out = Vec::new();
         match self.state {
@@ -104,7 +164,7 @@ impl EventStream {
                 end_event(&self.cursor, &mut out);
                 return Some(finished(out));
             }
-            State::Running => {}
+            State::Running | State::AtEnd => {}
         }
         if let Err(error) = self.fill().await {
             let problem = fetch::problem(&error);
@@ -136,8 +196,6 @@ impl EventStream {
         if self.has_unwritten() {
             return Ok(self.reader.permissions.check()?);
         }
-        // A stream that waits keeps no room for parts.
-        self.parts = VecDeque::new();
         loop {
             self.follow_reader();
             match self.read_chunk().await {
@@ -153,7 +211,8 @@ impl EventStream {
 
     async fn read_chunk(&mut self) -> Result<Vec<Part>, FetchError> {
         let wait = self.next_heartbeat.saturating_duration_since(Instant::now());
-        let Self { reader, denial, throttle, .. } = self;
+        let Self { reader, throttle, .. } = self;
+ let denial = reader.permissions.clone().lost();
         let read = async {
             throttle.check(Quota::BytesOut).map_err(FetchError::Quota)?;
             reader.next(CHUNK_RECORDS_MAX, CHUNK_BYTES, wait).await
@@ -173,6 +232,8 @@ impl EventStream {
     fn follow_reader(&mut self) {
         if !self.has_unwritten() {
             self.cursor = positions_of(&self.reader);
+            // A stream that waits keeps no room for parts.
+            self.parts = VecDeque::new();
         }
     }
 

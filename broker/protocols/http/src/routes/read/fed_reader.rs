@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_api::{Rendering, ValueForm};
 use levada_engine::{FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader};
-use levada_model::HeldBytes;
+use levada_model::{Offset, PartitionIndex, HeldBytes};
 use levada_model::limits::READ_BYTES_FREE;
-use levada_queries::{FedRead, FeedSubscription, Feeds};
+use levada_queries::{FeedNews, FedRead, FeedSubscription, Feeds};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -138,6 +138,27 @@ impl FedReader {
             return Some(text);
         }
         Some(Bytes::from_owner(HeldText { _memory: self.hold(text.len())?, text }))
+    }
+
+    /// For a stream of one topic that lacks one small read: the events that another stream has written, and the position after them.
+    /// The positions of the reader do not move.
+    pub(super) fn written_events(
+        &self,
+        before: &Positions,
+        form: ValueForm,
+        max_bytes: usize,
+    ) -> FeedNews<(Bytes, PartitionIndex, Offset)> {
+        let [subscription] = &self.subscriptions[..] else { return FeedNews::Other };
+        subscription.take_news(&before.next, |read| {
+            let events = read.forms::<ReadTexts>().events[form as usize].get()?.as_ref()?;
+            let fits = events.before == *before && events.text.len() <= max_bytes.min(UNCOUNTED_BYTES_MAX);
+            fits.then(|| (events.text.clone(), read.fetched().partition, read.fetched().next_offset))
+        })
+    }
+
+    /// Returns when a feed may have news.
+    pub(super) async fn woken(&self) {
+        self.woken.notified().await;
     }
 
     /// The first subscription writes the objects of a feed's read for all.

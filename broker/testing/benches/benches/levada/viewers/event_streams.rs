@@ -1,7 +1,6 @@
 //! Viewers with one event stream each, at Levada and at Nchan. One producer sends single records at a fixed rate.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use reqwest::Method;
@@ -12,6 +11,7 @@ use tokio::time::{Instant, interval, sleep_until};
 
 use super::{block_on, nchan, value};
 use crate::measuring::broker::Broker;
+use crate::measuring::latency::to_ms;
 use crate::measuring::load::{answer, request};
 use crate::measuring::process::Server;
 use crate::measuring::turns::{Turns, in_turns};
@@ -35,21 +35,19 @@ struct Load {
     seconds: u64,
 }
 
-/// What the viewers have got.
-struct Deliveries {
-    began: Instant,
-    count: AtomicU64,
-    /// The sum of their times since `began`.
-    times_us: AtomicU64,
-}
+/// The viewer and the time of each delivery.
+type Deliveries = Mutex<Vec<(u64, Instant)>>;
 
 /// Every viewer gets every record.
 pub(super) fn one_topic(turns: u64) {
-    let load = Load { viewers: 4_000, is_routed: false, records_a_second: 10, seconds: 6 };
-    let [cpu_us, memory_kib, delay_ms] = load.compare(turns);
-    print("one topic to 4,000 event streams: CPU time for each delivery", &cpu_us, "µs");
-    print("one topic to 4,000 event streams: mean time from a produce to its delivery", &delay_ms, "ms");
-    print("one topic to 4,000 event streams: memory for each viewer", &memory_kib, "KiB");
+    for records_a_second in [6, 10] {
+        let load = Load { viewers: 4_000, is_routed: false, records_a_second, seconds: 6 };
+        let [cpu_us, memory_kib, delay_ms] = load.compare(turns);
+        let what = format!("one topic to 4,000 event streams, {records_a_second} records/s");
+        print(&format!("{what}: CPU time for each delivery"), &cpu_us, "µs");
+        print(&format!("{what}: p50 from a produce to its delivery"), &delay_ms, "ms");
+        print(&format!("{what}: memory for each viewer"), &memory_kib, "KiB");
+    }
 }
 
 /// Each viewer has `WHERE user = …`, or its own channel. The time has one heartbeat for each viewer.
@@ -67,7 +65,7 @@ fn print(what: &str, sides: &[Turns], unit: &str) {
 }
 
 impl Load {
-    /// For each side, the CPU time for a delivery, the memory for a viewer, and the mean delay of a delivery. Each turn has a new server.
+    /// For each side, the CPU time for a delivery, the memory for a viewer, and the median delay of a delivery. Each turn has a new server.
     fn compare(&self, turns: u64) -> [Vec<Turns>; 3] {
         let module = nchan::module();
         in_turns(&[Side::Levada, Side::Nchan], turns, |side| {
@@ -88,38 +86,50 @@ impl Load {
     }
 
     async fn measure(&self, server: &Server, side: Side) -> [f64; 3] {
-        let delivered =
-            Arc::new(Deliveries { began: Instant::now(), count: AtomicU64::new(0), times_us: AtomicU64::new(0) });
+        let delivered = Arc::<Deliveries>::default();
         let mut producer = TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens");
         producer.set_nodelay(true).expect("a fresh socket");
         // What only the first viewers and records need does not count.
         for viewer in 0..2 {
-            watch(server, &self.path_of(side, viewer), &delivered).await;
+            watch(server, &self.path_of(side, viewer), viewer, &delivered).await;
         }
         self.send(&mut producer, side, 0).await;
         let memory_kib = server.resident_kib();
         for viewer in 2..self.viewers {
-            watch(server, &self.path_of(side, viewer), &delivered).await;
+            watch(server, &self.path_of(side, viewer), viewer, &delivered).await;
         }
         self.produce(&mut producer, side, 1).await;
         sleep_until(Instant::now() + Duration::from_millis(500)).await;
 
-        delivered.count.store(0, Ordering::Relaxed);
-        delivered.times_us.store(0, Ordering::Relaxed);
+        delivered.lock().expect("no panic").clear();
         let cpu_seconds = server.cpu_seconds();
         let sent = self.produce(&mut producer, side, self.seconds).await;
         let records = sent.len() as u64;
         let deliveries = if self.is_routed { records } else { records * self.viewers };
         let deadline = Instant::now() + Duration::from_secs(60);
-        while delivered.count.load(Ordering::Relaxed) < deliveries {
-            assert!(Instant::now() < deadline, "only {:?} of {deliveries} records have arrived", delivered.count);
+        while delivered.lock().expect("no panic").len() < deliveries as usize {
+            assert!(Instant::now() < deadline, "not all {deliveries} records have arrived");
             sleep_until(Instant::now() + Duration::from_millis(5)).await;
         }
         let cpu_us = (server.cpu_seconds() - cpu_seconds) * 1e6 / deliveries as f64;
-        let sent_us =
-            sent.iter().map(|time| (*time - delivered.began).as_micros() as f64).sum::<f64>() / records as f64;
-        let delay_ms = (delivered.times_us.load(Ordering::Relaxed) as f64 / deliveries as f64 - sent_us) / 1e3;
+        let delay_ms = self.median_delay_ms(&sent, &delivered.lock().expect("no panic"));
         [cpu_us, server.resident_kib().saturating_sub(memory_kib) as f64 / self.viewers as f64, delay_ms]
+    }
+
+    fn user_of(&self, record: u64) -> u64 {
+        record * 7_919 % self.viewers
+    }
+
+    /// Each viewer gets its records in the order in which they were sent.
+    fn median_delay_ms(&self, sent: &[Instant], delivered: &[(u64, Instant)]) -> f64 {
+        let mut remaining = vec![0..sent.len(); self.viewers as usize];
+        let mut delays = Vec::new();
+        for (viewer, time) in delivered {
+            let record = remaining[*viewer as usize].find(|record| !self.is_routed || self.user_of(*record as u64) == *viewer);
+            delays.push(*time - sent[record.expect("no record arrives twice")]);
+        }
+        delays.sort();
+        to_ms(delays[delays.len() / 2])
     }
 
     /// Returns when each record was sent.
@@ -129,7 +139,7 @@ impl Load {
         for record in 0..self.records_a_second * seconds {
             pace.tick().await;
             sent.push(Instant::now());
-            self.send(producer, side, record * 7_919 % self.viewers).await;
+            self.send(producer, side, self.user_of(record)).await;
         }
         sent
     }
@@ -156,7 +166,7 @@ impl Load {
 }
 
 /// Opens an event stream, whose records a task then counts.
-async fn watch(server: &Server, path: &str, delivered: &Arc<Deliveries>) {
+async fn watch(server: &Server, path: &str, viewer: u64, delivered: &Arc<Deliveries>) {
     let mut stream = TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens");
     stream.write_all(&request("GET", path, &[("Accept", "text/event-stream")], &[])).await.expect("it reads");
     let mut buffer = vec![0; 4 << 10];
@@ -166,9 +176,8 @@ async fn watch(server: &Server, path: &str, delivered: &Arc<Deliveries>) {
     let delivered = Arc::clone(delivered);
     tokio::spawn(async move {
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
-            let records = buffer[..count].iter().filter(|byte| **byte == b'~').count() as u64;
-            delivered.count.fetch_add(records, Ordering::Relaxed);
-            delivered.times_us.fetch_add(records * delivered.began.elapsed().as_micros() as u64, Ordering::Relaxed);
+            let records = buffer[..count].iter().filter(|byte| **byte == b'~').count();
+ delivered.lock().expect("no panic").extend(std::iter::repeat_n((viewer, Instant::now()), records));
         }
     });
 }
