@@ -17,6 +17,6 @@ pub(crate) use event_stream::{
     IsEndless, LAST_EVENT_ID, RETRY_MS, is_event_stream_request, problem_as_event, streamed, write_problem_event,
 };
 pub(crate) use iceberg_error::{as_iceberg_error, is_catalog_path};
-pub(crate) use json::{Json, raw_json, to_line};
+pub(crate) use json::{Json, json_response, raw_json, to_line};
 pub(crate) use memory::{IsCounted, ResponseMemory, count_memory};
 pub(crate) use problem::ProblemResponse;

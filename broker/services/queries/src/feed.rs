@@ -87,7 +87,12 @@ enum Interruption {
 
 impl Feeds {
     pub(crate) fn new(engine: EngineHandle) -> Self {
-        Self { engine, feeds: WeakMap::default(), running: Arc::default(), wakes: Arc::new(WakeBudget::new(core_count())) }
+        Self {
+            engine,
+            feeds: WeakMap::default(),
+            running: Arc::default(),
+            wakes: Arc::new(WakeBudget::new(core_count())),
+        }
     }
 
     /// A subscription that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the subscription has news.
@@ -125,7 +130,8 @@ impl Feeds {
         self.feeds.get_or_insert_with(topic.id(), || Feed {
             engine: self.engine.clone(),
             topic: topic.clone(),
-            running: self.running.clone(), wakes: self.wakes.clone(),
+            running: self.running.clone(),
+            wakes: self.wakes.clone(),
             columns: PermitPool::new(FEED_COLUMNS_MAX, "routing columns of the topic"),
             woken: Arc::default(),
             state: Mutex::default(),

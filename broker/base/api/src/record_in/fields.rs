@@ -3,8 +3,10 @@
 //! A record as a read returns it can be produced again. Its `offset` shows that `topic` and `partition` say where it was, and not
 //! where it goes. So they are ignored, and a copy works for any number of partitions.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
-use levada_model::json::{Cursor, is_same_json};
+use levada_model::json::{Cursor, is_same_json, string};
 use levada_model::{RecordPart, SchemaId};
 use serde::de::DeserializeSeed;
 use serde_json::from_str;
@@ -39,6 +41,9 @@ pub(super) fn read_record(
         seen.note(field)?;
         let text = cursor.take_value()?;
         match field {
+            Field::Key if let Some(Cow::Borrowed(key)) = string(text) => {
+                record.record.key = Some(body.slice_ref(key.as_bytes()))
+            }
             // A null in addition to another form counts as absent, because clients with objects of fixed types send null for each
             // field that was not set.
             Field::Key => record.record.key = from_str::<Option<Key>>(text)?.map(|Key(text)| text.share(body)),

@@ -36,7 +36,7 @@ impl Engine {
         let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
         if who.acts_for_ticket() {
-            self.note_page_writes(topic).await;
+            Box::pin(self.note_page_writes(topic)).await;
         }
         Ok(self.parts.writer.begin(who, topic, request).await?.produced().await)
     }
@@ -56,7 +56,7 @@ impl Engine {
         let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
         if who.acts_for_ticket() {
-            self.note_page_writes(topic).await;
+            Box::pin(self.note_page_writes(topic)).await;
         }
         self.parts.writer.begin(who, topic, request).await
     }
@@ -136,7 +136,7 @@ impl Engine {
     ) -> Result<(), ProduceError> {
         self.authorize(who, Operation::Write, Resource::Topic(topic))?;
         let Some(transaction) = transaction else { return Ok(()) };
-        self.authorize_transaction(who, transaction).await.map_err(|error| match error {
+        Box::pin(self.authorize_transaction(who, transaction)).await.map_err(|error| match error {
             TransactionError::Denied(denied) => denied.into(),
             error => ProduceError::Transaction(Box::new(error)),
         })

@@ -27,7 +27,7 @@ use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{Topic, TopicState};
 
 use crate::topics::{CreateTopic, TopicChanges};
-use append::{key_reused, offset_mismatch, producer_of};
+use append::{Producer, key_reused, offset_mismatch, producer_of};
 use checks::{check_disks, check_records, one_partition};
 use pass::{Next, Pass};
 use repeats::{SearchError, StoredParts};
@@ -71,11 +71,24 @@ impl RecordWriter {
         &self,
         who: &Principal,
         topic: &TopicName,
-        mut request: ProduceRequest,
+        request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
         if let Idempotence::Producer { id, .. } = request.once {
             self.context.producer_ids.learn(id).await?;
         }
+        match self.known_writable_topic(who, topic)? {
+            Some(topic) => self.begin_in(who, &topic, request).await,
+            None => Box::pin(self.begin_in_unknown(who, topic, request)).await,
+        }
+    }
+
+    /// The same for a topic that this node does not know yet, or that the request creates.
+    async fn begin_in_unknown(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        mut request: ProduceRequest,
+    ) -> Result<Accepted, ProduceError> {
         let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
@@ -167,15 +180,30 @@ impl RecordWriter {
         Ok(state.active_count as usize)
     }
 
-    /// As [`begin`](Self::begin), in a topic that exists. A refusal waits for the placement, because a repeated request gets its
-    /// first result whatever has changed since.
+    /// As [`begin`](Self::begin), in a topic that exists.
     async fn begin_in(
         &self,
         who: &Principal,
         topic: &Arc<Topic>,
-        mut request: ProduceRequest,
+        request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
         let producer = producer_of(who, topic, &request.once);
+        let pass = Pass::new(self, who, topic, producer);
+        if pass.needs_only_partitions(&request) {
+            let placement = pass.place_built_in(request);
+            return pass.append(placement).await;
+        }
+        Box::pin(self.begin_in_steps(who, topic, producer, request)).await
+    }
+
+    /// A refusal waits for the placement, because a repeated request gets its first result whatever has changed since.
+    async fn begin_in_steps(
+        &self,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        producer: Producer,
+        mut request: ProduceRequest,
+    ) -> Result<Accepted, ProduceError> {
         loop {
             let pass = Pass::new(self, who, topic, producer);
             let refusal = pass.encode(&mut request).await.err();

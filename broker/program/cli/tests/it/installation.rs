@@ -33,7 +33,9 @@ fn each_visible_command_has_a_man_page_with_its_options() {
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn the_options_of_the_allocator_reach_jemalloc() {
     let options = run(program().arg("--version").env("MALLOC_CONF", "stats_print:true"), b"").err;
-    for option in ["opt.oversize_threshold: 1048576", "opt.background_thread: true"] {
+    for option in
+        ["opt.oversize_threshold: 1048576", "opt.tcache_gc_incr_bytes: 4194304", "opt.background_thread: true"]
+    {
         assert!(options.contains(option), "{options}");
     }
 }

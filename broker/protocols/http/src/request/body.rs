@@ -8,8 +8,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue, header};
-use http_body::Body as _;
+use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use levada_api::media::{JAVASCRIPT, OCTET_STREAM, WASM};
 use levada_api::{ErrorCode, Problem};
@@ -112,16 +113,26 @@ pub(super) async fn whole(
     let encoding = encoding(&parts.headers)?;
     let (bytes, held) = as_sent(body, limits, &of_caller(all, &parts)).await?;
     let Some(encoding) = encoding else { return Ok((bytes, held)) };
-    Ok(decompressed(bytes, encoding, limits, held).await?)
+    Ok(Box::pin(decompressed(bytes, encoding, limits, held)).await?)
 }
 
-async fn as_sent(body: Body, limits: BodyLimits, budget: &ByteBudget) -> Result<(Bytes, HeldBytes), Problem> {
+async fn as_sent(mut body: Body, limits: BodyLimits, budget: &ByteBudget) -> Result<(Bytes, HeldBytes), Problem> {
     // The declared length is used only to reject the body, before hyper sends `100 Continue`.
     if body.size_hint().lower() > limits.bytes_max as u64 {
         return Err(too_large(limits));
     }
+    let arrived = match body.frame().now_or_never() {
+        Some(Some(frame)) => data_of(frame)?,
+        Some(None) => return Ok((Bytes::new(), budget.join())),
+        None => Bytes::new(),
+    };
+    // A small body usually comes with its head, and then needs no clock.
+    if body.is_end_stream() && arrived.len() <= limits.bytes_max {
+        let mut held = budget.join();
+        return if held.set(arrived.len()) { Ok((arrived, held)) } else { Err(memory_full()) };
+    }
     let mut input = InputMemory::new(budget);
-    let bytes = collect(body, limits, &mut input).await?;
+    let bytes = Box::pin(collect(arrived, body, limits, &mut input)).await?;
     Ok((bytes, input.into_held()))
 }
 
@@ -141,9 +152,18 @@ async fn decompressed(
 }
 
 /// Joins the pieces, without unused capacity; a body that comes in one piece is not copied.
-async fn collect(mut body: Body, limits: BodyLimits, input: &mut InputMemory) -> Result<Bytes, Problem> {
-    let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    let mut first = next_piece(&mut body, limits, input).await?.unwrap_or_default();
+async fn collect(
+    mut first: Bytes,
+    mut body: Body,
+    limits: BodyLimits,
+    input: &mut InputMemory,
+) -> Result<Bytes, Problem> {
+    let declared = first.len().saturating_add(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX));
+    if first.is_empty() {
+        first = next_piece(&mut body, limits, input).await?.unwrap_or_default();
+    } else if !input.add(first.len(), running_now()) {
+        return Err(memory_full());
+    }
     let mut whole = Vec::new();
     let mut size = first.len();
     if size > limits.bytes_max {
@@ -188,19 +208,18 @@ async fn next_bytes(body: &mut Body, wait: Duration) -> Result<Option<Bytes>, Pr
             let detail = format!("no further bytes of the body came within {} ms", wait.as_millis());
             Problem::new(ErrorCode::RequestTimeout, detail)
         })?;
-        match frame {
-            None => return Ok(None),
-            Some(Err(error)) => {
-                return Err(Problem::new(ErrorCode::InvalidBody, format!("the body ended early: {error}")));
-            }
-            // Trailers are not part of the body, and are ignored.
-            Some(Ok(frame)) => match frame.into_data() {
-                Ok(data) if data.is_empty() => {}
-                Ok(data) => return Ok(Some(data)),
-                Err(_) => {}
-            },
+        match frame.map(data_of).transpose()? {
+            Some(data) if data.is_empty() => {}
+            data => return Ok(data),
         }
     }
+}
+
+/// Trailers are not part of the body, and give no bytes.
+fn data_of(frame: Result<Frame<Bytes>, axum::Error>) -> Result<Bytes, Problem> {
+    let frame =
+        frame.map_err(|error| Problem::new(ErrorCode::InvalidBody, format!("the body ended early: {error}")))?;
+    Ok(frame.into_data().unwrap_or_default())
 }
 
 fn decompress_whole(

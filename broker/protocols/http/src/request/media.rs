@@ -15,8 +15,11 @@ use crate::response::ProblemResponse;
 /// The media type of the body, in lower case and without parameters; none where the header is absent or empty. NDJSON has
 /// one name.
 pub(crate) fn content_type(headers: &HeaderMap) -> Option<Cow<'_, str>> {
-    let text = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
-    let media = text.split(';').next().unwrap_or_default().trim();
+    let value = headers.get(header::CONTENT_TYPE)?;
+    if value == JSON {
+        return Some(Cow::Borrowed(JSON));
+    }
+    let media = value.to_str().ok()?.split(';').next().unwrap_or_default().trim();
     let is_lower = !media.bytes().any(|byte| byte.is_ascii_uppercase());
     let media = if is_lower { Cow::Borrowed(media) } else { Cow::Owned(media.to_ascii_lowercase()) };
     if NDJSON_ALIASES.contains(&media.as_ref()) {
@@ -41,8 +44,12 @@ pub(crate) fn unsupported_media_type(headers: &HeaderMap, accepted: &[&str]) -> 
 /// # Errors
 /// 406 if it accepts none.
 pub(crate) fn accepts(headers: &HeaderMap, offered: &[&'static str]) -> Result<&'static str, Problem> {
+    let values = headers.get_all(header::ACCEPT);
+    if values.iter().all(|value| value == "*/*" || value == offered[0]) {
+        return Ok(offered[0]);
+    }
     let mut ranges = Vec::new();
-    for value in headers.get_all(header::ACCEPT) {
+    for value in values {
         ranges.extend(value.to_str().unwrap_or_default().split(',').filter_map(Range::read));
     }
     if ranges.is_empty() {

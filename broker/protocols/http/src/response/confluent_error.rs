@@ -62,12 +62,12 @@ impl IntoResponse for ConfluentProblem {
 
 /// Whether a path belongs to the schema registry.
 pub(crate) fn is_registry_path(path: &str) -> bool {
-    REGISTRY_ROOTS.contains(&root_of(path))
+    root_of(path).is_some_and(|root| REGISTRY_ROOTS.contains(&root))
 }
 
 /// Whether a path belongs to the registry or to REST Proxy.
 pub(crate) fn is_confluent_path(path: &str) -> bool {
-    is_registry_path(path) || PROXY_ROOTS.contains(&root_of(path))
+    root_of(path).is_some_and(|root| REGISTRY_ROOTS.contains(&root) || PROXY_ROOTS.contains(&root))
 }
 
 /// Removes the surplus slashes around one of these paths. Clients add them when they join their base URL with a path.
@@ -119,6 +119,7 @@ fn hint_for(code: ErrorCode, path: &str) -> Option<&'static str> {
     }
 }
 
-fn root_of(path: &str) -> &str {
-    path.trim_start_matches('/').split('/').next().unwrap_or_default()
+/// The first segment; none for Levada's own API.
+fn root_of(path: &str) -> Option<&str> {
+    if path.starts_with("/v1/") { None } else { path.trim_start_matches('/').split('/').next() }
 }

@@ -12,10 +12,15 @@ pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        let mut response = Response::new(to_line(&self.0).into());
-        response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static(JSON) });
-        response
+        json_response(to_line(&self.0))
     }
+}
+
+/// The same for a line that is written already.
+pub(crate) fn json_response(line: Vec<u8>) -> Response {
+    let mut response = Response::new(line.into());
+    response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static(JSON) });
+    response
 }
 
 /// The value as JSON text with a line break at its end.

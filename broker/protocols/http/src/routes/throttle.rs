@@ -15,7 +15,7 @@ use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use levada_access::{Quota, QuotaExceeded};
-use levada_engine::{Meter, Engine};
+use levada_engine::{Engine, Meter};
 use levada_model::Principal;
 use tokio::time::sleep;
 

@@ -100,13 +100,13 @@ impl AppendedRequest {
             let result = match result {
                 Err(error) => {
                     let numbers = repeats::numbers(self.producer, indexes.len());
-                    match repeats::first_result(&partition, numbers, error).await {
+                    match Box::pin(repeats::first_result(&partition, numbers, error)).await {
                         Ok(first) => Ok(Some(first)),
-                        Err(error) => Err(errors.explain(error).await),
+                        Err(error) => Err(Box::pin(errors.explain(error)).await),
                     }
                 }
                 Ok(result) if may_be_split && !is_known => {
-                    if repeats::is_other_part(&partition, result, indexes.len()).await {
+                    if Box::pin(repeats::is_other_part(&partition, result, indexes.len())).await {
                         Err(Arc::new(StoreError::OtherTry(partition.index())))
                     } else {
                         Ok(result)
@@ -270,6 +270,11 @@ pub(super) fn append(
 /// The indexes of each partition's records, in order of the partitions.
 pub(super) fn by_partition(partitions: &[PartitionIndex]) -> Vec<(PartitionIndex, Vec<usize>)> {
     let mut order: Vec<_> = (0..partitions.len()).collect();
+    if let [first, rest @ ..] = partitions
+        && rest.iter().all(|partition| partition == first)
+    {
+        return vec![(*first, order)];
+    }
     order.sort_by_key(|index| partitions[*index]);
     let parts = order.chunk_by(|a, b| partitions[*a] == partitions[*b]);
     parts.map(|indexes| (partitions[indexes[0]], indexes.to_vec())).collect()

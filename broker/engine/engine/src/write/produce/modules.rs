@@ -50,16 +50,29 @@ pub(super) async fn place(
         }
         _ => (request, Vec::new()),
     };
+    let partitions = complete_choices(topic, state, &request, chosen);
+    Ok((request, partitions))
+}
+
+/// The same after a module has `chosen`. The built-in partitioner places the records without a choice.
+pub(super) fn complete_choices(
+    topic: &Topic,
+    state: &TopicState,
+    request: &ProduceRequest,
+    chosen: Vec<Option<PartitionIndex>>,
+) -> Vec<PartitionIndex> {
     let needs_built_in = chosen.is_empty() || chosen.contains(&None);
-    let built_in = if needs_built_in { choose_built_in(topic.partitioner(), state, &request) } else { Vec::new() };
+    let built_in = if needs_built_in { choose_built_in(topic.partitioner(), state, request) } else { Vec::new() };
+    if chosen.is_empty() && built_in.len() == request.records.len() {
+        return built_in;
+    }
     let mut built_in = built_in.into_iter();
     let mut chosen = chosen.into_iter();
     let partitions = request.records.iter().map(|record| {
         let partition = record.partition.or_else(|| chosen.next().flatten().or(built_in.next()));
         partition.expect("the partitioner chooses one for each record without one")
     });
-    let partitions = partitions.collect();
-    Ok((request, partitions))
+    partitions.collect()
 }
 
 /// Checks that the topic's validator, if it has one, accepts all records. Records that are stored already are not

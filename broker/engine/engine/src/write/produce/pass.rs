@@ -1,6 +1,6 @@
 //! The four steps before the records of a request are appended: encoding, repeats, placement and validation.
 //!
-//! Not here: their order, and when they are repeated (`RecordWriter::begin_in`).
+//! Not here: their order, and when they are repeated (`RecordWriter::begin_in_steps`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,6 +55,21 @@ pub(super) enum Next {
 impl<'a> Pass<'a> {
     pub(super) fn new(writer: &'a RecordWriter, who: &'a Principal, topic: &'a Arc<Topic>, producer: Producer) -> Self {
         Self { writer, who, topic, producer, state: topic.state_full(), now: writer.context.directory.now() }
+    }
+
+    /// Whether the request is valid, and has no schema, no module and no earlier attempt. It then skips the steps, whose futures cost
+    /// more than the append of a small record.
+    pub(super) fn needs_only_partitions(&self, request: &ProduceRequest) -> bool {
+        matches!(request.once, Idempotence::No)
+            && !self.state.has_modules()
+            && !schemas::is_encoded(&self.state.config, request)
+            && self.writer.check(self.topic.name(), &self.state, request, self.now).is_ok()
+    }
+
+    /// The placement of such a request.
+    pub(super) fn place_built_in(&self, request: ProduceRequest) -> Placement {
+        let partitions = modules::complete_choices(self.topic, &self.state, &request, Vec::new());
+        Placement { request, partitions, stored: StoredParts::default() }
     }
 
     /// Encodes the records, and checks the request.
@@ -159,7 +174,10 @@ impl<'a> Pass<'a> {
                 if others.is_empty() {
                     None
                 } else {
-                    Some(transaction::add_partitions(&writer.transactions, topic, *transaction, others).await?)
+                    Some(
+                        Box::pin(transaction::add_partitions(&writer.transactions, topic, *transaction, others))
+                            .await?,
+                    )
                 }
             }
             Idempotence::No | Idempotence::Key { .. } | Idempotence::Producer { .. } => None,

@@ -378,7 +378,7 @@ pub(super) async fn first_times(
     if record_count == 1 {
         return Some(vec![result.appended_at]);
     }
-    let batch = stored_batch(partition, result).await?;
+    let batch = Box::pin(stored_batch(partition, result)).await?;
     let bytes = unpacking_bytes(&batch);
     let times = run_for(who, CpuWork::Unpack, bytes, move || {
         batch.records().ok()?.map(|record| Some(record.ok()?.timestamp)).collect::<Option<Vec<_>>>()

@@ -30,6 +30,10 @@ pub(super) fn check_keys_stay(config: &TopicConfig, request: &ProduceRequest) ->
     Err(ProduceError::Records(vec![(0, RecordFault::Schema(Box::new(fault)))]))
 }
 
+pub(super) fn is_encoded(config: &TopicConfig, request: &ProduceRequest) -> bool {
+    request.encoding.is_some() || config.schema_required != RequiredSchemas::None
+}
+
 /// Encodes and checks the records. After an error, those that fit are encoded.
 pub(super) async fn encode(
     context: &Context,
@@ -38,9 +42,8 @@ pub(super) async fn encode(
     config: &TopicConfig,
     request: &mut ProduceRequest,
 ) -> Result<(), ProduceError> {
-    let is_encoded = request.encoding.is_some() || config.schema_required != RequiredSchemas::None;
     // The other checks refuse so many records.
-    if !is_encoded || request.records.len() > limits::REQUEST_RECORDS_MAX {
+    if !is_encoded(config, request) || request.records.len() > limits::REQUEST_RECORDS_MAX {
         return Ok(());
     }
     let records = request.records.iter().map(|it| it.record.clone()).collect();

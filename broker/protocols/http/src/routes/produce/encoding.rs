@@ -62,6 +62,9 @@ pub(crate) fn convert_all(
     sent: impl IntoIterator<Item = RecordIn>,
     mut encoding: Encoding,
 ) -> (Vec<ProduceRecord>, Option<Arc<Encoding>>) {
-    let records = sent.into_iter().enumerate().map(|(index, sent)| convert(index, sent, &mut encoding)).collect();
+    let sent = sent.into_iter();
+    // `collect` would shrink the memory of the source, which is slower than a new allocation.
+    let mut records = Vec::with_capacity(sent.size_hint().0);
+    records.extend(sent.enumerate().map(|(index, sent)| convert(index, sent, &mut encoding)));
     (records, encoding.shared())
 }

@@ -81,6 +81,28 @@ impl OnceHeaders {
     }
 }
 
+/// What the headers say about a produce of JSON.
+pub(super) fn of_headers(headers: &HeaderMap, acks: Acks) -> Result<(OnceHeaders, Option<Offset>, Trace), Problem> {
+    // One pass over the names is faster than a search for each option, and most requests have no option.
+    if !headers.keys().any(is_option) {
+        return Ok((OnceHeaders(Idempotence::No), None, Trace::default()));
+    }
+    Ok((once(headers, acks)?, expected_offset(headers)?, Trace::of(headers)))
+}
+
+fn is_option(name: &HeaderName) -> bool {
+    static OPTIONS: [HeaderName; 7] = [
+        IDEMPOTENCY_KEY,
+        TRANSACTION,
+        PRODUCER_ID,
+        PRODUCER_EPOCH,
+        PRODUCER_SEQUENCE,
+        EXPECTED_OFFSET,
+        HeaderName::from_static(TRACEPARENT),
+    ];
+    OPTIONS.contains(name)
+}
+
 /// Reads `Idempotency-Key`, `Transaction` and the three `Producer-` headers.
 pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Problem> {
     let transaction = transaction(headers, acks)?;

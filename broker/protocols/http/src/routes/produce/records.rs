@@ -17,10 +17,9 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use super::encoding::{self, EncodingParams};
-use super::options::{self, Trace};
 use super::response::{self, Partial, RequestInfo};
 use super::skipping::{self, OnError, OnErrorParams, Unreadable};
-use super::{Target, ndjson};
+use super::{Target, ndjson, options};
 use crate::openapi::Binary;
 use crate::problems::produce;
 use crate::request::{BodyBytes, Params, TopicPath, accepts, content_type, read_json, unsupported_media_type};
@@ -111,8 +110,9 @@ pub(super) async fn produce_records(
         Some(NDJSON) if target.who.subject().is_some() => {
             Err(Problem::new(ErrorCode::Denied, format!("a ticket writes no stream; {}", target.values_hint())).into())
         }
-        Some(NDJSON) => ndjson::produce(target, &state, params, request).await,
-        Some(RECORD_BATCH) => produce_batches(target, &state, params, request).await,
+        // Each request would copy these large futures.
+        Some(NDJSON) => Box::pin(ndjson::produce(target, &state, params, request)).await,
+        Some(RECORD_BATCH) => Box::pin(produce_batches(target, &state, params, request)).await,
         _ => {
             // As at every route, an unknown parameter is reported before the body.
             for known in
@@ -142,10 +142,7 @@ async fn produce_json(
     let on_error = OnError::read(&mut params, request.headers(), &target)?;
     let partial = Partial::read(&mut params, on_error)?;
     options::finish_without_partition(params)?;
-    let headers = request.headers();
-    let once = options::once(headers, acks)?;
-    let expected_offset = options::expected_offset(headers)?;
-    let trace = Trace::of(headers);
+    let (once, expected_offset, trace) = options::of_headers(request.headers(), acks)?;
 
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let parsed = read_json(request, state, move |body| {

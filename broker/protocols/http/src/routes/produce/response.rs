@@ -12,7 +12,7 @@ use super::skipping::{OnError, Outcome, Stored};
 use crate::problems::produce::append;
 use crate::rejections::Causes;
 use crate::request::Params;
-use crate::response::{Json, ProblemResponse};
+use crate::response::{Json, ProblemResponse, json_response};
 
 pub(crate) const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
@@ -71,6 +71,12 @@ impl RequestInfo {
 
 /// The response to several records. If none was stored, it is the problem of the first.
 pub(super) fn records(produced: &Produced, request: RequestInfo, notes: Vec<String>) -> Result<Response, Problem> {
+    if !produced.duplicate
+        && notes.is_empty()
+        && let Some(line) = line_of_placed(produced)
+    {
+        return Ok((stored(request.acks), json_response(line)).into_response());
+    }
     let records = placements(produced)?;
     let failure = partial(failures(&records), records.len());
     Ok(request.respond(stored(request.acks), failure, ProduceAnswer { records, duplicate: produced.duplicate, notes }))
@@ -134,6 +140,33 @@ pub(super) fn raw(produced: &Produced, request: RequestInfo) -> Result<Response,
     Ok(json(stored(request.acks), &body, produced.duplicate && request.has_key))
 }
 
+/// The JSON of a [`ProduceAnswer`] that has only stored records; none if a record has failed. serde would check each name of each
+/// record for escapes.
+fn line_of_placed(produced: &Produced) -> Option<Vec<u8>> {
+    const RECORD_BYTES: usize = 64;
+    let mut line = Vec::with_capacity((produced.records.len() + 1) * RECORD_BYTES);
+    line.extend_from_slice(br#"{"records":["#);
+    for (index, record) in produced.records.iter().enumerate() {
+        let Placed { partition, offset, timestamp } = placed(record.as_ref().ok()?);
+        if index > 0 {
+            line.push(b',');
+        }
+        write_number(&mut line, br#"{"partition":"#, partition);
+        if let Some(offset) = offset {
+            write_number(&mut line, br#","offset":"#, offset);
+        }
+        write_number(&mut line, br#","timestamp":"#, timestamp);
+        line.push(b'}');
+    }
+    line.extend_from_slice(b"]}\n");
+    Some(line)
+}
+
+fn write_number(line: &mut Vec<u8>, before: &[u8], number: impl Serialize) {
+    line.extend_from_slice(before);
+    serde_json::to_writer(line, &number).expect("a number is plain data");
+}
+
 fn placed(placed: &levada_engine::Placed) -> Placed {
     Placed {
         partition: placed.partition.0,
@@ -186,5 +219,20 @@ mod tests {
             assert_eq!(problem.effect, effect, "{problem:?}");
             assert!(problem.code == ErrorCode::ShuttingDown || effect == Effect::Possible, "the first");
         }
+    }
+
+    #[test]
+    fn the_line_of_stored_records_is_that_of_serde() {
+        let records = [Some(levada_model::Offset(7)), None].map(|offset| {
+            Ok(levada_engine::Placed {
+                partition: levada_model::PartitionIndex(3),
+                offset,
+                timestamp: levada_model::Timestamp(-5),
+            })
+        });
+        let produced = Produced { records: records.into(), duplicate: false };
+        let answer =
+            ProduceAnswer { records: placements(&produced).expect("stored"), duplicate: false, notes: Vec::new() };
+        assert_eq!(line_of_placed(&produced), Some(crate::response::to_line(&answer)));
     }
 }

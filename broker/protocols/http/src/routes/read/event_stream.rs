@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use levada_queries::FeedNews;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use levada_api::{Problem, Rendering};
 use levada_engine::{FetchError, Fetched, Positions};
 use levada_log::RecordsError;
 use levada_model::{Offset, PartitionIndex};
+use levada_queries::FeedNews;
 use tokio::time::{Instant, timeout_at};
 
 use super::fed_reader::{FedReader, Part};
@@ -212,7 +212,7 @@ impl EventStream {
     async fn read_chunk(&mut self) -> Result<Vec<Part>, FetchError> {
         let wait = self.next_heartbeat.saturating_duration_since(Instant::now());
         let Self { reader, throttle, .. } = self;
- let denial = reader.permissions.clone().lost();
+        let denial = reader.permissions.clone().lost();
         let read = async {
             throttle.check(Quota::BytesOut).map_err(FetchError::Quota)?;
             reader.next(CHUNK_RECORDS_MAX, CHUNK_BYTES, wait).await

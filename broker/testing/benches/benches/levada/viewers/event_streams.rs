@@ -125,7 +125,8 @@ impl Load {
         let mut remaining = vec![0..sent.len(); self.viewers as usize];
         let mut delays = Vec::new();
         for (viewer, time) in delivered {
-            let record = remaining[*viewer as usize].find(|record| !self.is_routed || self.user_of(*record as u64) == *viewer);
+            let record =
+                remaining[*viewer as usize].find(|record| !self.is_routed || self.user_of(*record as u64) == *viewer);
             delays.push(*time - sent[record.expect("no record arrives twice")]);
         }
         delays.sort();
@@ -177,7 +178,7 @@ async fn watch(server: &Server, path: &str, viewer: u64, delivered: &Arc<Deliver
     tokio::spawn(async move {
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
             let records = buffer[..count].iter().filter(|byte| **byte == b'~').count();
- delivered.lock().expect("no panic").extend(std::iter::repeat_n((viewer, Instant::now()), records));
+            delivered.lock().expect("no panic").extend(std::iter::repeat_n((viewer, Instant::now()), records));
         }
     });
 }
