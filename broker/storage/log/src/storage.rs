@@ -146,13 +146,16 @@ pub(crate) fn replace_file_with(
     storage.sync_dir(dir).map_err(StorageError::at("sync", dir))
 }
 
-/// Writes zeros that small appends will overwrite. It writes them in pieces, because Linux caches a large write as one large
-/// folio, and each later write and sync of a few bytes then walks all blocks of that folio.
-pub(crate) fn write_zeros(file: &dyn File, positions: Range<u64>) -> io::Result<()> {
-    static PIECE: [u8; 64 << 10] = [0; _];
-    positions.clone().step_by(PIECE.len()).try_for_each(|position| {
-        let bytes = usize::try_from(positions.end - position).map_or(PIECE.len(), |left| left.min(PIECE.len()));
-        file.write_at(&[IoSlice::new(&PIECE[..bytes])], position)
+/// Writes zeros that appends of about `append_bytes` will overwrite. It writes them in pieces of that size, but at least a page. Linux
+/// caches a large write as one large folio. Each later write and sync of a few bytes then walks that folio, and counts all of it as dirty.
+pub(crate) fn write_zeros(file: &dyn File, positions: Range<u64>, append_bytes: u64) -> io::Result<()> {
+    const PAGE_BYTES: u64 = 4 << 10;
+    static ZEROS: [u8; 64 << 10] = [0; _];
+    let piece_bytes = append_bytes.next_power_of_two().clamp(PAGE_BYTES, ZEROS.len() as u64);
+    let piece = &ZEROS[..usize::try_from(piece_bytes).expect("it is small")];
+    positions.clone().step_by(piece.len()).try_for_each(|position| {
+        let bytes = usize::try_from(positions.end - position).map_or(piece.len(), |left| left.min(piece.len()));
+        file.write_at(&[IoSlice::new(&piece[..bytes])], position)
     })
 }
 

@@ -15,6 +15,16 @@ use crate::topics::{TopicChanges, apply_retention, remove_old_aside};
 
 /// How often the broker checks a full disk for space.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
+/// One of so many runs is a full one.
+const FULL_RUN_PERIOD: u32 = 30;
+
+/// Which logs a run syncs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    Full,
+    /// Not the durable logs that keep getting a few appends. Their maintenance would need more syncs than these appends.
+    Light,
+}
 
 /// Runs the maintenance at every interval, until the future is dropped.
 pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, local: Arc<LocalRetention>, interval: Duration) {
@@ -22,13 +32,16 @@ pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, local: Arc<LocalRet
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick comes at once, and the logs were just opened.
     ticks.tick().await;
-    loop {
+    for number in (1..=FULL_RUN_PERIOD).cycle() {
         tokio::select! {
             biased;
             _ = ticks.tick() => {}
             () = full_disk_due(&topics.context().directory) => {}
         }
-        run(&topics, &local).await;
+        let context = topics.context();
+        // A replica that starts needs a recent high watermark in its checkpoint.
+        let is_light = number < FULL_RUN_PERIOD && context.is_alone() && !context.directory.is_full();
+        run(&topics, &local, if is_light { Depth::Light } else { Depth::Full }).await;
     }
 }
 
@@ -41,11 +54,11 @@ pub(crate) async fn follow_hangs(topics: Arc<TopicChanges>) {
 }
 
 /// Runs the maintenance of all topics once.
-pub(crate) async fn run(topics: &Arc<TopicChanges>, local: &Arc<LocalRetention>) {
+pub(crate) async fn run(topics: &Arc<TopicChanges>, local: &Arc<LocalRetention>, depth: Depth) {
     topics.context().access.maintain();
     topics.maintain_full_disk().await;
     let context = topics.context().clone();
-    run_blocking(move || maintain_logs(&context)).await;
+    run_blocking(move || maintain_logs(&context, depth)).await;
     local.apply().await;
     apply_retention(topics).await;
     let retiring: Vec<_> =
@@ -68,7 +81,7 @@ async fn full_disk_due(directory: &LogDirectory) {
 }
 
 /// Blocks.
-fn maintain_logs(context: &Context) {
+fn maintain_logs(context: &Context, depth: Depth) {
     if context.directory.fenced().is_none() {
         context.save_time(false);
     }
@@ -80,20 +93,28 @@ fn maintain_logs(context: &Context) {
     let stored = image.stored.keys().filter_map(|id| image.topics.by_id(*id));
     stored.for_each(|(name, _)| context.catalog.follow_tiers(&image, name));
     let states: Vec<_> = context.catalog.topics().iter().map(|topic| topic.state_full()).collect();
+    let mut are_all_synced = true;
     for partition in states.iter().flat_map(|state| state.replicas()) {
         if context.is_closing() || context.directory.fenced().is_some() {
             return;
         }
         let (topic, index) = partition.key();
-        match partition.maintain(now, image.kept_from(topic, index)) {
+        let kept_from = image.kept_from(topic, index);
+        let maintained = if depth == Depth::Light && partition.postpone_maintenance(now) {
+            are_all_synced = false;
+            partition.retain(now, kept_from)
+        } else {
+            partition.maintain(now, kept_from).map(drop)
+        };
+        match maintained {
             // Until the next round, other logs may close files.
             Err(error) if error.is_out_of_files() => {
                 tracing::warn!(path = %partition.path().display(), %error, "the maintenance of a log is postponed");
             }
             Err(error) => drop(context.directory.fence(&error)),
-            Ok(_) => (),
+            Ok(()) => (),
         }
     }
-    // Its segments have just been synced.
-    context.directory.empty_journal(Journal::erase);
+    // Otherwise the journal would sync the segments whose maintenance is postponed.
+    context.directory.empty_journal(if are_all_synced { Journal::erase } else { Journal::empty_if_full });
 }

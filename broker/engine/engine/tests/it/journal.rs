@@ -69,6 +69,34 @@ fn small_appends_of_many_partitions_share_one_sync_and_large_ones_do_not() {
     });
 }
 
+#[test]
+fn a_trickle_is_synced_by_every_thirtieth_maintenance_and_when_it_ends() {
+    simulate(0, async {
+        const INTERVAL: Duration = Duration::from_secs(2);
+        let (bench, disk) = Bench::sim();
+        let engine = Engine::open(EngineOptions { maintenance_interval: INTERVAL, ..bench.options() }).expect("opens");
+        create(&engine, "t", PARTITIONS, &[]).await;
+        produce_to_all(&engine, "creates the files").await;
+        pass(INTERVAL / 2).await;
+        let mut syncing_runs = Vec::new();
+        for run in 1..=34 {
+            if run <= 32 {
+                produce_to_all(&engine, "x").await;
+            }
+            let before = disk.file_syncs();
+            bench.clock.advance(2_000);
+            pass(INTERVAL).await;
+            if disk.file_syncs() - before >= PARTITIONS.into() {
+                syncing_runs.push(run);
+            }
+            if run == 29 {
+                assert_records(&bench.with(disk.crash(&CrashPlan::all_lost())).open(), 30).await;
+            }
+        }
+        assert_eq!(syncing_runs, [30, 33]);
+    });
+}
+
 /// Returns when the append is in the queue of its partition.
 async fn begin(engine: &Engine, partition: u32, waits_for_next: bool) -> Accepted {
     let request = ProduceRequest { waits_for_next, ..request(vec![to(partition, "x")]) };

@@ -120,7 +120,7 @@ impl Active {
         let file = self.segment.file(state)?;
         // Even a write that failed may have made the file longer.
         self.file_bytes = to;
-        if let Err(error) = write_zeros(&*file, from..to) {
+        if let Err(error) = write_zeros(&*file, from..to, self.last_group_bytes) {
             tracing::warn!(path = %self.segment.log_path().display(), %error, "no zeros are written ahead any more");
             self.is_ahead_off = true;
             return Ok(());

@@ -37,6 +37,8 @@ const NEW_FILE: &str = "journal.new";
 /// The file grows by zeros, in steps between these, so that most syncs carry no metadata.
 const GROWTH_BYTES_MIN: u64 = 16 << 10;
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
+/// Zeros are written for rounds of this size, whatever the present load is: all later generations use the same bytes.
+const SMALL_ROUND_BYTES: u64 = 4 << 10;
 
 /// What a journal needs of the program around it.
 pub trait JournalHost: Send + Sync {
@@ -159,7 +161,7 @@ impl Journal {
         self.without_appends(writer, &|writer| {
             // A write that failed may have ended anywhere.
             let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
-            write_zeros(&*file, ENTRIES_AT..writer.used_end.min(file_bytes))
+            write_zeros(&*file, ENTRIES_AT..writer.used_end.min(file_bytes), SMALL_ROUND_BYTES)
                 .map_err(StorageError::at("write", &self.path))?;
             file.sync_data().map_err(StorageError::at("sync", &self.path))?;
             writer.used_end = ENTRIES_AT;
@@ -232,7 +234,7 @@ impl Journal {
         if end + END_MARK_BYTES > file_bytes {
             let step = end.next_power_of_two().clamp(GROWTH_BYTES_MIN, GROWTH_BYTES_MAX);
             file_bytes = (end + END_MARK_BYTES).next_multiple_of(step);
-            write_zeros(&*file, end..file_bytes).map_err(StorageError::at("write", &self.path))?;
+            write_zeros(&*file, end..file_bytes, SMALL_ROUND_BYTES).map_err(StorageError::at("write", &self.path))?;
         }
         file.sync_data().map_err(StorageError::at("sync", &self.path))?;
         (writer.end, writer.file_bytes) = (end, file_bytes);

@@ -11,7 +11,24 @@ use crate::partition::extents::RetentionLimits;
 use crate::partition::recovery;
 use crate::partition::types::Retained;
 
+/// A log with more bytes after its snapshot postpones no maintenance, because a recovery scans them.
+const POSTPONED_BYTES_MAX: u64 = 1 << 20;
+
 impl PartitionLog {
+    /// Returns true if the syncs of this maintenance can wait for a later one: the log is durable, and keeps getting a few appends. The
+    /// caller then only applies [retention](Self::retain).
+    pub fn postpone_maintenance(&mut self, now: TimeRange) -> bool {
+        let end = self.active.end.offset;
+        let is_trickle = end != self.maintained_end && self.unsnapshotted_bytes < POSTPONED_BYTES_MAX;
+        let has_work = self.is_roll_due(now) || self.is_settling() || !self.staged.is_empty();
+        if !is_trickle || has_work || !self.is_durable() {
+            return false;
+        }
+        self.maintained_end = end;
+        self.expire_producers(now.earliest);
+        true
+    }
+
     /// Begins the regular maintenance: rolls an old active segment, forgets expired producers, and after enough appends begins to
     /// settle the end. The caller then [settles](Self::continue_settling) the log, applies [retention](Self::retain) and closes
     /// [quiet files](Self::close_quiet_files). Ages count up to the earliest time that it may be now.
@@ -20,9 +37,7 @@ impl PartitionLog {
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
     /// ([`StorageError::is_out_of_files`]), the log continues and the next call does the rest.
     pub fn begin_maintenance(&mut self, now: TimeRange) -> Result<(), Arc<StorageError>> {
-        let first_append = self.active.first_append;
-        let is_roll_due =
-            first_append.is_some_and(|first| now.earliest.0.saturating_sub(first.0) > self.options.segment_ms);
+        let is_roll_due = self.is_roll_due(now);
         if is_roll_due || self.is_snapshot_due(now.latest) || !self.staged.is_empty() {
             self.ready_to_roll()?;
         }
@@ -37,6 +52,10 @@ impl PartitionLog {
             }
             Ok(())
         })
+    }
+
+    fn is_roll_due(&self, now: TimeRange) -> bool {
+        self.active.first_append.is_some_and(|first| now.earliest.0.saturating_sub(first.0) > self.options.segment_ms)
     }
 
     /// Removes the settled segments that retention allows, never at or beyond `removable_end`. Needs no space on the disk.
