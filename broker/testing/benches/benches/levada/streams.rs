@@ -13,6 +13,7 @@ mod rules;
 pub(crate) mod sql;
 mod sql_latency;
 mod state;
+mod trickle;
 
 use cases::Setting;
 
@@ -30,6 +31,7 @@ pub(crate) fn run() {
         ("regroup", cases::regroup),
         ("commit", cases::commit),
         ("single", cases::single),
+        ("trickle", trickle::measure),
         ("demo", cases::demo),
         ("restore", cases::restore),
         ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),

@@ -11,7 +11,7 @@ use super::turns::Turns;
 
 /// Latencies in milliseconds.
 pub(crate) struct Percentiles {
-    p50: f64,
+    pub(crate) p50: f64,
     p99: f64,
 }
 

@@ -93,6 +93,11 @@ impl Server {
         self.read_number("io", "wchar:")
     }
 
+    /// The bytes that it has given the disk to write, as the kernel counts them.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.read_number("io", "write_bytes:")
+    }
+
     /// Ends it at once, as kill -9 does.
     pub(crate) fn kill(mut self) {
         self.end(rustix::process::Signal::KILL);

@@ -374,8 +374,12 @@ fn count_caught_up(broker: &Broker) -> usize {
 }
 
 fn syncs(broker: &Broker) -> f64 {
+    metric(broker, "levada_syncs_total")
+}
+
+pub(super) fn metric(broker: &Broker, name: &str) -> f64 {
     let metrics = broker.text(Method::GET, "/metrics", "", Vec::new());
-    metrics.lines().find_map(|line| line.strip_prefix("levada_syncs_total ")?.parse().ok()).expect("the metric")
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).expect("the metric")
 }
 
 pub(crate) fn total(processor: &Value, field: &str) -> u64 {

@@ -10,24 +10,30 @@ use super::cases::{self, Setting};
 use super::sql;
 use crate::measuring::latency::{Percentiles, connect, print_comparison, produce, to_ms};
 use crate::measuring::table;
+use crate::measuring::turns::Turns;
 
 const PERIOD: Duration = Duration::from_millis(4);
+/// After this time without records, a task commits the next one at once.
+const SILENCE: Duration = Duration::from_millis(150);
 const HEAVY_QUERY: &str =
     "SELECT shop, COUNT(*) AS n, COUNT(DISTINCT customer) AS customers FROM orders GROUP BY shop ORDER BY n";
 
-/// From the start of a produce until a push query has delivered its row.
+/// From the start of a produce until a push query has delivered its row. The ratio is that of p50.
 pub(crate) fn push(setting: &Setting<'_>) {
     let broker = cases::start(setting.dir);
     let (runtime, client) = connect(&broker);
-    sql::run(&broker, "CREATE STREAM direct (n BIGINT); CREATE STREAM counted (n BIGINT)");
-    sql::run(&broker, "CREATE TABLE counts AS SELECT n, COUNT(*) AS records FROM counted GROUP BY n");
-    for (what, topic, source) in [
-        ("SQL: from a produce to its pushed row, 250 records/s", "direct", "direct"),
-        ("SQL: from a produce to its pushed row, through a persistent aggregate", "counted", "counts"),
-    ] {
-        let latency = runtime.block_on(push_latency(&client, topic, source, setting.records / 1000));
-        table::figure(what, &latency.to_string());
-    }
+    let count = setting.records / 1000;
+    sql::run(&broker, "CREATE STREAM direct (n BIGINT)");
+    let latency = runtime.block_on(push_latency(&client, "direct", "direct", count, PERIOD));
+    table::figure("SQL: from a produce to its pushed row, 250 records/s", &latency.to_string());
+    let [steady, single] = [("steady", count, PERIOD), ("single", count.div_ceil(25), SILENCE)].map(|(topic, count, period)| {
+        let counts = format!("{topic}_counts");
+        sql::run(&broker, &format!("CREATE STREAM {topic} (n BIGINT)"));
+        sql::run(&broker, &format!("CREATE TABLE {counts} AS SELECT n, COUNT(*) AS records FROM {topic} GROUP BY n"));
+        runtime.block_on(push_latency(&client, topic, &counts, count, period))
+    });
+    let what = "SQL: from a produce to its pushed row, through a persistent aggregate";
+    table::row(what, &steady.to_string(), &format!("a single record {single}"), Turns::single(steady.p50 / single.p50));
 }
 
 /// What a query that always computes costs a producer. The ratio is that of p99.
@@ -52,10 +58,10 @@ pub(crate) fn beside(setting: &Setting<'_>) {
     print_comparison("SQL: produce beside a heavy bounded query, 250 records/s", &beside, "alone", &alone);
 }
 
-async fn push_latency(client: &Client, topic: &str, source: &str, count: u64) -> Percentiles {
+async fn push_latency(client: &Client, topic: &str, source: &str, count: u64, period: Duration) -> Percentiles {
     let request = SqlRequest::new(format!("SELECT n FROM {source} EMIT CHANGES"));
     let mut lines = client.sql(&request).await.expect("the query starts");
-    let (requests, arrivals) = tokio::join!(produce(client, topic, count, PERIOD), async {
+    let (requests, arrivals) = tokio::join!(produce(client, topic, count, period), async {
         let mut arrivals = Vec::new();
         while (arrivals.len() as u64) < count {
             if let SqlLine::Row { row, .. } = lines.next().await.expect("no problem").expect("no end") {
