@@ -391,7 +391,13 @@ pub const PROCESSOR_FIRST_BATCHES_MAX: usize = 64;
 /// Most batches that one processor works on at once, so that a processor with many partitions does not block others.
 pub const PROCESSOR_BATCHES_EACH_MAX: usize = 8;
 /// Most commits that all processors together make at once; the others wait.
-pub const PROCESSOR_COMMITS_AT_ONCE_MAX: usize = 16;
+pub const PROCESSOR_COMMITS_AT_ONCE_MAX: usize = 64;
+/// Most commits of a position alone that they make at once, beside those.
+pub const PROCESSOR_POSITION_COMMITS_AT_ONCE_MAX: usize = 2_048;
+/// Time between two commits of a task without output or changed state.
+pub const PROCESSOR_POSITION_INTERVAL_MS: u64 = 5_000;
+/// Syncs a second up to which the processors of a node commit early. Each commit counts as three.
+pub const PROCESSOR_SYNCS_PER_SECOND: u32 = 1_000;
 /// A task commits at once when its old values and changes exceed this.
 pub const PROCESSOR_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// The size of the segments of a processor's internal topics.

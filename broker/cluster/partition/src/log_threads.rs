@@ -8,6 +8,7 @@
 mod fair_queue;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -31,9 +32,10 @@ const BACKGROUND_THREADS_MAX: usize = LOG_THREADS / 2;
 const ROUND_JOBS_MAX: usize = 128;
 /// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
 const LONE_ROUNDS_MAX: usize = 2;
-/// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next). It is long enough for the tasks that one
-/// record wakes to reach their commits on two cores.
+/// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next).
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
+/// The limit of that wait with all its extensions. It is long enough for some hundred tasks to reach their commits on two cores.
+const EXTENDED_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// What a log thread does for a partition.
 pub(crate) enum Job {
@@ -67,8 +69,8 @@ struct State {
     /// Jobs that no append waits for.
     background: FairQueue<TopicId, (Arc<Partition>, Job)>,
     background_threads: usize,
-    /// If all jobs of the next round wait for a further append: the end of that wait.
-    round_at: Option<Instant>,
+    /// If all jobs of the next round wait for a further append: the start and the end of that wait.
+    round_wait: Option<Range<Instant>>,
     lone_rounds: usize,
     /// Whether a round runs that syncs the journal.
     has_shared_round: bool,
@@ -118,7 +120,7 @@ impl State {
 
     fn is_round_due(&self) -> bool {
         !self.small.is_empty()
-            && self.round_at.is_none()
+            && self.round_wait.is_none()
             && !self.has_shared_round
             && self.lone_rounds < LONE_ROUNDS_MAX
     }
@@ -134,7 +136,12 @@ impl State {
 
     /// When the next linger or the wait of the round ends.
     fn next_time(&self) -> Option<Instant> {
-        self.lingering.front().map(|(at, ..)| *at).into_iter().chain(self.round_at).min()
+        self.lingering
+            .front()
+            .map(|(at, ..)| *at)
+            .into_iter()
+            .chain(self.round_wait.as_ref().map(|wait| wait.end))
+            .min()
     }
 
     fn take_turn(&mut self) -> Option<Turn> {
@@ -177,9 +184,16 @@ impl RunQueue {
 
     /// Lets the next round begin, without a wait for further appends.
     pub(crate) fn end_round_wait(&self, partition: &Partition) {
-        if self.state.lock().round_at.take().is_some() {
+        if self.state.lock().round_wait.take().is_some() {
             simulate_thread(partition, Duration::ZERO);
             self.scheduled.notify_one();
+        }
+    }
+
+    /// Begins the wait of the next round again, if it waits.
+    pub(crate) fn extend_round_wait(&self) {
+        if let Some(wait) = &mut self.state.lock().round_wait {
+            wait.end = (Instant::now() + ROUND_WAIT_MAX).min(wait.start + EXTENDED_WAIT_MAX);
         }
     }
 
@@ -200,9 +214,10 @@ impl RunQueue {
         simulate_thread(&partition, if waits_for_next { ROUND_WAIT_MAX } else { linger });
         let mut state = self.state.lock();
         if !waits_for_next {
-            state.round_at = None;
+            state.round_wait = None;
         } else if state.small.is_empty() {
-            state.round_at = Some(Instant::now() + ROUND_WAIT_MAX);
+            let now = Instant::now();
+            state.round_wait = Some(now..now + ROUND_WAIT_MAX);
         }
         if linger.is_zero() {
             state.add(partition, job, is_for_round);
@@ -224,7 +239,7 @@ impl RunQueue {
     /// Runs the next job now. Returns false if none is scheduled.
     pub(crate) fn run_now(&self) -> bool {
         let mut state = self.state.lock();
-        state.round_at = None;
+        state.round_wait = None;
         if state.ready.is_empty() && state.small.is_empty() && state.background.is_empty() {
             state.end_linger(|_| true);
         }
@@ -283,7 +298,7 @@ impl RunQueue {
         loop {
             let skips_linger = state.skips_linger;
             while state.end_linger(|at| skips_linger || at <= Instant::now()) {}
-            state.round_at.take_if(|at| skips_linger || *at <= Instant::now());
+            state.round_wait.take_if(|wait| skips_linger || wait.end <= Instant::now());
             if let Some(next) = state.take_turn() {
                 // This thread was woken for the job. Another one must wait for the next job meanwhile.
                 if state.needs_thread() {

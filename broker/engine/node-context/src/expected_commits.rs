@@ -3,7 +3,7 @@
 //! A commit has three steps, each with a sync. The last append of each step goes to the log of a coordinator. That append waits
 //! until the other expected commits have reached the end of a step too. Not here: how long it waits at most (`levada_partition`).
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use levada_model::ProducerId;
@@ -20,45 +20,67 @@ pub struct ExpectedCommit {
     producer: ProducerId,
 }
 
-/// For each producer: the coordinator's partition in which its append waits, if one does.
-type Producers = BTreeMap<ProducerId, Option<Weak<Partition>>>;
+/// Each expected producer is in one of the two sets.
+#[derive(Default)]
+struct Producers {
+    /// They have not reached the end of their step.
+    coming: BTreeSet<ProducerId>,
+    waiting: BTreeSet<ProducerId>,
+    /// A coordinator's partition in which an append waits, if one does.
+    waits_in: Weak<Partition>,
+}
 
 impl ExpectedCommits {
     /// Expects a commit of this producer, until the result is dropped.
     pub fn expect(self: &Arc<Self>, producer: ProducerId) -> ExpectedCommit {
-        self.0.lock().insert(producer, None);
+        let mut producers = self.0.lock();
+        producers.waiting.remove(&producer);
+        producers.coming.insert(producer);
         ExpectedCommit { all: self.clone(), producer }
     }
 
     /// Notes that a producer ends a step with an append to this partition. Returns whether the append must wait for others.
     pub fn end_step(&self, producer: ProducerId, partition: &Arc<Partition>) -> bool {
         let mut producers = self.0.lock();
-        let Some(waits_in) = producers.get(&producer) else { return false };
         // Its last append is stored although some producers have not come, so no append waits any more.
-        if waits_in.is_some() {
-            producers.values_mut().for_each(|waits_in| *waits_in = None);
+        if producers.waiting.contains(&producer) {
+            producers.end_wait();
         }
-        producers.insert(producer, Some(Arc::downgrade(partition)));
-        take_if_all_wait(&mut producers).is_none()
+        if !producers.coming.remove(&producer) {
+            return false;
+        }
+        producers.waiting.insert(producer);
+        if producers.coming.is_empty() {
+            producers.end_wait();
+            return false;
+        }
+        producers.waits_in = Arc::downgrade(partition);
+        drop(producers);
+        partition.extend_round_wait();
+        true
     }
 }
 
 impl Drop for ExpectedCommit {
     fn drop(&mut self) {
         let mut producers = self.all.0.lock();
-        producers.remove(&self.producer);
-        let waiting = take_if_all_wait(&mut producers);
+        producers.coming.remove(&self.producer);
+        producers.waiting.remove(&self.producer);
+        if !producers.coming.is_empty() {
+            return;
+        }
+        let waited_in = producers.end_wait();
         drop(producers);
-        if let Some(partition) = waiting.and_then(|partition| partition.upgrade()) {
+        if let Some(partition) = waited_in.upgrade() {
             partition.end_round_wait();
         }
     }
 }
 
-/// If all producers wait, notes that none does any more, and returns one of their partitions.
-fn take_if_all_wait(producers: &mut Producers) -> Option<Weak<Partition>> {
-    if producers.values().any(Option::is_none) {
-        return None;
+impl Producers {
+    /// Notes that no producer waits any more. Returns a partition in which one has waited.
+    fn end_wait(&mut self) -> Weak<Partition> {
+        self.coming.append(&mut self.waiting);
+        std::mem::take(&mut self.waits_in)
     }
-    producers.values_mut().filter_map(Option::take).last()
 }

@@ -24,6 +24,8 @@ use crate::node_producers::NodeProducer;
 use crate::queued::{Outbox, QueuedAppend};
 use crate::routes::Routes;
 
+/// More appends of one partition do not wait for a next one, because their producers will soon wait for them.
+const WAITING_FOR_NEXT_MAX: usize = 8;
 /// How long a rejection waits for the controller to confirm the leader.
 const CONFIRM_WAIT: Duration = Duration::from_secs(5);
 
@@ -212,6 +214,7 @@ impl PartitionHandle {
             && !(is_replicated && is_idempotent)
         {
             drop(outbox);
+            append.waits_for_next = append.waits_for_next && replica.waiting_appends() < WAITING_FOR_NEXT_MAX;
             let wait = self.wait_here(self.push_to(replica, append, admission)?, batches);
             return Ok(AcceptedAppend { wait, replicated });
         }

@@ -37,6 +37,8 @@ impl Processors {
         let began = Instant::now();
         let deadline = began + BackupStep::HOLD_ANSWER_WAIT - Duration::from_millis(500);
         timeout_at(deadline, engine.catch_up()).await.ok()?.ok()?;
+        let controls: Vec<_> = self.registry.lock().running.values().map(|running| running.control.clone()).collect();
+        join_all(controls.iter().map(|control| control.deferred_positions.commit())).await;
         let mut limits = Vec::new();
         for topic in compacted.iter().filter_map(|id| engine.topic_by_id(*id)) {
             limits.extend(topic.state().replicas().map(|replica| replica.limit_compaction()));

@@ -57,6 +57,11 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
     })
 }
 
+/// Whether the document states no `commit_interval_ms`. The spec then has the default.
+pub(crate) fn lacks_commit_interval(spec: &ProcessorSpec) -> bool {
+    serde_json::from_str::<ProcessorDocument>(&spec.document).is_ok_and(|it| it.commit_interval_ms.is_none())
+}
+
 /// Converts the field `steps` alone.
 ///
 /// # Errors

@@ -3,7 +3,9 @@
 //! The folders above this one add their own methods to [`Processors`](processors::Processors).
 
 pub(crate) mod batch_permits;
+pub(crate) mod commit_clock;
 pub(crate) mod control;
+pub(crate) mod deferred_positions;
 pub(crate) mod holds;
 pub(crate) mod log_lines;
 pub(crate) mod processors;

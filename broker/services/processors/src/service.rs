@@ -111,7 +111,7 @@ impl Service for ProcessorService {
             match name {
                 NotifyRunner::NAME => engine.serve(message, |call| processors.serve_notice(call)).await,
                 ReadTasks::NAME => {
-                    engine.serve(message, |call: ReadTasks| async move { processors.serve_tasks(&call) }).await
+                    engine.serve(message, |call: ReadTasks| async move { processors.serve_tasks(&call).await }).await
                 }
                 ReadWindows::NAME => engine.serve(message, |call| processors.serve_windows(call)).await,
                 ReadLog::NAME => engine.serve(message, |call| reports.serve_log(call)).await,

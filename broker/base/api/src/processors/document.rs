@@ -106,7 +106,7 @@ pub struct ProcessorDocument {
     /// The delivery guarantee; `exactly-once` if it is absent.
     #[serde(default)]
     pub guarantee: GuaranteeWord,
-    /// Longest time between two commits of positions; 100 if it is absent.
+    /// Time between two commits of output and state. If it is absent: 100, and less on a node that makes few commits.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub commit_interval_ms: Option<u64>,

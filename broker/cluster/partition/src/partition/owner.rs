@@ -81,6 +81,11 @@ impl Partition {
         self.directory.run_queue().end_round_wait(self);
     }
 
+    /// Lets these appends wait a moment longer, because more are coming.
+    pub fn extend_round_wait(&self) {
+        self.directory.run_queue().extend_round_wait();
+    }
+
     /// Waits for all accepted appends: its result comes after theirs. None if all have results.
     pub fn append_barrier(self: &Arc<Self>) -> Option<PendingAppend> {
         if self.queue.lock().is_idle() && !self.committing.has_waiting() {

@@ -10,9 +10,6 @@ use tokio::time::Instant;
 
 use crate::{FenceError, PartitionError};
 
-/// More appends of one partition do not wait for a next one, because their producers will soon wait for them.
-const WAITING_FOR_NEXT_MAX: usize = 8;
-
 /// Batches to append, one after another, to one partition.
 #[derive(Debug)]
 pub struct NewAppend {
@@ -219,10 +216,9 @@ impl Queue {
         (self.size_bytes, self.offsets)
     }
 
-    /// Whether it has only a few appends, and all of them wait for another one.
+    /// Whether it has appends, and all of them wait for another one.
     pub(crate) fn waits_for_next(&self) -> bool {
-        (1..=WAITING_FOR_NEXT_MAX).contains(&self.waiting.len())
-            && self.waiting.iter().all(|it| it.append.waits_for_next)
+        !self.waiting.is_empty() && self.waiting.iter().all(|it| it.append.waits_for_next)
     }
 
     /// Whether a waiting append belongs to a transaction.

@@ -27,7 +27,8 @@ impl Partition {
 
     /// Returns true if [`retain`](Self::retain) is enough for this maintenance. The journal may then have entries of the log. Blocks.
     pub fn postpone_maintenance(&self, now: TimeRange) -> bool {
-        !self.directory.open_files().is_full() && self.log.lock().as_mut().is_some_and(|log| log.postpone_maintenance(now))
+        !self.directory.open_files().is_full()
+            && self.log.lock().as_mut().is_some_and(|log| log.postpone_maintenance(now))
     }
 
     /// Removes what retention allows, and writes nothing else. Blocks.

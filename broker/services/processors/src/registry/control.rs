@@ -11,6 +11,7 @@ use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::deferred_positions::DeferredPositions;
 use super::log_lines::LineLog;
 use crate::definition::Definition;
 use crate::state::progress::Progress;
@@ -28,6 +29,7 @@ pub(crate) struct Control {
     status: WatchedValue<Status>,
     pub(crate) closing: Notify,
     pub(crate) progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
+    pub(crate) deferred_positions: Arc<DeferredPositions>,
     /// The state of its operator tasks, after it was restored.
     pub(crate) stores: WatchedValue<Option<Arc<Stores>>>,
     /// The failure of a task on another node, until the runner takes it.
@@ -58,6 +60,7 @@ impl Control {
             status: WatchedValue::new(Status { followed: 0, state, waiting: None }),
             closing: Notify::new(),
             progress: Mutex::default(),
+            deferred_positions: Arc::default(),
             stores: WatchedValue::new(None),
             failed_elsewhere: Mutex::default(),
             unchecked: WatchedValue::default(),

@@ -11,6 +11,7 @@ use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::JoinHandle;
 
 use super::batch_permits::BatchPools;
+use super::commit_clock::CommitClock;
 use super::control::Control;
 use super::holds::Holds;
 use super::recent_findings::RecentFindings;
@@ -36,6 +37,9 @@ pub(crate) struct Processors {
     pub(crate) batch_pools: BatchPools,
     /// For the commits that run at the same time.
     pub(crate) commits: Semaphore,
+    /// The same for commits of a position alone. They are small, and all of a moment should share their syncs.
+    pub(crate) position_commits: Semaphore,
+    pub(crate) commit_clock: Arc<CommitClock>,
     /// For the change logs that are read at the same time: one for each core.
     pub(crate) restores: Semaphore,
     /// The same for standbys. They have their own, so that no task waits for them.
@@ -89,6 +93,8 @@ impl Processors {
             registry: Mutex::default(),
             batch_pools: BatchPools::default(),
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
+            position_commits: Semaphore::new(limits::PROCESSOR_POSITION_COMMITS_AT_ONCE_MAX),
+            commit_clock: Arc::default(),
             restores: Semaphore::new(cores),
             standby_reads: Semaphore::new(cores.div_ceil(2)),
             standby_log_bytes,

@@ -16,7 +16,10 @@ use tokio::task::JoinSet;
 
 use super::Runner;
 use crate::definition::{Definition, TaskId};
+use crate::document::lacks_commit_interval;
 use crate::document::permissions::module_user;
+use crate::kinds::properties::StreamTime;
+use crate::kinds::properties_of;
 use crate::operator::OperatorPlan;
 use crate::parts::{InvalidDocument, from_text};
 use crate::registry::batch_permits::BatchPermits;
@@ -265,6 +268,9 @@ impl Runner {
             outputs,
             late: image.spec.late_topic().map(|late| self.watch_topic(processors, "late", late)).transpose()?,
             permits: BatchPermits::new(processors.engine.owner(&image.owner)),
+            commit_clock: processors.commit_clock.clone(),
+            commits_early: lacks_commit_interval(&image.spec),
+            has_stream_time: properties_of(&image.spec).is_some_and(|it| it.stream_time != StreamTime::Unused),
             control: self.control.clone(),
             processors: self.processors.clone(),
             stop: self.stop.clone(),

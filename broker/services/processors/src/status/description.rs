@@ -45,6 +45,9 @@ pub(crate) type Reported = (Arc<Topic>, Arc<PartitionHandle>, Report);
 pub(crate) struct ReadTasks {
     name: ProcessorName,
     change_log: Option<TopicId>,
+    /// Whether deferred positions can stay uncommitted. A node that does not know this field defers none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_for_state: bool,
 }
 
 /// What a node reports about a processor.
@@ -59,6 +62,12 @@ pub(crate) struct RunnerReport {
     /// Why one of its tasks waits for mended rules. `state` does not show that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules_fault: Option<String>,
+}
+
+impl ReadTasks {
+    fn of(definition: &Definition) -> Self {
+        Self { name: definition.name.clone(), change_log: definition.change_log(), is_for_state: false }
+    }
 }
 
 impl PeerCall for ReadTasks {
@@ -168,11 +177,20 @@ impl Processors {
         totals.iter().filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()
     }
 
-    /// Asks all live nodes. The processor has failed if it has on one node, and is paused if it is on all.
+    /// Asks all live nodes, whose tasks first commit their deferred positions. The processor has failed if it has on one node, and is
+    /// paused if it is on all.
     pub(crate) async fn gather(&self, definition: &Definition) -> ClusterReport {
-        let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log() };
+        self.ask_runners(definition, ReadTasks::of(definition)).await
+    }
+
+    /// The state that [`gather`](Self::gather) would return. It causes no commit.
+    pub(crate) async fn gather_state(&self, definition: &Definition) -> ProcessorState {
+        self.ask_runners(definition, ReadTasks { is_for_state: true, ..ReadTasks::of(definition) }).await.state
+    }
+
+    async fn ask_runners(&self, definition: &Definition, call: ReadTasks) -> ClusterReport {
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
-        answers.push((self.engine.node(), Ok(self.serve_tasks(&call))));
+        answers.push((self.engine.node(), Ok(self.serve_tasks(&call).await)));
         let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
         let mut all = ClusterReport { state, waits_for_rules: false, waiting: None, reports: BTreeMap::new() };
         let mut all_standbys = BTreeSet::new();
@@ -206,8 +224,14 @@ impl Processors {
         all
     }
 
-    pub(crate) fn serve_tasks(&self, ReadTasks { name, change_log }: &ReadTasks) -> Option<RunnerReport> {
+    pub(crate) async fn serve_tasks(
+        &self,
+        ReadTasks { name, change_log, is_for_state }: &ReadTasks,
+    ) -> Option<RunnerReport> {
         let control = self.control(name)?;
+        if !is_for_state {
+            control.deferred_positions.commit().await;
+        }
         // First, so that the tasks of a processor that has stopped are final.
         let state = control.runner_state();
         let rules_fault = control.rules_fault();

@@ -85,7 +85,7 @@ impl Processors {
     pub(crate) async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
         for name in WriterWait::new(&self.engine.image(), topics.iter()).writers.into_iter().rev() {
             if let Ok(writer) = self.definition(&name)
-                && self.gather(&writer).await.state != ProcessorState::Running
+                && self.gather_state(&writer).await != ProcessorState::Running
                 && let Some(lag) = WriterWait::of(vec![name]).check(self).await
                 && lag.is_stopped
             {

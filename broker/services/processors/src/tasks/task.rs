@@ -23,7 +23,8 @@ use levada_engine::{Committed, ExpectedCommit, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_model::{Backoff, Feature, Offset, TopicId, limits};
 use levada_partition::Isolation;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::registry::batch_permits::BatchPermit;
@@ -33,7 +34,7 @@ use crate::steps::findings::{Findings, Warning, WarningRule};
 use crate::steps::rules::RulesError;
 use crate::task_error::{Halt, TaskEnd};
 use crate::types::ProcessorWaiting;
-use commit_pace::CommitPace;
+use commit_pace::{CommitPace, Uncommitted, Workload};
 use commit_session::CommitSession;
 pub(crate) use plan::Plan;
 use source::Source;
@@ -98,7 +99,7 @@ pub(crate) struct Task {
 
 impl Task {
     pub(crate) fn new(plan: Arc<Plan>, sources: Vec<Source>) -> Self {
-        let pace = CommitPace::new(Duration::from_millis(plan.spec.commit_interval_ms));
+        let pace = CommitPace::new(plan.clone());
         let next_rules_check = (!plan.spec.rules_topics().is_empty()).then(Instant::now);
         Self { plan, sources, session: CommitSession::default(), pace, expected_commit: None, next_rules_check }
     }
@@ -111,6 +112,7 @@ impl Task {
             let result = self.run_from_committed(&mut work).await;
             self.sources.iter_mut().for_each(|source| source.ahead = None);
             self.expected_commit = None;
+            self.pace.take();
             if let Some(processors) = self.plan.processors.upgrade() {
                 std::mem::take(&mut self.session).abort(&processors).await;
             }
@@ -167,7 +169,7 @@ impl Task {
         }
     }
 
-    /// Notes that there is something to commit.
+    /// Notes that there is output or state to commit.
     pub(super) fn note_change(&mut self) {
         self.pace.note_change();
     }
@@ -219,13 +221,13 @@ impl Task {
             () = self.plan.stopped() => None,
             permits = permits => Some(permits),
             () = self.session.commit_wanted() => None,
+            () = self.pace.position_wanted() => None,
             () = reached(self.pace.next_commit()) => None,
         }
     }
 
     /// Runs from the committed positions. Returns when it is stopped.
     async fn run_from_committed(&mut self, work: &mut impl Work) -> Result<(), Halt> {
-        self.pace.take_change();
         self.check_topics()?;
         let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
         if let Err(halt) = work.open(self, &processors).await {
@@ -269,7 +271,9 @@ impl Task {
                     match turn {
                         Turn::Nothing(wait_max) => {
                             self.wait(wait_max).await;
-                            self.expect_commit();
+                            if self.pace.may_commit_now() || self.reads_regrouped() {
+                                self.expect_commit();
+                            }
                         }
                         Turn::Pause(time) => _ = self.sleep(time).await,
                         _ => (),
@@ -280,11 +284,9 @@ impl Task {
         }
     }
 
-    /// One record often wakes several tasks. If each announces its commit, they share their syncs.
+    /// One record or one moment often wakes several tasks. If each announces its commit, they share their syncs.
     fn expect_commit(&mut self) {
-        if self.pace.has_credit()
-            && let Some(processors) = self.plan.processors.upgrade()
-        {
+        if let Some(processors) = self.plan.processors.upgrade() {
             self.expected_commit = self.session.expect_commit(&processors).map(|commit| (commit, EXPECTED_TURNS_MAX));
         }
     }
@@ -319,17 +321,19 @@ impl Task {
             },
             Err(halt) => Err(halt),
         };
-        if self.session.has_work() || self.sources.iter().any(|source| source.has_changed(&processors.engine)) {
-            self.note_change();
-        }
+        self.note_uncommitted(processors);
         let commits = match &turn {
             Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Pause(_) | Turn::Commit)) => {
                 // A turn that only asks the store again does not end the wait for it.
                 if !self.sources.iter().any(|source| source.partition.is_loading_at(source.position.next)) {
                     self.set_waiting(None);
                 }
-                let running = limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits();
-                self.pace.decide(matches!(turn, Turn::Nothing(_)), running) || matches!(turn, Turn::Commit)
+                let workload = match turn {
+                    Turn::Nothing(_) if processors.commits.available_permits() > 0 => Workload::Idle,
+                    Turn::Nothing(_) => Workload::IdleOnBusyNode,
+                    _ => Workload::Busy,
+                };
+                self.pace.decide(workload) || matches!(turn, Turn::Commit)
             }
             // Before a long wait, so that readers get what is done.
             Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
@@ -344,14 +348,37 @@ impl Task {
         if commits && matches!(turn, Ok(Turn::Nothing(_))) { Ok(Turn::Done) } else { turn }
     }
 
+    /// Notes what a turn has left to commit. Stream time and findings count as state.
+    fn note_uncommitted(&mut self, processors: &Processors) {
+        let has_moved = self.sources.iter().any(Source::has_moved);
+        let has_findings = self.sources.iter().any(|source| {
+            (source.owes_findings || !source.counts.findings.is_empty()) && source.has_changed(&processors.engine)
+        });
+        if has_moved && self.reads_regrouped() {
+            // The records have waited for the commit of the regroup task, which sets the pace.
+            self.pace.grant_credit();
+            self.pace.note_change();
+        } else if self.session.has_work() || has_findings || (has_moved && self.plan.has_stream_time) {
+            self.pace.note_change();
+        } else if has_moved {
+            self.pace.note_move();
+        }
+    }
+
+    fn reads_regrouped(&self) -> bool {
+        self.plan.definition.state.as_ref().and_then(|state| state.layout.groups) == Some(self.sources[0].topic.id())
+    }
+
     /// Commits the work, if there is any.
     async fn commit(&mut self, work: &mut impl Work, processors: &Processors) -> Result<(), Halt> {
         assert!(self.is_whole(), "stored outputs are never committed without the position after their inputs");
-        if !self.pace.take_change() {
-            return Ok(());
-        }
+        let Some(uncommitted) = self.pace.take() else { return Ok(()) };
+        let permits = match uncommitted {
+            Uncommitted::Position(_) => &processors.position_commits,
+            Uncommitted::Changes => &processors.commits,
+        };
         let began = Instant::now();
-        let _permit = processors.commits.acquire().await.expect("it is never closed");
+        let _permit = self.commit_permit(permits).await;
         let has_findings = self.prepare_findings(processors);
         work.commit(self, processors).await.map_err(|halt| match halt {
             Halt::Backoff(reason) => Halt::Restart(reason),
@@ -359,7 +386,9 @@ impl Task {
         })?;
         self.expected_commit = None;
         processors.counters.commits.lock().add(began.elapsed());
-        self.pace.note_commit(began);
+        if matches!(uncommitted, Uncommitted::Changes) {
+            self.pace.note_commit(began);
+        }
         if has_findings {
             processors.recent_findings.forget(&self.plan.definition.name);
             self.log_findings(processors);
@@ -368,6 +397,21 @@ impl Task {
             delete_read_rows(source, processors).await;
         }
         Ok(())
+    }
+
+    /// Waits for a permit to commit. The commits that have the permits must not wait for this one meanwhile.
+    async fn commit_permit<'a>(&mut self, permits: &'a Semaphore) -> SemaphorePermit<'a> {
+        if let Ok(permit) = permits.try_acquire() {
+            // The other tasks that have woken announce their commits first.
+            yield_now().await;
+            return permit;
+        }
+        let was_expected = self.expected_commit.take().is_some();
+        let permit = permits.acquire().await.expect("it is never closed");
+        if was_expected {
+            self.expect_commit();
+        }
+        permit
     }
 
     /// Completes the new findings for a commit. Returns whether there are any.
@@ -458,6 +502,7 @@ impl Task {
             () = woken.notified() => {}
             () = self.session.commit_wanted() => {}
             () = self.plan.stopped() => {}
+            () = self.pace.position_wanted() => {}
             () = reached(self.pace.next_commit()) => {}
             () = reached(self.next_rules_check) => {}
             () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}

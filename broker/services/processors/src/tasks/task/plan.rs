@@ -14,6 +14,7 @@ use crate::definition::Definition;
 use crate::document::permissions::read_topics;
 use crate::document::wording::in_words_of;
 use crate::registry::batch_permits::BatchPermits;
+use crate::registry::commit_clock::CommitClock;
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 
@@ -34,6 +35,11 @@ pub(crate) struct Plan {
     pub(crate) late: Option<Arc<Topic>>,
     /// For the batches of this processor that are processed at the same time.
     pub(crate) permits: BatchPermits,
+    pub(crate) commit_clock: Arc<CommitClock>,
+    /// Whether the document leaves the commit interval to the node.
+    pub(crate) commits_early: bool,
+    /// Whether each record changes its state, also one that the steps drop.
+    pub(crate) has_stream_time: bool,
     pub(crate) control: Arc<Control>,
     pub(crate) processors: Weak<Processors>,
     /// True when the tasks must stop after their current batch.

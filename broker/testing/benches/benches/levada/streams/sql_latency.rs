@@ -26,12 +26,16 @@ pub(crate) fn push(setting: &Setting<'_>) {
     sql::run(&broker, "CREATE STREAM direct (n BIGINT)");
     let latency = runtime.block_on(push_latency(&client, "direct", "direct", count, PERIOD));
     table::figure("SQL: from a produce to its pushed row, 250 records/s", &latency.to_string());
-    let [steady, single] = [("steady", count, PERIOD), ("single", count.div_ceil(25), SILENCE)].map(|(topic, count, period)| {
-        let counts = format!("{topic}_counts");
-        sql::run(&broker, &format!("CREATE STREAM {topic} (n BIGINT)"));
-        sql::run(&broker, &format!("CREATE TABLE {counts} AS SELECT n, COUNT(*) AS records FROM {topic} GROUP BY n"));
-        runtime.block_on(push_latency(&client, topic, &counts, count, period))
-    });
+    let [steady, single] =
+        [("steady", count, PERIOD), ("single", count.div_ceil(25), SILENCE)].map(|(topic, count, period)| {
+            let counts = format!("{topic}_counts");
+            sql::run(&broker, &format!("CREATE STREAM {topic} (n BIGINT)"));
+            sql::run(
+                &broker,
+                &format!("CREATE TABLE {counts} AS SELECT n, COUNT(*) AS records FROM {topic} GROUP BY n"),
+            );
+            runtime.block_on(push_latency(&client, topic, &counts, count, period))
+        });
     let what = "SQL: from a produce to its pushed row, through a persistent aggregate";
     table::row(what, &steady.to_string(), &format!("a single record {single}"), Turns::single(steady.p50 / single.p50));
 }
