@@ -44,6 +44,13 @@ test('an upgrade is described only while the nodes have different feature levels
   expect(describeUpgrade({ feature_level: 14, warning: 'no quorum', nodes })).toBeUndefined();
 });
 
+test('a held upgrade waits for the older nodes, and then for the operator', () => {
+  const held = { id: 1, feature_level: 15, pending_level: 16 };
+  const older = { id: 2, feature_level: 15 };
+  expect(describeUpgrade({ feature_level: 15, nodes: [held, older] })).toContain('waits for node 2.');
+  expect(describeUpgrade({ feature_level: 15, nodes: [held] })).toContain('levada cluster finalize');
+});
+
 test('metrics are summed over their labels, and forecasts are left out', () => {
   const text = `# HELP levada_group_lag Lag.
 levada_group_lag{group="a"} 2

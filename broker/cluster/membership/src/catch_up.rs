@@ -38,7 +38,7 @@ impl CatchUpProgress {
         if self.postponed.as_ref().is_some_and(BTreeSet::is_empty) || image.nodes.is_draining(node) {
             return Ok(());
         }
-        let predecessors = predecessors_of(&image.nodes, node);
+        let predecessors: Vec<_> = image.nodes.predecessors(node).collect();
         if self.postponed.is_none() && awaits_voters(&image.nodes, quorum, &predecessors) {
             return Err(NotInSync::Voters);
         }
@@ -67,13 +67,6 @@ impl CatchUpProgress {
     }
 }
 
-/// The earlier nodes at the address of this one. They cannot run, even if the controller has not noticed that yet.
-fn predecessors_of(nodes: &Nodes, node: NodeId) -> Vec<NodeId> {
-    let address = nodes.get(node).map(|own| &own.details.address);
-    let earlier = nodes.0.range(..node);
-    earlier.filter(|(_, other)| Some(&other.details.address) == address).map(|(id, _)| *id).collect()
-}
-
 fn awaits_voters(nodes: &Nodes, quorum: &Members, predecessors: &[NodeId]) -> bool {
     let can_grow = quorum.voters.len() < SAFE_VOTERS && nodes.working().count() >= SAFE_VOTERS;
     quorum.is_changing || can_grow || predecessors.iter().any(|old| quorum.voters.contains(old))
@@ -82,8 +75,7 @@ fn awaits_voters(nodes: &Nodes, quorum: &Members, predecessors: &[NodeId]) -> bo
 /// Whether the partition lacks a copy because of this node: its own, that of a predecessor, or one that had no node before. The
 /// moves of a rebalance do not count, because the old replicas stay in sync meanwhile.
 fn awaits_replica(row: &PartitionImage, factor: usize, node: NodeId, predecessors: &[NodeId]) -> bool {
-    let in_sync = row.isr.iter().filter(|replica| !predecessors.contains(replica)).count();
-    if in_sync >= factor || row.isr.contains(&node) {
+    if row.isr.len() >= factor || row.isr.contains(&node) {
         return false;
     }
     row.replicas.len() < factor || row.replicas.iter().any(|replica| *replica == node || predecessors.contains(replica))

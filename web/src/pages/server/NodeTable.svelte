@@ -57,7 +57,8 @@
       {#each cluster.nodes as node (node.id)}
         {const { id, address, rack, voter, disk, replicas, leaders } = $derived(node)}
         {const rates = $derived(samples.rates(nodeMetric(id, 'records_in'), 180))}
-        {const level = $derived(node.feature_level ? `, level ${node.feature_level}` : '')}
+        {const pending = $derived(node.pending_level ? ` (${node.pending_level} pending)` : '')}
+        {const level = $derived(node.feature_level ? `, level ${node.feature_level}${pending}` : '')}
         {const isSilent = $derived(!node.alive || samples.latest?.cluster?.missing_nodes.includes(id))}
         <tr>
           <td><b>Node {id}</b> <small class="opt">{address}{rack ? `, rack ${rack}` : ''}</small></td>

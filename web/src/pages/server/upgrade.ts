@@ -5,12 +5,13 @@ import { nameNodes } from './moves';
 interface Levels {
   feature_level?: number;
   warning?: string;
-  nodes: { id: number; feature_level?: number }[];
+  nodes: { id: number; feature_level?: number; pending_level?: number }[];
 }
 
-/** Which nodes still have the older version. Undefined if there is none, or if the levels may be out of date. */
+/** What an upgrade waits for. Undefined if there is none, or if the levels may be out of date. */
 export function describeUpgrade({ feature_level: level, warning, nodes }: Levels): string | undefined {
-  const older = nodes.filter((node) => node.feature_level === level).map(({ id }) => id);
+  const older = nodes.filter((node) => (node.pending_level ?? node.feature_level) === level).map(({ id }) => id);
   if (warning || older.length === nodes.length) return undefined;
-  return `The upgrade waits for ${nameNodes(older)}. Until then, each node can return to a version with feature level ${level}.`;
+  const awaited = older.length > 0 ? nameNodes(older) : 'the command “levada cluster finalize”';
+  return `The upgrade waits for ${awaited}. Until then, each node can return to a version with feature level ${level}.`;
 }

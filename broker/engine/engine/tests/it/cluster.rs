@@ -20,6 +20,7 @@ mod queues;
 mod recovery;
 mod registry;
 mod replicas;
+mod restarts;
 mod retries;
 mod seeds;
 mod transactions;

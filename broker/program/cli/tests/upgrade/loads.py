@@ -60,6 +60,8 @@ class Load(ABC):
         if self.token:
             login = {"sasl.username": self.token.split("_")[1], "sasl.password": self.token}
             config |= {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256", **login}
+        if self.cluster.ca_file:
+            config |= {"security.protocol": "SASL_SSL", "ssl.ca.location": self.cluster.ca_file}
         return config
 
     def _run(self) -> None:
@@ -176,7 +178,7 @@ class QueueWorker(Reader):
 
     def set_up(self, program: str) -> None:
         self.accepted = 0
-        self.cluster.run(program, "topic create orders-shipped --replication-factor 3")
+        self.cluster.run(program, f"topic create orders-shipped --replication-factor {len(self.cluster.nodes)}")
         self.cluster.run(program, "queue create orders-shipping --topic orders")
 
     def step(self) -> None:

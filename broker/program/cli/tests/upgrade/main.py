@@ -1,7 +1,8 @@
 """Upgrades a cluster from the program OLD to the program NEW, with the steps of broker/docs/operate/upgrade.md: `main.py OLD NEW`.
 
-The first node returns to OLD once. All loads must advance after each step, and in the end each acknowledged order counts once. A load
-that OLD cannot run begins after the last node. .ci/upgrade builds OLD, and installs the Kafka client.
+In the first run, the first node returns to OLD once. Then three nodes and a single node hold the upgrade, and all of them return.
+All loads must advance after each step, and in the end each acknowledged order counts once. A load that OLD cannot run begins after
+the last node. .ci/upgrade builds OLD, and installs the Kafka client.
 """
 
 import json
@@ -15,6 +16,8 @@ from loads import HttpProducer, KafkaGroup, KafkaProducer, Load, Query, QueueWor
 from nodes import Cluster, Node, Problem, has_command
 from processes import TIMEOUT_S, Sandbox, wait_for
 
+# The number of nodes, and whether they hold the upgrade.
+RUNS = [(3, False), (3, True), (1, True)]
 # Each load finishes at least so many orders between two steps.
 STEP_ORDERS = 50
 # From this feature level on, a new JSON Schema has the rule `unevaluatedProperties`.
@@ -22,18 +25,20 @@ UNEVALUATED_LEVEL = 16
 
 
 class Upgrade:
-    def __init__(self, sandbox: Sandbox, old: str, new: str) -> None:
+    def __init__(self, sandbox: Sandbox, old: str, new: str, size: int, is_held: bool) -> None:
         self.sandbox = sandbox
         self.old = old
         self.new = new
-        self.cluster = Cluster(sandbox, old)
+        self.is_held = is_held
+        self.cluster = Cluster(sandbox, old, size)
         self.running: list[Load] = []
 
     def run(self, cleanup: ExitStack) -> None:
         cluster = self.cluster
-        first, second, third = cluster.nodes
-        wait_for(lambda: [node["voter"] for node in json.loads(cluster.request(cluster.operator_token, "cluster"))["nodes"]], [True] * 3)
-        cluster.run(self.old, "topic create orders --partitions 3 --replication-factor 3")
+        first = cluster.nodes[0]
+        size = len(cluster.nodes)
+        wait_for(lambda: [node["voter"] for node in json.loads(cluster.request(cluster.operator_token, "cluster"))["nodes"]], [True] * size)
+        cluster.run(self.old, f"topic create orders --partitions 3 --replication-factor {size}")
         token, revoked = self.create_tokens() if cluster.has_login else (None, None)
         writers = [HttpProducer(cluster, token), KafkaProducer(cluster, token)]
         readers = [KafkaGroup(cluster, token), Query(cluster, token), QueueWorker(cluster, token)]
@@ -45,13 +50,12 @@ class Upgrade:
         old_level = self.level_at(first)
         if old_level == UNEVALUATED_LEVEL - 1:
             assert not self.checks_unevaluated("early"), "a new node stores no rule that the old nodes lack"
-        self.restart(first, self.old)
-        self.restart(first, self.new)
-        self.restart(second, self.new)
-        assert self.level_at(second) == old_level, "the cluster keeps its level until the last node"
-        self.restart(third, self.new)
+        if self.is_held:
+            self.return_and_finalize(old_level)
+        else:
+            self.return_and_finish(old_level)
         new_level = int(re.findall(r"feature level (\d+)", self.sandbox.run(self.new, "--version")[0])[0])
-        wait_for(lambda: [self.level_at(node) for node in cluster.nodes], [new_level] * 3)
+        wait_for(lambda: [self.level_at(node) for node in cluster.nodes], [new_level] * size)
         if old_level == UNEVALUATED_LEVEL - 1:
             assert not self.checks_unevaluated("early"), "a stored schema keeps its verdicts"
         assert self.checks_unevaluated("late")
@@ -67,10 +71,38 @@ class Upgrade:
         if revoked:
             self.assert_is_rejected(revoked)
         if old_level < new_level:
-            self.assert_cannot_return(third)
+            self.assert_cannot_return(cluster.nodes[-1])
         for process in self.sandbox.processes:
             assert "panicked" not in process.log.read_text(), process.child.args
         print(f"from feature level {old_level} to {new_level}: each of {len(orders)} orders counts once")
+
+    def return_and_finish(self, old_level: int) -> None:
+        first, second, third = self.cluster.nodes
+        self.restart(first, self.old)
+        self.restart(first, self.new)
+        self.restart(second, self.new)
+        assert self.level_at(second) == old_level, "the cluster keeps its level until the last node"
+        self.restart(third, self.new)
+
+    def return_and_finalize(self, old_level: int) -> None:
+        cluster = self.cluster
+        first, *others = cluster.nodes
+        for node in others:
+            login = f"LEVADA_TOKEN={cluster.operator_token}"
+            early = self.sandbox.start("env", login, self.new, "cluster", "finalize", "--url", f"http://{first.address}")
+            assert early.child.wait(TIMEOUT_S) != 0 and f"node {node.number} does not respond with" in early.log.read_text()
+            self.restart(node, self.new)
+        # The old program must also read what only the new one has written.
+        cluster.run(self.new, "topic create held")
+        cluster.request(cluster.operator_token, "topics/held/records", {"records": [{"value": {"id": 1}}]}, "held")
+        for program in (self.old, self.new):
+            for node in cluster.nodes:
+                self.restart(node, program)
+            assert cluster.values("held") == [{"id": 1}]
+        text = cluster.run(self.new, "cluster describe")
+        assert f"feature level {old_level}: the upgrade waits for `levada cluster finalize`" in text, text
+        cluster.run(self.new, "cluster finalize")
+        self.wait_for_progress()
 
     def create_tokens(self) -> tuple[str, str]:
         """Two tokens of a principal that may use only the names that begin with `orders`. The second is revoked."""
@@ -89,7 +121,8 @@ class Upgrade:
     def restart(self, node: Node, program: str) -> None:
         print(f"node {node.number} gets the {'old' if program == self.old else 'new'} program", flush=True)
         node.stop()
-        node.start(program)
+        flags = ["--hold-upgrade"] if self.is_held and program == self.new else []
+        node.start(program, *flags)
         self.cluster.run(program, f"cluster describe --wait {TIMEOUT_S // 2}", node)
         self.wait_for_progress()
 
@@ -132,6 +165,8 @@ class Upgrade:
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(prefix="levada-upgrade-") as folder, Sandbox(Path(folder)) as sandbox, ExitStack() as cleanup:
-        Upgrade(sandbox, *sys.argv[1:]).run(cleanup)
-    print("1 passed, 0 failed")
+    old, new = sys.argv[1:]
+    for size, is_held in RUNS:
+        with tempfile.TemporaryDirectory(prefix="levada-upgrade-") as folder, Sandbox(Path(folder)) as sandbox, ExitStack() as cleanup:
+            Upgrade(sandbox, old, new, size, is_held).run(cleanup)
+    print(f"{len(RUNS)} passed, 0 failed")

@@ -1,16 +1,17 @@
-"""Three nodes that keep their addresses over restarts, and their clients. `processes` is that of broker/protocols/kafka/clients."""
+"""Nodes that keep their addresses over restarts, and their clients. `processes` is that of broker/protocols/kafka/clients."""
 
 import http.client
 import json
 import random
 import socket
+import ssl
 import subprocess
 import time
 import urllib.error
 import urllib.request
 from typing import Any
 
-from processes import HTTP, TIMEOUT_S, Process, Sandbox
+from processes import TIMEOUT_S, Process, Sandbox
 
 Json = dict[str, Any]
 
@@ -33,14 +34,14 @@ class Node:
         self.kafka_address = reserve_address()
         self.flags: list[str] = []
 
-    def launch(self, program: str) -> None:
+    def launch(self, program: str, *flags: str) -> None:
         listeners = ["--listen", self.address, "--kafka-listen", self.kafka_address]
         output = ["--output", "ndjson", "--log-level", "info,levada::access=off"]
-        self.process = self.sandbox.start(program, "serve", "--data-dir", self.number, *listeners, *output, *self.flags)
+        self.process = self.sandbox.start(program, "serve", "--data-dir", self.number, *listeners, *output, *self.flags, *flags)
 
-    def start(self, program: str) -> None:
+    def start(self, program: str, *flags: str) -> None:
         """Returns when the node is ready."""
-        self.launch(program)
+        self.launch(program, *flags)
         self.process.read()
 
     def stop(self) -> None:
@@ -48,34 +49,19 @@ class Node:
         self.process.finish()
 
 
-class Cluster:
-    """With a login, the operator has the token of the administrator `ada`."""
+class Client:
+    """Sends requests to a cluster."""
 
-    def __init__(self, sandbox: Sandbox, program: str) -> None:
-        self.sandbox = sandbox
-        self.nodes = [Node(sandbox, number) for number in (1, 2, 3)]
-        self.has_login = has_command(program, "token")
-        self.operator_token: str | None = None
-        first, *others = self.nodes
-        first.flags = ["--auth=on"] if self.has_login else []
-        first.start(program)
-        if self.has_login:
-            self.operator_token = (sandbox.folder / "1/operator-token").read_text().strip()
-            self.run(program, "grant ada admin")
-            self.operator_token = self.run(program, "token create ada").strip()
-        for node in others:
-            if self.has_login:
-                self.run(program, f"cluster invite invitation-{node.number}")
-                node.flags = ["--auth=on", f"--cluster-secret-file=invitation-{node.number}"]
-            node.flags.append(f"--join={first.address}")
-            node.start(program)
-        first.flags.append(f"--join={others[0].address}")
+    nodes: list[Node]
+    operator_token: str | None = None
 
-    def run(self, program: str, line: str, node: Node | None = None) -> str:
-        """Runs a command as the operator, by default at the first node."""
-        login = [f"LEVADA_TOKEN={self.operator_token}"] if self.operator_token else []
-        url = f"http://{(node or self.nodes[0]).address}"
-        return "\n".join(self.sandbox.run("env", *login, program, *line.split(), "--url", url))
+    def __init__(self, ca_file: str | None = None) -> None:
+        """With `ca_file`, it uses TLS."""
+        self.ca_file = ca_file
+        self.scheme = "https" if ca_file else "http"
+        https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca_file))
+        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+        self.retried_codes: set[str] = set()
 
     def request(self, token: str | None, path: str, body: Json | None = None, key: str | None = None) -> bytes:
         """Tries random nodes until one gives a final response, as a client behind a load balancer does. `key` makes a retry safe."""
@@ -87,14 +73,15 @@ class Cluster:
         data = None if body is None else json.dumps(body).encode()
         deadline = time.monotonic() + TIMEOUT_S
         while True:
-            request = urllib.request.Request(f"http://{random.choice(self.nodes).address}/v1/{path}", data, headers)
+            request = urllib.request.Request(f"{self.scheme}://{random.choice(self.nodes).address}/v1/{path}", data, headers)
             try:
-                with HTTP.open(request, timeout=TIMEOUT_S) as response:
+                with self.opener.open(request, timeout=TIMEOUT_S) as response:
                     return bytes(response.read())
             except urllib.error.HTTPError as error:
                 problem = json.load(error)
                 if not problem["retryable"]:
                     raise Problem(problem) from None
+                self.retried_codes.add(problem["code"])
                 failure = str(problem)
             except (OSError, http.client.HTTPException) as error:
                 failure = str(error)
@@ -112,6 +99,37 @@ class Cluster:
                 return values
             values += [record["value"] for record in page["records"]]
             cursor = page["cursor"]
+
+
+class Cluster(Client):
+    """With a login, the operator has the token of the administrator `ada`."""
+
+    def __init__(self, sandbox: Sandbox, program: str, size: int) -> None:
+        super().__init__()
+        self.sandbox = sandbox
+        self.nodes = [Node(sandbox, number) for number in range(1, size + 1)]
+        self.has_login = has_command(program, "token")
+        first, *others = self.nodes
+        first.flags = ["--auth=on"] if self.has_login else []
+        first.start(program)
+        if self.has_login:
+            self.operator_token = (sandbox.folder / "1/operator-token").read_text().strip()
+            self.run(program, "grant ada admin")
+            self.operator_token = self.run(program, "token create ada").strip()
+        for node in others:
+            if self.has_login:
+                self.run(program, f"cluster invite invitation-{node.number}")
+                node.flags = ["--auth=on", f"--cluster-secret-file=invitation-{node.number}"]
+            node.flags.append(f"--join={first.address}")
+            node.start(program)
+        if others:
+            first.flags.append(f"--join={others[0].address}")
+
+    def run(self, program: str, line: str, node: Node | None = None) -> str:
+        """Runs a command as the operator, by default at the first node."""
+        login = [f"LEVADA_TOKEN={self.operator_token}"] if self.operator_token else []
+        url = f"http://{(node or self.nodes[0]).address}"
+        return "\n".join(self.sandbox.run("env", *login, program, *line.split(), "--url", url))
 
 
 def has_command(program: str, name: str) -> bool:

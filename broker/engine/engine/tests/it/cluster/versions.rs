@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use levada_engine::{QueueError, TransactionError};
+use levada_engine::{AdminError, QueueError, TransactionError};
 use levada_harness::queues::{Job, Worker, receiving};
 use levada_harness::{Cluster, create, eventually, me, name, p, pass, simulate};
-use levada_model::{FEATURE_LEVEL, Feature, LockId, Offset, QueueEpoch, QueueReceipt};
+use levada_model::{FEATURE_LEVEL, Feature, LockId, NodeId, Offset, QueueEpoch, QueueReceipt};
 
 use super::retries::{fail_first_attempt, request, retry};
 use crate::queues::sessions::share_join;
@@ -48,6 +48,53 @@ fn a_cluster_uses_a_new_command_only_when_its_last_node_knows_it_even_if_that_is
         assert!(repeated.duplicate);
         assert!(cluster.replicas(2, "t", 0).row.epoch_start.is_some());
     });
+}
+
+#[test]
+fn a_held_upgrade_keeps_the_level_until_it_is_finalized_with_all_nodes() {
+    const OLD: u32 = FEATURE_LEVEL - 1;
+    for nodes in [1, 3] {
+        simulate(1, async move {
+            let level = Arc::new(AtomicU32::new(OLD));
+            let shared = level.clone();
+            let cluster = Cluster::start_with(nodes, move |_, options| {
+                options.cluster.feature_level = shared.load(Ordering::Relaxed);
+                options.cluster.hold_upgrade = true;
+            })
+            .await;
+            for program in [FEATURE_LEVEL, OLD, FEATURE_LEVEL] {
+                level.store(program, Ordering::Relaxed);
+                for node in 1..=nodes {
+                    upgrade(&cluster, node).await;
+                    cluster.in_sync().await;
+                    if node < nodes {
+                        let mixed = cluster.node(1).finalize_upgrade(&me()).await;
+                        assert!(matches!(mixed, Err(AdminError::NotUpgraded { .. })), "{mixed:?}");
+                    }
+                    assert_eq!(cluster.node(1).describe_cluster().feature_level(), OLD);
+                }
+            }
+
+            let added = cluster.add_node().await;
+            cluster.in_sync().await;
+            assert_eq!(cluster.node(1).program_levels().await[&NodeId(added)], FEATURE_LEVEL);
+            cluster.stop(added).await;
+            let down = cluster.node(1).finalize_upgrade(&me()).await;
+            assert!(matches!(down, Err(AdminError::NotUpgraded { node, .. }) if node == NodeId(added)), "{down:?}");
+            cluster.restart(added).await;
+            for _ in 0..2 {
+                cluster.node(added).finalize_upgrade(&me()).await.expect("all nodes are upgraded");
+            }
+
+            cluster.power_cut(1);
+            cluster.restart(1).await;
+            cluster.in_sync().await;
+            assert_eq!(cluster.node(1).describe_cluster().feature_level(), FEATURE_LEVEL);
+            level.store(OLD, Ordering::Relaxed);
+            cluster.stop(added).await;
+            assert!(cluster.try_restart(added).await.expect_err("too old").contains("upgrade the node"));
+        });
+    }
 }
 
 #[test]
