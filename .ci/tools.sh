@@ -19,13 +19,13 @@ find_conda() {
 }
 
 # install_release NAME VERSION COMMAND...: installs a program as target/NAME-VERSION/bin/NAME, unless it is there. It comes from
-# conda-forge if a client is there. Otherwise the command builds it.
+# conda-forge if a client is there. Otherwise the command builds it. If the package has another name, write NAME:PACKAGE.
 install_release() {
-  local prefix=$PWD/target/$1-$2 conda
-  if [ -x "$prefix/bin/$1" ]; then
+  local prefix=$PWD/target/${1%:*}-$2 conda
+  if [ -x "$prefix/bin/${1%:*}" ]; then
     return
   elif conda=$(find_conda); then
-    "$conda" create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$1=$2"
+    "$conda" create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "${1#*:}=$2"
   else
     "${@:3}"
   fi
