@@ -206,7 +206,17 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/registry",
         parent: &["registry"],
-        modules: &["batch_permits", "log_lines", "control", "holds", "recent_findings", "processors", "runner_notices"],
+        modules: &[
+            "batch_permits",
+            "commit_clock",
+            "deferred_positions",
+            "log_lines",
+            "control",
+            "holds",
+            "recent_findings",
+            "processors",
+            "runner_notices",
+        ],
     },
     Order {
         folder: "broker/services/processors/src/status",

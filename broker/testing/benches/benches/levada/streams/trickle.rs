@@ -47,7 +47,8 @@ async fn produce(client: &Client, count: u64) {
     seconds.tick().await;
     for number in 0..count {
         let value = json!({ "u": format!("u{}", number % KEYS), "n": -1, "text": "x".repeat(140) });
-        client.produce("t", &[NewRecord::text(value.to_string())], AcksWord::All).await.expect("it is stored");
+        let record = NewRecord::text(value.to_string()).with_key(format!("k{}", number % KEYS));
+        client.produce("t", &[record], AcksWord::All).await.expect("it is stored");
         seconds.tick().await;
     }
 }
