@@ -155,7 +155,10 @@ impl ChangeLog {
     pub(crate) fn needs_sweep(&self, store: &Store) -> bool {
         let live_bytes =
             store.part_count() * CHANGE_BYTES + store.entry_count() * ENTRY_CHANGE_BYTES + store.content_bytes();
-        self.sweep.is_some() || self.extent.bytes > 2 * live_bytes + self.slack_bytes
+        /// A start reads the whole log, so a small state gets less slack. Fewer bytes are not worth the syncs of a deletion.
+        const SLACK_BYTES_MIN: usize = 256 << 10;
+        let slack_bytes = self.slack_bytes.min(live_bytes + SLACK_BYTES_MIN);
+        self.sweep.is_some() || self.extent.bytes > 2 * live_bytes + slack_bytes
     }
 
     /// Encodes the next commit.

@@ -417,7 +417,7 @@ pub const WINDOW_PLAN_BYTES_MAX: usize = 4 << 20;
 pub const GROUP_KEY_BYTES_MAX: usize = 64 << 10;
 /// Largest record of a processor's change log.
 pub const STATE_BLOCK_BYTES_MAX: usize = 512 << 10;
-/// A task cleans its change log when the log exceeds twice its state by this size.
+/// A task cleans its change log when the log exceeds twice its state by this size, or three times its state by 256 KiB.
 pub const STATE_LOG_SLACK_BYTES: usize = 8 << 20;
 /// How long the first assignment of an empty group waits for more members (`group.initial.rebalance.delay.ms`).
 pub const INITIAL_REBALANCE_DELAY_MS: u64 = 500;

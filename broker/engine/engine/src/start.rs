@@ -44,14 +44,20 @@ pub(crate) fn prepare(storage: &dyn Storage, data_dir: &Path, directory: &LogDir
     }
     let logs_dir = directory.logs_dir();
     create_dir(storage, &logs_dir)?;
+    let clean = take_clean_marker(storage, data_dir)?;
+    let topic_dirs = list(storage, &logs_dir)?;
+    Ok(Start { clean, may_be_new: topic_dirs.is_empty(), topic_dirs })
+}
+
+/// Durably removes the clean-shutdown marker. Returns whether it was there.
+pub(crate) fn take_clean_marker(storage: &dyn Storage, data_dir: &Path) -> Result<bool, StorageError> {
     let clean = list(storage, data_dir)?.iter().any(|name| name == CLEAN_MARKER);
     if clean {
         let marker = data_dir.join(CLEAN_MARKER);
         storage.remove_file(&marker).map_err(StorageError::at("remove", &marker))?;
         sync_dir(storage, data_dir)?;
     }
-    let topic_dirs = list(storage, &logs_dir)?;
-    Ok(Start { clean, may_be_new: topic_dirs.is_empty(), topic_dirs })
+    Ok(clean)
 }
 
 /// Leaves the marker that spares the next start the scan.

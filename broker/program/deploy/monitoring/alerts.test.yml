@@ -337,6 +337,29 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_unclean_elections_total{job="levada", instance="a"}', values: 2x100}
+      - {series: 'process_start_time_seconds{job="levada", instance="a"}', values: 0x100}
+      - {series: 'levada_unclean_elections_total{job="levada", instance="b"}', values: 0x79 1x20}
+      - {series: 'process_start_time_seconds{job="levada", instance="b"}', values: 0x100}
+    alert_rule_test:
+      - alertname: LevadaUncleanElection
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: levada, instance: a}
+            exp_annotations:
+              summary: 'Partitions that a leads may have lost acknowledged records.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#an-election-was-unclean
+      - {alertname: LevadaUncleanElection, eval_time: 70m, exp_alerts: []}
+      - alertname: LevadaUncleanElection
+        eval_time: 81m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: levada, instance: b}
+            exp_annotations:
+              summary: 'Partitions that b leads may have lost acknowledged records.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#an-election-was-unclean
+
+  - interval: 1m
+    input_series:
       - {series: 'levada_damaged_ranges{job="levada", instance="a"}', values: 0x9 1x60}
       - {series: 'levada_damaged_ranges{job="levada", instance="b"}', values: 0x70}
     alert_rule_test:

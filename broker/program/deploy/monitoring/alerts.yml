@@ -180,6 +180,16 @@ groups:
           summary: 'A sync of {{ $labels.instance }} has not returned for more than 5 seconds.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
+      # After a power cut, the election comes before the node's first scrape, so the counter does not rise.
+      - alert: LevadaUncleanElection
+        expr: >-
+          increase(levada_unclean_elections_total[1h]) > 0
+          or (levada_unclean_elections_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
+        labels: {severity: critical}
+        annotations:
+          summary: 'Partitions that {{ $labels.instance }} leads may have lost acknowledged records.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#an-election-was-unclean
+
       - alert: LevadaRecordsDamaged
         expr: levada_damaged_ranges > 0
         labels: {severity: critical}

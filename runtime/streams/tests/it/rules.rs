@@ -236,6 +236,16 @@ fn sweeps_keep_the_log_near_the_size_of_the_state() {
 }
 
 #[test]
+fn a_small_state_has_a_small_log_with_the_default_slack() {
+    let mut task = Task::new(TUMBLING, Emit::Changes);
+    for _ in 0..100 {
+        task.rows("a@1");
+        task.commit(&[0; 10_000]);
+        assert!(task.log.iter().map(Bytes::len).sum::<usize>() < 300_000);
+    }
+}
+
+#[test]
 fn a_missing_or_cut_block_fails_the_restore() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
     for note_bytes in [0, 2 * STATE_BLOCK_BYTES_MAX, 0, STATE_BLOCK_BYTES_MAX] {

@@ -1,6 +1,7 @@
 //! The coordinator of transactions from outside.
 
 mod cases;
+mod elections;
 mod execute;
 mod explore;
 mod kafka;

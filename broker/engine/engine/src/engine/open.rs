@@ -113,7 +113,10 @@ impl Engine {
     /// # Errors
     /// When the directory has no metadata of a cluster, or they cannot be written.
     pub fn recover(storage: &dyn Storage, data_dir: &Path) -> Result<RecoveredCluster, OpenError> {
-        Ok(load_stopped(storage, data_dir)?.recover(data_dir)?)
+        let recovered = load_stopped(storage, data_dir)?.recover(data_dir)?;
+        // A clean start would take these unclean elections for old ones, and not report them.
+        start::take_clean_marker(storage, data_dir)?;
+        Ok(recovered)
     }
 
     /// What [`recover`](Self::recover) would lose. The node stays a member of its cluster. Blocks.

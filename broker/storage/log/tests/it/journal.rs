@@ -326,3 +326,47 @@ fn a_replay_creates_no_log_and_changes_none_of_another_partition() {
     disk.remove_dir_all(&dir(2)).expect("removed");
     assert_eq!(Node::open(disk, 1 << 20).expect("it opens").ends(), [2, 2, 0]);
 }
+
+#[test]
+fn an_erased_journal_has_no_record_of_any_generation_and_loses_none() {
+    fn has_secret(disk: &SimStorage) -> bool {
+        disk.crash(&CrashPlan::all_lost()).contents(FILE).windows(6).any(|bytes| bytes == b"secret")
+    }
+    for restarts in [false, true] {
+        let mut node = Node::with_entries();
+        node.append_to_all("secret").expect("stored");
+        node.journal.empty().expect("emptied");
+        if restarts {
+            node = node.after_power_cut();
+        }
+        node.append_to_all("c").expect("stored");
+        assert!(has_secret(&node.disk));
+        node.journal.erase().expect("erased");
+        assert!(!has_secret(&node.disk));
+
+        let syncs = node.disk.file_syncs();
+        node.journal.erase().expect("nothing to do");
+        assert_eq!(node.disk.file_syncs(), syncs);
+        node.append_to_all("d").expect("stored");
+        assert_eq!(node.after_power_cut().ends(), [5; LOGS]);
+    }
+}
+
+#[test]
+fn a_quiet_log_opens_without_a_sync_after_a_kill() {
+    for is_page_cache in [false, true] {
+        let disk = disk();
+        let (mut log, _) = open_log(&disk, 0).expect("it is new");
+        log.allow_unsynced_rolls(is_page_cache);
+        let batch = crate::partition::append(&mut log, batch_at(0, &["a"]), 0);
+        log.prepare_ahead();
+        log.settle().expect("settled");
+
+        let disk = disk.restart();
+        let syncs = disk.file_syncs() + disk.dir_syncs();
+        let (log, _) = open_log(&disk, 0).expect("it opens");
+        assert_eq!(disk.file_syncs() + disk.dir_syncs(), syncs);
+        log.close().expect("closed");
+        assert_eq!(disk.contents("/0/00000000000000000000.log"), batch.bytes()[..], "a close still cuts the zeros");
+    }
+}

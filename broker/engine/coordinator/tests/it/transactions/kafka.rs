@@ -8,13 +8,13 @@ use levada_coordinator::{
 use super::kit::{TIMEOUT_MS, World, partition, transactional_id};
 
 impl World {
-    fn init_kafka(&mut self, old: Option<Producer>) -> Result<Progress<Producer>, InitError> {
+    pub(super) fn init_kafka(&mut self, old: Option<Producer>) -> Result<Progress<Producer>, InitError> {
         let spare = self.spare();
         let step = self.coordinator.init_kafka(self.now(), &transactional_id("t"), TIMEOUT_MS, old, spare);
         self.take(step)
     }
 
-    fn resolve(
+    pub(super) fn resolve(
         &mut self,
         is_older: bool,
         pair: Producer,
@@ -26,14 +26,14 @@ impl World {
         self.take(step)
     }
 
-    fn open_kafka(&mut self, is_older: bool, pair: Producer) -> TransactionHandle {
+    pub(super) fn open_kafka(&mut self, is_older: bool, pair: Producer) -> TransactionHandle {
         let transaction = done(self.resolve(is_older, pair, TransactionUse::Extend));
         self.add(transaction, &[0]).expect("it is open");
         transaction
     }
 }
 
-fn done<T: std::fmt::Debug, E: std::fmt::Debug>(result: Result<Progress<T>, E>) -> T {
+pub(super) fn done<T: std::fmt::Debug, E: std::fmt::Debug>(result: Result<Progress<T>, E>) -> T {
     match result {
         Ok(Progress::Done(value)) => value,
         other => panic!("{other:?}"),

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use levada_engine::{
-    Engine, ExecuteRecord, ExecuteRequest, Idempotence, KafkaTransaction, ProduceRequest, TransactionError,
+    Election, Engine, ExecuteRecord, ExecuteRequest, Idempotence, KafkaTransaction, ProduceRequest, TransactionError,
     TransactionHandle, TransactionOutcome,
 };
 use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, p, pass, produce, request, simulate, to};
 use levada_model::{Operation, Sequence};
 use tokio::time::{Instant, timeout};
 
+use super::availability::create_on;
 use super::groups::group_at;
 use crate::groups::filled;
 use crate::transactions::coordinator::{
@@ -329,5 +330,71 @@ fn producer_ids_of_all_nodes_differ_and_work_at_every_node_at_once() {
             let produced = cluster.node(node % 3 + 1).produce(&me(), &name("out"), request).await.expect("it is known");
             assert!(!produced.duplicate && produced.records[0].is_ok());
         }
+    });
+}
+
+fn unclean_elections(cluster: &Cluster) -> u64 {
+    cluster.running().into_iter().map(|node| cluster.node(node).replication_stats().unclean_elections).sum()
+}
+
+async fn assert_aborts_by_itself(engine: &Engine, transaction: TransactionHandle) {
+    eventually("it is aborted", async || open_ids(engine).await.is_empty()).await;
+    let ended = end(engine, transaction, TransactionOutcome::Commit).await;
+    assert!(matches!(ended, Err(TransactionError::Ended { outcome: TransactionOutcome::Abort })), "{ended:?}");
+    assert!(read(engine, "out").await.is_empty());
+}
+
+/// A transaction with a record in `t` and in `out`, which no time-out ends.
+async fn open_in_both(engine: &Engine, of: &str) -> TransactionHandle {
+    let producer = engine.init_transactional_producer(&me(), &id(of), 900_000).await.expect("it starts");
+    let transaction = begin(engine, producer).await;
+    send(engine, transaction, "t", &["a"]).await;
+    send(engine, transaction, "out", &["a"]).await;
+    transaction
+}
+
+#[test]
+fn an_unclean_election_after_a_power_cut_aborts_and_is_counted_once() {
+    for nodes in [1, 3] {
+        simulate(1, async {
+            let cluster: Cluster = Cluster::start(nodes).await;
+            create(&cluster.node(1), "t", 1, &[("durability", "page-cache".into())]).await;
+            create(&cluster.node(1), "out", 1, &[]).await;
+            let transaction = open_in_both(&cluster.node(1), "p").await;
+            (1..=nodes).for_each(|node| cluster.power_cut(node));
+            for started in Vec::from_iter((1..=nodes).map(|node| cluster.launch(node))) {
+                started.await.expect("no panic").expect("it starts");
+            }
+            cluster.in_sync().await;
+            assert_aborts_by_itself(&cluster.node(1), transaction).await;
+            assert_eq!(unclean_elections(&cluster), 1);
+
+            let transaction = open_in_both(&cluster.node(1), "p").await;
+            for node in 1..=nodes {
+                cluster.stop(node).await;
+                cluster.restart(node).await;
+                cluster.in_sync().await;
+            }
+            commit(&cluster.node(1), transaction).await;
+            // The first record was synced, so it and its marker have kept their offsets.
+            assert_eq!(levada_harness::all(&cluster.node(1), "t", 0, 0).await, [(2, "a".to_owned())]);
+            assert_eq!(unclean_elections(&cluster), 0);
+        });
+    }
+}
+
+#[test]
+fn an_unclean_election_by_an_operator_aborts_at_a_running_coordinator() {
+    simulate(1, async {
+        let cluster = cluster().await;
+        create_on(&cluster, &[&[3]], &[("replication.factor", 1.into())]).await;
+        let engine = cluster.node(1);
+        let transaction = open_in_both(&engine, &id_not_at(&cluster, 3).await.0).await;
+        cluster.kill(3);
+        eventually("it has no leader", async || cluster.replicas(1, "t", 0).leader.is_none()).await;
+        engine.reassign_partition(&me(), &name("t"), p(0), Some(&[cluster.id(1)])).await.expect("it exists");
+        engine.elect_leaders(&me(), Election::Unclean, None).await.expect("an election");
+        assert_aborts_by_itself(&engine, transaction).await;
+        assert_eq!(unclean_elections(&cluster), 1);
     });
 }

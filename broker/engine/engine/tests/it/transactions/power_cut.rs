@@ -105,10 +105,7 @@ async fn transactions_are_atomic_after_a_power_cut() {
                     assert_eq!(found.get(name), Some(&PARTITIONS), "{name} was committed; {at}");
                 }
                 assert!(known.aborted.iter().all(|name| !found.contains_key(name)), "{:?}; {at}", known.aborted);
-                // Records of open transactions have the durability of their topic, which here is none.
-                if durability == "fsync" {
-                    assert!(found.values().all(|count| *count == PARTITIONS), "in part: {at}");
-                }
+                assert!(found.values().all(|count| *count == PARTITIONS), "in part: {at}");
             }
         }
     }

@@ -241,3 +241,25 @@ fn a_temporal_join_gives_the_row_of_the_records_time_and_warns_of_another_time()
         assert!(warnings_of(&lines).concat().contains("not that of FOR SYSTEM_TIME AS OF v.other"), "{lines:?}");
     });
 }
+
+#[test]
+fn a_table_with_windows_warns_unless_it_has_a_retention() {
+    on_one_node(async |node| {
+        load(&node).await;
+        let count = "SELECT k, COUNT(*) AS c FROM s WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY k";
+        let of_function =
+            "SELECT window_start, COUNT(*) AS c FROM TUMBLE(s, at, INTERVAL '1' MINUTE) GROUP BY window_start";
+        for (statement, warns) in [
+            (format!("CREATE TABLE a AS {count}"), true),
+            (format!("CREATE TABLE b AS {of_function}"), true),
+            ("CREATE TABLE c AS SELECT * FROM a WHERE c > 1".to_owned(), true),
+            (format!("CREATE TABLE d AS {}", count.replace("MINUTE", "MINUTE, RETENTION 9 DAYS")), false),
+            (format!("DROP TABLE d; CREATE TABLE e WITH (KAFKA_TOPIC='d') AS {count}"), false),
+            (format!("CREATE STREAM f AS {count} EMIT FINAL"), false),
+            ("CREATE TABLE g AS SELECT k, COUNT(*) AS c FROM s GROUP BY k".to_owned(), false),
+        ] {
+            let warnings = warnings_of(&node.sql(&statement).await).concat();
+            assert_eq!(warnings.contains("has no RETENTION"), warns, "{statement}: {warnings}");
+        }
+    });
+}

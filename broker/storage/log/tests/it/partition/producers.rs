@@ -169,3 +169,18 @@ fn all_logs_share_one_memory_limit_and_idle_ones_free_memory() {
     drop((quiet, busy));
     assert_eq!(memory.used_bytes(), 0);
 }
+
+#[test]
+fn a_snapshot_of_many_keys_waits_for_about_as_many_new_bytes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut log, _) = open(dir.path(), options());
+    for key in 0..1_000 {
+        stage(&mut log, batch_of(derived_producer_id(key).0, 0, 0, &["x"]), 0);
+    }
+    log.settle().expect("settled");
+    for (value_bytes, is_due) in [(1, false), (40_000, true)] {
+        append(&mut log, batch_at(0, &[&"x".repeat(value_bytes)]), 0);
+        log.begin_maintenance(Timestamp(50_000).into()).expect("it begins");
+        assert_eq!(log.is_settling(), is_due, "{value_bytes}");
+    }
+}

@@ -197,3 +197,31 @@ async fn at_end(engine: &Engine) -> bool {
     let fetched = fetch(engine, "t", 0, StartPosition::Latest).await.expect("a read");
     fetched.last_stable_offset == fetched.high_watermark
 }
+
+#[tokio::test]
+async fn an_aged_node_reads_neither_replaced_commits_nor_their_markers() {
+    const COMMITS: u64 = 700;
+    let (bench, _) = Bench::sim();
+    let engine = bench.open();
+    crate::groups::filled(&engine, "t", 1, 9).await;
+    // With a long name, few commits fill the logs.
+    let long = "g".repeat(240);
+    let mut producer = start(&engine, &long).await;
+    for number in 1..=COMMITS {
+        let transaction = begin(&engine, producer).await;
+        engine.add_transaction_offsets(&me(), transaction, offsets_of(&long, "t", number % 9)).await.expect("added");
+        producer = commit(&engine, transaction).await;
+    }
+    for _ in 0..2 {
+        engine.run_compaction();
+        bench.clock.advance(61_000);
+    }
+    engine.close().await.expect("closed");
+    drop(engine);
+
+    let engine = bench.open();
+    assert_eq!(committed(&engine, &long).await, Some(COMMITS % 9));
+    begin(&engine, producer).await;
+    let read_bytes = engine.stats().read_bytes;
+    assert!((1..4_000).contains(&read_bytes), "{read_bytes}");
+}
