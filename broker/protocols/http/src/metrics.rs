@@ -64,6 +64,10 @@ pub(crate) struct Metrics {
     modules: ModuleMetrics,
 }
 
+/// The series of a connection's last response. Its next response mostly has the same labels, and then needs no search.
+#[derive(Default)]
+pub(crate) struct RecentSeries(Mutex<Option<(RequestLabels, Counter, Histogram)>>);
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RequestLabels {
     method: MethodLabel,
@@ -241,12 +245,25 @@ impl Metrics {
     }
 
     /// Counts a response.
-    pub(crate) fn responded(&self, method: &Method, route: Option<MatchedPath>, status: StatusCode, took: Duration) {
-        let method = MethodLabel::from(method);
-        let route = Route(route);
-        let labels = RouteLabels { method, route: route.clone() };
-        self.durations.get_or_create(&labels).observe(took.as_secs_f64());
-        self.requests.get_or_create(&RequestLabels { method, route, status: status.as_u16() }).inc();
+    pub(crate) fn responded(
+        &self,
+        recent: &RecentSeries,
+        method: &Method,
+        route: Option<MatchedPath>,
+        status: StatusCode,
+        took: Duration,
+    ) {
+        let labels = RequestLabels { method: method.into(), route: Route(route), status: status.as_u16() };
+        let mut recent = recent.0.lock();
+        recent.take_if(|(known, ..)| *known != labels);
+        let (_, requests, durations) = recent.get_or_insert_with(|| {
+            let of_route = RouteLabels { method: labels.method, route: labels.route.clone() };
+            let durations = self.durations.get_or_create(&of_route).clone();
+            let requests = self.requests.get_or_create(&labels).clone();
+            (labels, requests, durations)
+        });
+        durations.observe(took.as_secs_f64());
+        requests.inc();
     }
 
     /// Counts a credential that is rejected.

@@ -206,7 +206,9 @@ impl Partition {
             return None;
         }
         let now = self.directory.time_range();
-        let mut staged = Staged::default();
+        // The tail cache would have to shrink a longer list.
+        let batches = Vec::with_capacity(group.iter().map(|pending| pending.append.batches.len()).sum());
+        let mut staged = Staged { batches, ..Staged::default() };
         let mut results = Vec::with_capacity(group.len());
         for pending in group {
             let NewAppend { acks, leader_epoch, .. } = pending.append;

@@ -15,9 +15,10 @@ use levada_model::limits::TICKET_BYTES_MAX;
 use levada_model::{Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
-use super::head_rules::{Exemptions, HeadRules};
+use super::head_rules::{Destination, Exemptions, HeadRules};
 use super::streams::{OpenStream, Streams};
 use crate::login::{Cookie, Sent, Site, Visitor};
+use crate::metrics::RecentSeries;
 use crate::openapi::is_open_operation;
 use crate::options::{OptionError, ServerOptions};
 use crate::problems::access::{login_failed, no_connection, quota_exceeded};
@@ -46,8 +47,7 @@ pub(crate) struct Gate {
 /// The other end of a connection. Keep it until the socket is closed: it counts against the quota of connections.
 pub(crate) struct Client {
     address: IpAddr,
-    /// The address of this machine to which it has connected.
-    local_address: IpAddr,
+    destination: Destination,
     pub(super) is_tls: bool,
     /// The identity in its certificate, if it has sent one.
     certificate: Option<Result<ExternalIdentity, LoginError>>,
@@ -56,6 +56,7 @@ pub(crate) struct Client {
     counted: Mutex<Option<(Permit, Option<CountedConnection>)>>,
     /// Set when the connection becomes a WebSocket.
     pub(super) socket: Mutex<Option<OpenStream>>,
+    pub(super) series: RecentSeries,
 }
 
 impl Client {
@@ -67,12 +68,13 @@ impl Client {
     ) -> Self {
         Self {
             address: address.to_canonical(),
-            local_address: local_address.to_canonical(),
+            destination: Destination::new(local_address),
             is_tls,
             certificate,
             login: Mutex::default(),
             counted: Mutex::default(),
             socket: Mutex::default(),
+            series: RecentSeries::default(),
         }
     }
 
@@ -80,7 +82,7 @@ impl Client {
     fn may_speak(&self, path: &str) -> bool {
         self.is_tls
             || self.address.is_loopback()
-            || self.address == self.local_address
+            || self.address == self.destination.address
             || matches!(path, "/healthz" | "/readyz")
     }
 
@@ -127,10 +129,10 @@ impl Gate {
         })
     }
 
-    /// Whether a page of any origin may read the response: the request has a ticket, or is the preflight of one that may have one.
+    /// Whether a page of any origin may read the response: its request has a ticket, or is the preflight of one that may have one.
     /// A browser never adds a ticket by itself, so a page that has one has got it from its own server.
     pub(super) fn is_for_any_page(&self, parts: &Parts) -> bool {
-        if !parts.headers.contains_key(header::ORIGIN) || self.is_open(parts) {
+        if self.is_open(parts) {
             return false;
         }
         let asked = parts.headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS).and_then(|list| list.to_str().ok());
@@ -155,7 +157,7 @@ impl Gate {
         let has_ticket = sent.as_ref().is_some_and(Sent::is_ticket);
         self.head_rules.check(
             parts,
-            client.local_address,
+            &client.destination,
             Exemptions { any_host: needs_login, any_origin: has_ticket },
         )?;
         if !needs_login {

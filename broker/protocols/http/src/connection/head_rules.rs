@@ -1,7 +1,9 @@
 //! Checks the head of every request before its route: its size, its `Transfer-Encoding`, the `Host` that it names, and the web
 //! page that it comes from. Any web page can reach loopback, by its name or (DNS rebinding) by its own.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 use http::request::Parts;
 use http::uri::Authority;
@@ -38,6 +40,26 @@ pub(super) struct Exemptions {
     pub(super) any_origin: bool,
 }
 
+/// Where a connection has arrived.
+pub(super) struct Destination {
+    /// The canonical address of this machine.
+    pub(super) address: IpAddr,
+    /// The `Host` of the first request. Later requests mostly repeat it, and it is not parsed again.
+    first_host: OnceLock<NamedHost>,
+}
+
+#[derive(Clone)]
+struct NamedHost {
+    authority: Authority,
+    is_allowed: bool,
+}
+
+impl Destination {
+    pub(super) fn new(address: IpAddr) -> Self {
+        Self { address: address.to_canonical(), first_host: OnceLock::new() }
+    }
+}
+
 impl HeadRules {
     /// # Errors
     /// When a host or origin of the options is invalid.
@@ -65,24 +87,22 @@ impl HeadRules {
         matches!((origins.next(), origins.next()), (Some(origin), None) if self.origins.contains(origin))
     }
 
-    /// Checks a head that came to the canonical address `local` of this machine.
-    ///
     /// # Errors
     /// Why the request is rejected.
-    pub(super) fn check(&self, parts: &Parts, local: IpAddr, exemptions: Exemptions) -> Result<(), Problem> {
+    pub(super) fn check(&self, parts: &Parts, local: &Destination, exemptions: Exemptions) -> Result<(), Problem> {
         self.check_size(parts)?;
         check_transfer_encoding(&parts.headers)?;
-        let host = host(parts)?;
-        let mut named = [host.as_ref(), parts.uri.authority()].into_iter().flatten();
+        let host = self.named_host(parts, local)?;
+        let refused = host.as_deref().filter(|host| !host.is_allowed).map(|host| &host.authority);
         if !(exemptions.any_host && self.hosts.is_empty())
-            && let Some(other) = named.find(|name| !self.allows_host(name, local))
+            && let Some(other) = refused.or(parts.uri.authority().filter(|name| !self.allows_host(name, local.address)))
             && !HEALTH_PATHS.contains(&parts.uri.path())
         {
             let detail = format!("the host {other} is not allowed; allow it with --allowed-hosts");
             return Err(Problem::new(ErrorCode::MisdirectedRequest, detail));
         }
         if exemptions.any_origin
-            || !self.is_cross_site(&parts.headers, host.as_ref())
+            || !self.is_cross_site(&parts.headers, host.as_deref().map(|host| &host.authority))
             || self.allows_origin(&parts.headers)
         {
             return Ok(());
@@ -109,7 +129,7 @@ impl HeadRules {
     /// When it does not, or writes without saying where it comes from.
     pub(super) fn check_cookie_use(&self, parts: &Parts) -> Result<(), Problem> {
         let headers = &parts.headers;
-        let is_foreign = self.is_cross_site(headers, host(parts)?.as_ref())
+        let is_foreign = self.is_cross_site(headers, host(parts)?.map(parse_authority).transpose()?.as_ref())
             || headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "same-site");
         if is_foreign || !(only_reads(parts) || headers.contains_key(header::ORIGIN)) {
             let detail = "the cookie of a session works only with the Origin of this broker's own pages; send a token, or behind a \
@@ -126,6 +146,17 @@ impl HeadRules {
             headers.get_all(header::ORIGIN).iter().filter(|origin| self.public_origin.as_ref() != Some(*origin));
         others.any(|origin| host.is_none_or(|host| !is_same_origin(origin, host)))
             || headers.get(SEC_FETCH_SITE).is_some_and(|site| site == "cross-site")
+    }
+
+    fn named_host<'a>(&self, parts: &Parts, local: &'a Destination) -> Result<Option<Cow<'a, NamedHost>>, Problem> {
+        let Some(sent) = host(parts)? else { return Ok(None) };
+        if let Some(first) = local.first_host.get().filter(|first| sent == first.authority.as_str()) {
+            return Ok(Some(Cow::Borrowed(first)));
+        }
+        let authority = parse_authority(sent)?;
+        let host = NamedHost { is_allowed: self.allows_host(&authority, local.address), authority };
+        local.first_host.get_or_init(|| host.clone());
+        Ok(Some(Cow::Owned(host)))
     }
 
     fn check_size(&self, parts: &Parts) -> Result<(), Problem> {
@@ -200,18 +231,21 @@ fn check_transfer_encoding(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// The one `Host` of a request (RFC 9112 §3.2). HTTP/1.0 needs none, and no browser sends such a request.
-fn host(parts: &Parts) -> Result<Option<Authority>, Problem> {
+fn host(parts: &Parts) -> Result<Option<&HeaderValue>, Problem> {
     let mut all = parts.headers.get_all(header::HOST).iter();
     let detail = match (all.next(), all.next()) {
-        (Some(host), None) => match Authority::try_from(host.as_bytes()) {
-            Ok(authority) if !authority.as_str().contains('@') => return Ok(Some(authority)),
-            _ => "the Host header is not a host with an optional port",
-        },
+        (Some(host), None) => return Ok(Some(host)),
         (None, _) if parts.version == Version::HTTP_10 => return Ok(None),
         (None, _) => "the request has no Host header",
         (Some(_), Some(_)) => "the request has several Host headers",
     };
     Err(Problem::new(ErrorCode::InvalidRequest, detail))
+}
+
+fn parse_authority(host: &HeaderValue) -> Result<Authority, Problem> {
+    let authority = Authority::try_from(host.as_bytes()).ok().filter(|authority| !authority.as_str().contains('@'));
+    authority
+        .ok_or_else(|| Problem::new(ErrorCode::InvalidRequest, "the Host header is not a host with an optional port"))
 }
 
 /// Through a WebSocket a page could write and read, whatever the method that opens it.
@@ -266,7 +300,10 @@ mod tests {
             request = request.header(*name, *value);
         }
         let parts = request.body(()).expect("valid").into_parts().0;
-        rules.check(&parts, [192, 0, 2, 7].into(), Exemptions::default()).err().map(|problem| problem.code)
+        rules
+            .check(&parts, &Destination::new([192, 0, 2, 7].into()), Exemptions::default())
+            .err()
+            .map(|problem| problem.code)
     }
 
     #[test]
@@ -351,7 +388,8 @@ mod tests {
         ] {
             let request = Request::builder().method(Method::POST).uri("/v1/topics").header("host", "localhost");
             let parts = request.header("origin", origin).body(()).expect("valid").into_parts().0;
-            let problem = rules.check(&parts, [127, 0, 0, 1].into(), Exemptions::default()).expect_err(origin);
+            let problem =
+                rules.check(&parts, &Destination::new([127, 0, 0, 1].into()), Exemptions::default()).expect_err(origin);
             assert!(problem.detail.contains(words), "{problem:?}");
         }
     }
@@ -361,5 +399,17 @@ mod tests {
         let rules = rules(&["broker.example.org"], &[]);
         let headers = [("host", "broker.example.org:443"), ("origin", "https://broker.example.org")];
         assert_eq!(check(&rules, Method::POST, &headers), None);
+    }
+
+    #[test]
+    fn each_request_of_a_connection_is_judged_by_its_own_host() {
+        let rules = HeadRules::new(&ServerOptions::default()).expect("the defaults are valid");
+        for [first, second] in [["localhost", "other.example"], ["other.example", "localhost"]] {
+            let local = Destination::new([127, 0, 0, 1].into());
+            for host in [first, first, second, first] {
+                let (parts, ()) = http::Request::get("/").header("host", host).body(()).expect("valid").into_parts();
+                assert_eq!(rules.check(&parts, &local, Exemptions::default()).is_ok(), host == "localhost");
+            }
+        }
     }
 }

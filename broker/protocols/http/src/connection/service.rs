@@ -136,12 +136,13 @@ impl HttpService {
         let route = response.extensions_mut().remove::<MatchedPath>();
         let elapsed = started.elapsed();
         drop(running);
-        self.state.metrics().responded(&method, route, response.status(), elapsed);
+        self.state.metrics().responded(&client.series, &method, route, response.status(), elapsed);
         log(&method, &uri, response.status(), &id, elapsed);
         response
     }
 
     fn cors_for(&self, parts: &Parts) -> Option<&Cors<Inner>> {
+        parts.headers.get(header::ORIGIN)?;
         let gate = &self.routes.gate;
         let is_for_any_page = gate.is_for_any_page(parts);
         if is_for_any_page && matches!(Sent::find(&parts.headers, &parts.uri), Some(Sent::Ticket(_))) {
@@ -156,9 +157,9 @@ impl HttpService {
     fn finish(&self, response: &mut Response, path: &str, id: HeaderValue) {
         let headers = response.headers_mut();
         headers.insert(X_REQUEST_ID, id);
-        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
         if path.starts_with("/v1") || is_catalog_path(path) || is_confluent_path(path) {
-            headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            headers.insert(header::CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
         }
         if !self.routes.gate.head_rules.origins().is_empty() && !headers.contains_key(header::VARY) {
             headers.insert(header::VARY, HeaderValue::from_static("origin"));
@@ -226,12 +227,15 @@ impl GatedRouter {
 /// Replaces a bare error status of the libraries by a problem; keeps its headers, such as `Allow`.
 fn as_problem(response: Response, method: &Method, uri: &Uri) -> Response {
     let status = response.status();
+    if !status.is_client_error() && !status.is_server_error() {
+        return response;
+    }
     let path = uri.path();
     let is_problem = response
         .headers()
         .get(header::CONTENT_TYPE)
         .is_some_and(|media| media.as_bytes().starts_with(PROBLEM.as_bytes()));
-    if !(status.is_client_error() || status.is_server_error()) || is_problem {
+    if is_problem {
         return response;
     }
     let problem = match status {
@@ -337,17 +341,16 @@ fn new_request_id() -> HeaderValue {
 
 fn log(method: &Method, uri: &Uri, status: StatusCode, id: &HeaderValue, elapsed: Duration) {
     let status = status.as_u16();
-    let id = id.to_str().unwrap_or_default();
     let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     match status {
         500 => {
-            tracing::error!(target: "levada::access", %method, path = logged_path(uri), status, id, micros, "responded")
+            tracing::error!(target: "levada::access", %method, path = logged_path(uri), status, id = id.to_str().ok(), micros, "responded")
         }
         400.. => {
-            tracing::info!(target: "levada::access", %method, path = logged_path(uri), status, id, micros, "responded")
+            tracing::info!(target: "levada::access", %method, path = logged_path(uri), status, id = id.to_str().ok(), micros, "responded")
         }
         _ => {
-            tracing::debug!(target: "levada::access", %method, path = logged_path(uri), status, id, micros, "responded")
+            tracing::debug!(target: "levada::access", %method, path = logged_path(uri), status, id = id.to_str().ok(), micros, "responded")
         }
     }
 }

@@ -38,8 +38,8 @@ pub(crate) fn write_problem_event(out: &mut Vec<u8>, problem: &Problem) {
 
 /// Whether a browser requests an event stream.
 pub(crate) fn is_event_stream_request(request: &Request) -> bool {
-    request.headers().get(header::ACCEPT).is_some_and(|accept| accept == EVENT_STREAM)
-        && *request.method() == Method::GET
+    *request.method() == Method::GET
+        && request.headers().get(header::ACCEPT).is_some_and(|accept| accept == EVENT_STREAM)
         && request.uri().path().starts_with("/v1/")
 }
 

@@ -81,7 +81,7 @@ impl OnceHeaders {
     }
 }
 
-/// What the headers say about a produce of JSON.
+/// What the headers say about a produce whose body is no stream and no record batch.
 pub(super) fn of_headers(headers: &HeaderMap, acks: Acks) -> Result<(OnceHeaders, Option<Offset>, Trace), Problem> {
     // One pass over the names is faster than a search for each option, and most requests have no option.
     if !headers.keys().any(is_option) {

@@ -204,3 +204,17 @@ async fn an_event_stream_has_no_size_parameters() {
         assert_eq!(harness.send(request).await.expect(400).code(), "unknown-parameter");
     }
 }
+
+#[tokio::test]
+async fn streams_that_share_their_events_have_heartbeats_and_repeat_no_record_after_them() {
+    let harness = Harness::start(|options| options.server.sse_heartbeat = Duration::from_millis(30)).await;
+    harness.topic("t").await;
+    let mut feeds = [Feed::open(&harness, "", None).await, Feed::open(&harness, "", None).await];
+    for value in 0..6 {
+        store(&harness, "t", &[&value.to_string()]).await;
+        for feed in &mut feeds {
+            assert_eq!(feed.next().await.data["value"], value);
+            assert_eq!(feed.event().await.expect("an event").name, "heartbeat");
+        }
+    }
+}
