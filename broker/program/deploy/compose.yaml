@@ -5,8 +5,7 @@
 #     docker compose --project-name levada exec node-1 levada token create NAME
 #
 # Clients have to log in. They use no TLS, so the ports are published on loopback only. HTTP has the ports 8081 to 8083, and Kafka
-# 9092 to 9094. Kafka clients in other containers of this project use node-1:19092. The first token turns on TLS between the nodes;
-# after that, a new node needs `levada cluster invite`.
+# 9092 to 9094. Kafka clients in other containers of this project use node-1:19092.
 #
 # For tiers, backups and tables, add LEVADA_STORE_URL and the keys of the bucket to `environment`.
 
@@ -16,6 +15,9 @@ x-node: &node
     dockerfile: broker/program/deploy/Containerfile
     args: [BUILD_COMMIT]
   environment:
+    LEVADA_JOIN: node-1:8080,node-2:8080,node-3:8080
+    LEVADA_JOIN_SECRET_FILE: /run/secrets/cluster-secret
+    # Only for a cluster that was founded without a join secret, until `levada cluster secure`.
     LEVADA_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
     LEVADA_KAFKA_LISTEN: 0.0.0.0:9092,inside=0.0.0.0:19092
   secrets: [cluster-secret]
@@ -28,8 +30,6 @@ x-node: &node
     nofile: 524288
 
 services:
-  # This node founds the cluster. After the first start, add --join=node-2:8080,node-3:8080: without it, an empty volume would
-  # found a second cluster.
   node-1:
     <<: *node
     command: serve --advertise=node-1:8080 --kafka-advertise=127.0.0.1:9092,inside=node-1:19092
@@ -37,12 +37,12 @@ services:
     volumes: ["node-1:/var/lib/levada"]
   node-2:
     <<: *node
-    command: serve --advertise=node-2:8080 --kafka-advertise=127.0.0.1:9093,inside=node-2:19092 --join=node-1:8080,node-3:8080
+    command: serve --advertise=node-2:8080 --kafka-advertise=127.0.0.1:9093,inside=node-2:19092
     ports: ["127.0.0.1:8082:8080", "127.0.0.1:9093:9092"]
     volumes: ["node-2:/var/lib/levada"]
   node-3:
     <<: *node
-    command: serve --advertise=node-3:8080 --kafka-advertise=127.0.0.1:9094,inside=node-3:19092 --join=node-1:8080,node-2:8080
+    command: serve --advertise=node-3:8080 --kafka-advertise=127.0.0.1:9094,inside=node-3:19092
     ports: ["127.0.0.1:8083:8080", "127.0.0.1:9094:9092"]
     volumes: ["node-3:/var/lib/levada"]
 

@@ -131,8 +131,10 @@ impl SecretKind {
     pub fn error_for(self, secret: &str) -> LoginError {
         let parts = secret.split_at_checked(secret.len().saturating_sub(CHECKSUM_CHARS));
         let is_whole = parts.is_some_and(|(start, end)| end == checksum(start)) && self.id_in(secret).is_some();
+        let lacks_only_checksum =
+            secret.rsplit('_').next().is_some_and(|last| last.len() == SECRET_CHARS) && Token::parse(secret).is_ok();
         match self {
-            Self::Token if is_whole => LoginError::UnknownToken,
+            Self::Token if is_whole || lacks_only_checksum => LoginError::UnknownToken,
             Self::Token => LoginError::MalformedToken,
             Self::Session => LoginError::UnknownSession,
             Self::LoginCode => LoginError::UnknownCode,

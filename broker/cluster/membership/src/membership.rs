@@ -21,7 +21,6 @@ use levada_partition::LogDirectory;
 use levada_peers::{PeerCall, PeerError, PeerRejection};
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use parking_lot::Mutex;
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::catch_up::{CatchUpProgress, NotInSync};

@@ -70,12 +70,21 @@ impl<N: OpenNode> ClusterOf<N> {
 
     /// Node 1 founds the cluster, and the others join in order. Returns when the voters are complete.
     pub async fn start_with(nodes: u32, configure: impl Fn(u32, &mut EngineOptions) + Send + Sync + 'static) -> Self {
-        let network = Arc::new(Network::new(Dice::new(random_seed())));
-        let cluster = Self { network, machines: Arc::default(), configure: Box::new(configure), begun: Instant::now() };
+        let cluster = Self::unstarted(0, configure);
         for _ in 0..nodes {
             cluster.add_node().await;
         }
         cluster.in_sync().await;
+        cluster
+    }
+
+    /// Machines with empty disks, on which no node runs yet.
+    pub fn unstarted(machines: u32, configure: impl Fn(u32, &mut EngineOptions) + Send + Sync + 'static) -> Self {
+        let network = Arc::new(Network::new(Dice::new(random_seed())));
+        let cluster = Self { network, machines: Arc::default(), configure: Box::new(configure), begun: Instant::now() };
+        for _ in 0..machines {
+            cluster.add_machine();
+        }
         cluster
     }
 

@@ -45,7 +45,10 @@ fn a_mistyped_or_cut_token_matches_nothing_and_is_called_malformed() {
     assert!(stored.matches(text));
     for wrong in mistyped(text).chain((0..text.len()).map(|end| text[..end].to_owned())) {
         assert!(!stored.matches(&wrong), "{wrong}");
-        assert_eq!(SecretKind::Token.error_for(&wrong), LoginError::MalformedToken, "{wrong}");
+        // Without its checksum it has the form of a token that an operator has made.
+        let expected =
+            if wrong.len() == text.len() - 8 { LoginError::UnknownToken } else { LoginError::MalformedToken };
+        assert_eq!(SecretKind::Token.error_for(&wrong), expected, "{wrong}");
     }
     let shown = format!("{token:?} {stored:?} {}", serde_json::to_string(&stored).expect("JSON"));
     assert!(!shown.contains(&text[21..40]), "{shown}");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_access::{AuditEntry, AuditImage, Fingerprint, Invitation, TrustChange, TrustImage};
+use levada_access::{AuditEntry, AuditImage, Fingerprint, Invitation, JoinSecrets, Prover, TrustChange, TrustImage};
 use levada_model::limits::AUDIT_PENDING_MAX;
 use levada_model::{ClusterId, DirectoryId, Principal, Timestamp};
 
@@ -45,4 +45,30 @@ fn beyond_their_limit_the_oldest_waiting_entries_are_lost_and_the_numbers_show_i
     assert_eq!((image.first, image.entries.len()), (3, AUDIT_PENDING_MAX));
     image.forget(u64::MAX);
     assert_eq!((image.first, image.entries.len()), (AUDIT_PENDING_MAX as u64 + 3, 0));
+}
+
+#[test]
+fn a_join_proof_needs_a_common_secret_and_counts_only_for_its_role_and_keys() {
+    let [old, new] = ["a", "b"].map(|letter| letter.repeat(32));
+    let [both, old, new] =
+        [format!("\u{feff}{old}\r\n\r\n {new}\r\n"), old, new].map(|text| JoinSecrets::parse(&text).unwrap());
+    let [caller, receiver, other] = ["caller", "receiver", "other"].map(|text| Fingerprint::of(text.as_bytes()));
+    let none = JoinSecrets::default();
+    for (sender, checker, is_accepted) in
+        [(&old, &both, true), (&both, &new, true), (&old, &new, false), (&none, &old, false), (&none, &none, false)]
+    {
+        let proof = sender.prove(Prover::Caller, &caller, &receiver);
+        assert_eq!(checker.accepts(&proof, Prover::Caller, &caller, &receiver), is_accepted);
+        assert!(!checker.accepts(&proof, Prover::Receiver, &caller, &receiver));
+        assert!(!checker.accepts(&proof, Prover::Caller, &other, &receiver));
+        assert!(!checker.accepts(&proof, Prover::Caller, &caller, &other));
+    }
+}
+
+#[test]
+fn a_file_of_join_secrets_has_only_a_few_long_secrets() {
+    let line = "a".repeat(32) + "\n";
+    for text in ["\n", &line[1..], &line.repeat(5), &format!("# the secret of our cluster, since May\n{line}")] {
+        assert!(JoinSecrets::parse(text).is_err(), "{text}");
+    }
 }

@@ -8,6 +8,7 @@ mod availability;
 mod balance;
 mod deposed;
 mod forecasts;
+mod founding;
 mod full_disks;
 pub(crate) mod groups;
 mod hung_disks;

@@ -5,6 +5,7 @@ mod bad_input;
 mod chain;
 mod earlier_release;
 mod failover;
+mod founding;
 mod gate;
 mod history;
 mod inlets;

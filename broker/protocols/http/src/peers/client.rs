@@ -233,6 +233,34 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_response_counts_only_with_the_proof_of_the_join_secret() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [caller, receiver] =
+            ["a", "b"].map(|name| Arc::new(NodeTls::open(dir.path().join(name)).expect("no file")));
+        let [caller_key, receiver_key] = [&caller, &receiver].map(|tls| tls.own_key().expect("a new key"));
+        let [ours, other] = ["a", "b"].map(|it| levada_access::JoinSecrets::parse(&it.repeat(32)).expect("a secret"));
+        caller.set_join_secrets(ours.clone());
+        for (secrets, is_accepted) in [(ours, true), (other, false)] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+            let serving = async {
+                let (stream, _) = listener.accept().await.expect("a connection");
+                let mut stream = receiver.clone().accept(stream).await.expect("a handshake");
+                stream.read_u8().await.expect("a request");
+                let proof = secrets.prove(Prover::Receiver, &caller_key, &receiver_key);
+                let head = format!("HTTP/1.1 200 OK\r\ncontent-type: {MESSAGE}\r\n{JOIN_PROOF}: {proof}\r\n\r\n");
+                let body = PeerMessage::default().into_chunks().concat();
+                stream.write_all(&[head.into_bytes(), body].concat()).await.expect("it is open");
+                stream.shutdown().await.expect("it is open");
+                stream
+            };
+            let address = listener.local_addr().expect("it is bound").to_string();
+            let (response, _open) =
+                tokio::join!(call_with_join_secret(caller.clone(), address, "x", PeerMessage::default()), serving);
+            assert_eq!(response.is_ok(), is_accepted);
+        }
+    }
+
+    #[tokio::test]
     async fn a_call_may_have_run_unless_the_node_itself_rejects_it() {
         for (response, may_have_run) in [
             (String::new(), true),

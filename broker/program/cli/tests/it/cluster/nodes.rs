@@ -23,6 +23,8 @@ pub(super) struct Nodes {
     running: BTreeMap<u32, Broker>,
     /// Further flags for each start of a node.
     pub(super) flags: BTreeMap<u32, String>,
+    /// The `--join` of all nodes. Without it, a node gets the running ones.
+    pub(super) listed: Vec<u32>,
     is_patient: bool,
     ports: [ReservedPort; NODES_MAX],
     root: TempDir,
@@ -33,7 +35,7 @@ impl Nodes {
     pub(super) fn new() -> Self {
         let ports = std::array::from_fn(|_| ReservedPort::new());
         let root = TempDir::new().expect("a directory");
-        Self { running: BTreeMap::new(), flags: BTreeMap::new(), is_patient: false, ports, root }
+        Self { running: BTreeMap::new(), flags: BTreeMap::new(), listed: Vec::new(), is_patient: false, ports, root }
     }
 
     /// The same, but the nodes treat a slow node or disk as failed only after [`PATIENCE`]. They still notice a stop or a kill at once.
@@ -73,12 +75,13 @@ impl Nodes {
         Running::start(&mut self.at(node).server.command(&Vec::from_iter(line.split(' '))))
     }
 
-    /// The command that starts a node. It joins the running nodes.
+    /// The command that starts a node.
     pub(super) fn command(&self, node: u32) -> Command {
         let mut command = program();
         command.args(["serve", "--output=json", "--log-level=info,levada::access=error", "--data-dir"]);
         command.arg(self.path(node)).arg(format!("--listen={}", self.address(node)));
-        command.args(self.running.keys().map(|other| format!("--join={}", self.address(*other))));
+        let joined = if self.listed.is_empty() { self.running.keys().copied().collect() } else { self.listed.clone() };
+        command.args(joined.iter().map(|other| format!("--join={}", self.address(*other))));
         command.args(self.flags.get(&node).into_iter().flat_map(|flags| flags.split(' ')));
         if self.is_patient {
             tolerate_slow_syncs(&mut command).env("LEVADA_NODE_TIMEOUT_MS", PATIENCE.as_millis().to_string());
@@ -95,7 +98,8 @@ impl Nodes {
 
     /// Starts members of a cluster that need each other for a quorum, and waits until they are ready.
     pub(super) fn start_together(&mut self, nodes: &[u32]) {
-        let joins: Vec<_> = nodes.iter().map(|node| format!("--join={}", self.address(*node))).collect();
+        let unlisted = nodes.iter().filter(|node| !self.listed.contains(node));
+        let joins: Vec<_> = unlisted.map(|node| format!("--join={}", self.address(*node))).collect();
         let started: Vec<_> = nodes.iter().map(|node| Running::start(self.command(*node).args(&joins))).collect();
         for (node, running) in nodes.iter().zip(started) {
             self.running.insert(*node, Broker::of(Server::when_ready(running, &self.path(node))));
