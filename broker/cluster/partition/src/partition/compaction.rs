@@ -105,12 +105,12 @@ impl Partition {
         cleaned
     }
 
-    /// As [`PartitionLog::roll_if_outgrown`]. Blocks.
-    pub fn roll_if_outgrown(&self, bytes_min: u64) -> Result<(), CompactError> {
-        if self.size_bytes() <= bytes_min {
-            return Ok(());
+    /// Rolls the log if it [is outgrown](PartitionLog::is_outgrown), and returns whether it was. Blocks.
+    pub fn roll_if_outgrown(&self, bytes_min: u64) -> Result<bool, CompactError> {
+        if !self.log.lock().as_ref().is_some_and(|log| log.is_outgrown(bytes_min)) {
+            return Ok(false);
         }
-        self.holding(|log| log.roll_if_outgrown(bytes_min))
+        self.holding(PartitionLog::roll_for_compaction).map(|()| true)
     }
 
     /// Keeps the log as it is for an upload, which reads it in many steps. None while a pass runs.

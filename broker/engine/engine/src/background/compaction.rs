@@ -8,6 +8,7 @@ mod replicas;
 mod requests;
 mod types;
 
+use std::cmp::Reverse;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,8 +32,10 @@ pub use types::{CompactedPartition, CompactedTopic, CompactionFailure, Partition
 
 /// The least time between two searches for failed logs that can be retried, whatever a clock says.
 const RETRY_SEARCH_MIN: Duration = Duration::from_secs(1);
-/// A start reads the whole log of each coordinator, so these logs roll early. A smaller segment is not worth the syncs of a pass.
-const COORDINATOR_SEGMENT_BYTES_MIN: u64 = 256 << 10;
+/// The log of a coordinator rolls early from this size on. A roll and its passes cost some dozens of syncs.
+const EARLY_ROLL_BYTES: u64 = 1 << 20;
+/// The same for one log in each interval. So a quiet node keeps these logs smaller, at a fixed price.
+const FIRST_EARLY_ROLL_BYTES: u64 = 64 << 10;
 
 /// The result of a requested pass.
 type PassResult = Result<Option<CompactionPass>, CompactError>;
@@ -143,6 +146,7 @@ impl Compaction {
 
     /// Compacts the logs that need it now, as the task does at every interval. Blocks.
     pub(crate) fn run(&self) {
+        roll_coordinator_logs(&self.context);
         self.cleaner.compact(logs_to_compact(&self.context));
     }
 
@@ -233,15 +237,7 @@ impl Cleaner {
     fn run_pass(&self, partition: &Partition, forced: bool) -> PassResult {
         let _pass = self.pass.lock();
         let (topic, index) = partition.key();
-        let image = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image();
-        if image
-            .topics
-            .by_id(topic)
-            .is_some_and(|(name, _)| [GroupKind::topic(), TransactionKind::topic()].contains(name))
-        {
-            partition.roll_if_outgrown(COORDINATOR_SEGMENT_BYTES_MIN)?;
-        }
-        let kept_from = image.kept_from(topic, index);
+        let kept_from = self.context.upgrade().ok_or(CompactError::Gone)?.metadata.image().kept_from(topic, index);
         partition.compact(forced, kept_from)
     }
 }
@@ -261,6 +257,7 @@ async fn compact_until_stopped(cleaner: Arc<Cleaner>, interval: Duration) {
         }
         let retry_in = run_blocking(move || {
             cleaner.compact_requested();
+            roll_coordinator_logs(&*cleaner.context.upgrade()?);
             let logs = logs_to_compact(&*cleaner.context.upgrade()?);
             cleaner.compact(logs);
             Some(retry_in(&*cleaner.context.upgrade()?))
@@ -299,6 +296,22 @@ fn compaction_state(context: &Context, partition: &Arc<Partition>) -> Result<Opt
     let now = context.directory.time_range().earliest;
     let state = partition.reader().compaction_state(now, partition.last_stable_offset());
     state.map_err(|error| error.to_string().into())
+}
+
+/// A start reads the whole log of each coordinator, and no pass cleans an active segment. Blocks.
+fn roll_coordinator_logs(context: &Context) {
+    let mut logs = Vec::new();
+    for topic in [GroupKind::topic(), TransactionKind::topic()].iter().filter_map(|name| context.catalog.get(name)) {
+        logs.extend(topic.state_full().replicas());
+    }
+    logs.sort_by_cached_key(|log| Reverse(log.size_bytes()));
+    let mut bytes_min = FIRST_EARLY_ROLL_BYTES;
+    for log in logs {
+        // A failure fences the directory, or the next interval tries again.
+        if log.roll_if_outgrown(bytes_min) == Ok(true) {
+            bytes_min = EARLY_ROLL_BYTES;
+        }
+    }
 }
 
 /// Partitions to compact now: first those with records that have waited for the configured time, then the dirtiest.

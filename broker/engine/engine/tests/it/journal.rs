@@ -307,3 +307,29 @@ fn a_replay_on_a_full_disk_uses_the_reserve_and_a_topic_can_be_deleted() {
         });
     }
 }
+
+#[test]
+fn after_a_compaction_or_a_maintenance_no_file_has_a_removed_value() {
+    fn files_with(disk: &SimStorage, value: &str) -> Vec<String> {
+        let files = disk.paths().into_iter().filter(|path| path.ends_with(FILE) || path.contains(".log"));
+        files.filter(|path| String::from_utf8_lossy(&disk.contents(path)).contains(value)).collect()
+    }
+    simulate(0, async {
+        let (_bench, disk, engine) = with_entries().await;
+        engine.delete_topic(&me(), &name("t")).await.expect("deleted");
+        assert!(!files_with(&disk, "second").is_empty());
+        engine.run_maintenance().await;
+        assert_eq!(files_with(&disk, "second"), [""; 0]);
+
+        create(&engine, "c", 6, &[("cleanup.policy", "compact".into())]).await;
+        for value in ["first", "secret", "last"] {
+            offsets(
+                &produce(&engine, "c", (0..50).map(|key| levada_harness::record(&key.to_string(), value)).collect())
+                    .await,
+            );
+        }
+        assert!(files_with(&disk, "secret").iter().any(|path| path.ends_with(FILE)));
+        engine.compact_topic(&me(), &name("c"), Duration::from_secs(60), false).await.expect("compacted");
+        assert_eq!(files_with(&disk, "secret"), [""; 0]);
+    });
+}

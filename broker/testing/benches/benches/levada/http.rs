@@ -1,9 +1,10 @@
 //! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench -p levada-benches -- http`.
 //!
-//! Further arguments select among these measurements: json-one, json-hundred, batches, fsync-one, footprint, memory, readers,
+//! Further arguments select among these measurements: json-one, json-hundred, batches, fsync-one, footprint, aged, memory, readers,
 //! ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls, inlet. `LEVADA_BENCH_SECONDS` (default 1) is the length
 //! of each load, and `LEVADA_BENCH_TURNS` (default 5) how often the two sides take turns.
 
+mod aged;
 mod bare;
 mod cases;
 mod disk;
@@ -30,12 +31,13 @@ pub(crate) fn run() {
         duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 1)),
         turns: usize::try_from(number("LEVADA_BENCH_TURNS", 5)).expect("a small number"),
     };
-    let all: [(&str, Case); 16] = [
+    let all: [(&str, Case); 17] = [
         ("json-one", cases::json_one),
         ("json-hundred", cases::json_hundred),
         ("batches", cases::batches),
         ("fsync-one", cases::fsync_one),
         ("footprint", cases::footprint),
+        ("aged", aged::start),
         ("memory", memory::bursts),
         ("readers", cases::readers),
         ("ws-push", cases::ws_push),

@@ -13,16 +13,19 @@ use crate::partition::listing::{Kind, Swap};
 use crate::partition::segment::{Extent, Segment};
 
 impl PartitionLog {
-    /// Rolls the active segment if it has more than `bytes_min`, and more than all sealed segments. A pass can then clean it, and
-    /// reads at most twice what was appended since the last one.
+    /// Whether the active segment has more than `bytes_min`, and more than all sealed segments. After a roll, a pass then reads at
+    /// most twice what was appended since the last one.
+    #[must_use]
+    pub fn is_outgrown(&self, bytes_min: u64) -> bool {
+        self.active.end.position > bytes_min.max(self.reader().size_bytes() / 2)
+    }
+
+    /// Seals and settles the active segment, so that a pass can clean it.
     ///
     /// # Errors
     /// As [`plan_compaction`](Self::plan_compaction).
-    pub fn roll_if_outgrown(&mut self, bytes_min: u64) -> Result<(), Arc<StorageError>> {
-        if self.active.end.position <= bytes_min.max(self.reader().size_bytes() / 2) {
-            return Ok(());
-        }
-        self.roll_and_settle(self.active.last_append)
+    pub fn roll_for_compaction(&mut self) -> Result<(), Arc<StorageError>> {
+        if self.active.is_empty() { Ok(()) } else { self.roll_and_settle(self.active.last_append) }
     }
 
     /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if nothing

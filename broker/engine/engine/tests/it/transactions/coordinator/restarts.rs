@@ -200,7 +200,7 @@ async fn at_end(engine: &Engine) -> bool {
 
 #[tokio::test]
 async fn an_aged_node_reads_neither_replaced_commits_nor_their_markers() {
-    const COMMITS: u64 = 700;
+    const COMMITS: u64 = 200;
     let (bench, _) = Bench::sim();
     let engine = bench.open();
     crate::groups::filled(&engine, "t", 1, 9).await;
@@ -212,7 +212,7 @@ async fn an_aged_node_reads_neither_replaced_commits_nor_their_markers() {
         engine.add_transaction_offsets(&me(), transaction, offsets_of(&long, "t", number % 9)).await.expect("added");
         producer = commit(&engine, transaction).await;
     }
-    for _ in 0..2 {
+    for _ in 0..3 {
         engine.run_compaction();
         bench.clock.advance(61_000);
     }
