@@ -25,14 +25,19 @@ pub fn take(bytes: &mut &[u8]) -> Result<u64, VarintError> {
 /// Reads the number at the position `at`, and moves `at` after the number.
 #[inline(always)]
 pub fn read(bytes: &[u8], at: &mut usize) -> Result<u64, VarintError> {
+    // Most numbers have one or two bytes.
     let first = *bytes.get(*at).ok_or(VarintError::Incomplete)?;
     *at += 1;
-    // Most numbers have one byte.
     if first < 0x80 {
         return Ok(first.into());
     }
-    let mut number = u64::from(first & 0x7f);
-    for shift in (7..u64::BITS).step_by(7) {
+    let second = *bytes.get(*at).ok_or(VarintError::Incomplete)?;
+    *at += 1;
+    let mut number = u64::from(first & 0x7f) | u64::from(second & 0x7f) << 7;
+    if second < 0x80 {
+        return Ok(number);
+    }
+    for shift in (14..u64::BITS).step_by(7) {
         let byte = *bytes.get(*at).ok_or(VarintError::Incomplete)?;
         *at += 1;
         if shift == 63 && byte > 1 {
@@ -47,8 +52,17 @@ pub fn read(bytes: &[u8], at: &mut usize) -> Result<u64, VarintError> {
 }
 
 /// Appends a number.
-#[inline]
-pub fn put(bytes: &mut impl BufMut, mut number: u64) {
+#[inline(always)]
+pub fn put(bytes: &mut impl BufMut, number: u64) {
+    match number {
+        ..0x80 => bytes.put_u8(number as u8),
+        0x80..0x4000 => bytes.put_slice(&[number as u8 | 0x80, (number >> 7) as u8]),
+        _ => put_long(bytes, number),
+    }
+}
+
+#[inline(never)]
+fn put_long(bytes: &mut impl BufMut, mut number: u64) {
     while number >= 0x80 {
         bytes.put_u8(number as u8 | 0x80);
         number >>= 7;
@@ -57,7 +71,7 @@ pub fn put(bytes: &mut impl BufMut, mut number: u64) {
 }
 
 /// Appends a signed number.
-#[inline]
+#[inline(always)]
 pub fn put_signed(bytes: &mut impl BufMut, number: i64) {
     put(bytes, zigzag(number));
 }
@@ -66,8 +80,11 @@ pub fn put_signed(bytes: &mut impl BufMut, number: i64) {
 #[inline]
 #[must_use]
 pub fn signed_size(number: i64) -> usize {
-    let bits = u64::BITS - (zigzag(number) | 1).leading_zeros();
-    bits.div_ceil(7) as usize
+    match zigzag(number) {
+        ..0x80 => 1,
+        0x80..0x4000 => 2,
+        long => long.ilog2() as usize / 7 + 1,
+    }
 }
 
 /// The signed number that a result of [`take`] or [`read`] stands for.

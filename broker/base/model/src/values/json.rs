@@ -21,6 +21,9 @@ pub use spelling::{in_one_line, is_same_json};
 // `Cursor::nested` has a bit for each level, and names the limit.
 const _: () = assert!(JSON_DEPTH_MAX == u128::BITS as usize);
 
+/// After so many plain bytes, a string is read in blocks of this size.
+const LONG_BYTES: usize = 64;
+
 /// Why bytes are not JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JsonError {
@@ -83,7 +86,7 @@ pub fn scan<'a>(bytes: &'a [u8], visit: &mut (impl FnMut(Member<'a>) + ?Sized)) 
     cursor.peek();
     let start = cursor.at;
     if !cursor.take_list([b'{', b'}'], |cursor| cursor.member().map(&mut *visit))? {
-        cursor.take_value()?;
+        cursor.at = value_end(cursor.text, cursor.at, JSON_DEPTH_MAX)?;
     }
     let json = &cursor.text[start..cursor.at];
     cursor.end().map(|()| json)
@@ -157,11 +160,10 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// If they are not UTF-8.
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Result<Self, JsonError> {
-        match simdutf8::compat::from_utf8(bytes) {
-            Ok(text) => Ok(Self { text, at: text.len() - text.unmarked().len() }),
-            Err(error) => Err(JsonError { at: error.valid_up_to(), cause: "expected UTF-8" }),
-        }
+        let text = to_text(bytes)?;
+        Ok(Self { text, at: text.len() - text.unmarked().len() })
     }
 
     /// The text from here on.
@@ -208,6 +210,7 @@ impl<'a> Cursor<'a> {
         if self.peek().is_some() { Err(self.error("expected the end")) } else { Ok(()) }
     }
 
+    #[inline(always)]
     fn take_list<E: From<JsonError>>(
         &mut self,
         [start, end]: [u8; 2],
@@ -237,19 +240,29 @@ impl<'a> Cursor<'a> {
     fn peek(&mut self) -> Option<u8> {
         loop {
             match self.byte() {
+                Some(byte @ b'!'..) => return Some(byte),
                 Some(b' ' | b'\n' | b'\r' | b'\t') => self.at += 1,
                 other => return other,
             }
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn take(&mut self, byte: u8) -> bool {
-        let is_there = self.peek() == Some(byte);
-        self.at += usize::from(is_there);
+        let is_there = self.is_at(byte);
+        if is_there {
+            self.at += 1;
+        }
         is_there
     }
 
+    /// Skips space, and tests the next byte. Most JSON has no space.
+    #[inline(always)]
+    fn is_at(&mut self, byte: u8) -> bool {
+        self.byte() == Some(byte) || self.peek() == Some(byte)
+    }
+
+    #[inline]
     fn error(&self, cause: &'static str) -> JsonError {
         JsonError { at: self.at, cause }
     }
@@ -272,7 +285,7 @@ impl<'a> Cursor<'a> {
     /// Takes a name and its colon.
     #[inline(always)]
     fn name(&mut self) -> Result<(&'a str, bool), JsonError> {
-        if self.peek() != Some(b'"') {
+        if !self.is_at(b'"') {
             return Err(self.error("expected a name in double quotes"));
         }
         let start = self.at + 1;
@@ -285,10 +298,14 @@ impl<'a> Cursor<'a> {
     fn value(&mut self, depth_max: usize) -> Result<&'a str, JsonError> {
         let is_nested = matches!(self.peek(), Some(b'{' | b'['));
         let start = self.at;
-        if is_nested { self.nested(depth_max) } else { self.scalar() }?;
+        match is_nested {
+            true => self.at = value_end(self.text, start, depth_max)?,
+            false => self.scalar()?,
+        }
         Ok(&self.text[start..self.at])
     }
 
+    #[inline(always)]
     fn nested(&mut self, depth_max: usize) -> Result<(), JsonError> {
         // A bit for each open list, set for an object. The lowest bit is that of the innermost list.
         let mut objects = 0_u128;
@@ -344,20 +361,15 @@ impl<'a> Cursor<'a> {
     #[inline(always)]
     fn string(&mut self) -> Result<bool, JsonError> {
         let bytes = self.text.as_bytes();
-        let mut has_escapes = false;
         self.at += 1;
-        loop {
-            self.at += plain_length(&bytes[self.at..]);
-            self.at += match bytes[self.at..] {
-                [b'"', ..] => break,
-                [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
-                [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(u8::is_ascii_hexdigit) => 6,
-                [b'\\', ..] => return Err(self.error("expected an escape")),
-                _ => return Err(self.error("expected a closing quote")),
-            };
-            has_escapes = true;
+        // Most strings are short, and have no escapes.
+        let end = self.skip_unmarked(mark_special);
+        if bytes.get(end) == Some(&b'"') {
+            self.at = end + 1;
+            return Ok(false);
         }
-        self.at += 1;
+        let has_escapes;
+        (self.at, has_escapes) = string_end(bytes, end)?;
         Ok(has_escapes)
     }
 
@@ -380,14 +392,58 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn digits(&mut self) -> Result<(), JsonError> {
         let start = self.at;
+        self.at = self.skip_unmarked(mark_non_digits);
         while let Some(b'0'..=b'9') = self.byte() {
             self.at += 1;
         }
         if self.at > start { Ok(()) } else { Err(self.error("expected a digit")) }
     }
+
+    /// A position up to which `mark` marks no byte. It is that of the next marked byte, unless that is far or the text is short.
+    #[inline(always)]
+    fn skip_unmarked(&self, mark: impl Fn([u8; 16]) -> u8x16) -> usize {
+        let bytes = self.text.as_bytes();
+        let rest = &bytes[self.at..];
+        // The bit after those of the block ends the search.
+        let marks = match (rest.first_chunk(), bytes.last_chunk()) {
+            (Some(block), _) => mark(*block).to_bitmask() | 1 << 16,
+            (None, Some(last)) => (mark(*last).to_bitmask() | 1 << 16) >> (16 - rest.len()),
+            (None, None) => 1,
+        };
+        self.at + marks.trailing_zeros() as usize
+    }
+}
+
+/// The position after the value at `at`. It has a cursor of its own, so that neither this one nor the caller's must be in memory.
+#[inline(never)]
+fn value_end(text: &str, at: usize, depth_max: usize) -> Result<usize, JsonError> {
+    let mut cursor = Cursor { text, at };
+    cursor.nested(depth_max)?;
+    Ok(cursor.at)
+}
+
+/// The position after the string that continues at `at`, and whether this part has escapes.
+#[inline(never)]
+fn string_end(bytes: &[u8], mut at: usize) -> Result<(usize, bool), JsonError> {
+    let mut has_escapes = false;
+    loop {
+        at += plain_length(&bytes[at..]);
+        at += match bytes[at..] {
+            [b'"', ..] => return Ok((at + 1, has_escapes)),
+            [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
+            [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(u8::is_ascii_hexdigit) => 6,
+            [b'\\', ..] => return Err(JsonError { at, cause: "expected an escape" }),
+            _ => return Err(JsonError { at, cause: "expected a closing quote" }),
+        };
+        has_escapes = true;
+    }
+}
+
+fn to_text(bytes: &[u8]) -> Result<&str, JsonError> {
+    simdutf8::compat::from_utf8(bytes).map_err(|error| JsonError { at: error.valid_up_to(), cause: "expected UTF-8" })
 }
 
 /// The number of bytes before the first quote, backslash or control character. It tests 16 bytes at once.
@@ -399,6 +455,9 @@ fn plain_length(bytes: &[u8]) -> usize {
             return at + found;
         }
         at += chunk.len();
+        if at == LONG_BYTES {
+            at += plain_blocks_length(&bytes[at..]);
+        }
     }
     let rest = &bytes[at..];
     let (Some(first), Some(last)) = (rest.first_chunk(), rest.last_chunk()) else {
@@ -413,13 +472,34 @@ fn plain_length(bytes: &[u8]) -> usize {
     }
 }
 
+/// The same, rounded down to blocks of [`LONG_BYTES`].
+fn plain_blocks_length(bytes: &[u8]) -> usize {
+    let plain = bytes.as_chunks::<LONG_BYTES>().0.iter().take_while(|block| {
+        let chunks = block.as_chunks().0.iter();
+        !chunks.fold(u8x16::splat(0), |found, chunk| found | mark_special(*chunk)).any()
+    });
+    plain.count() * LONG_BYTES
+}
+
 /// The index of the first quote, backslash or control character.
 #[inline(always)]
 fn find_special(bytes: [u8; 16]) -> Option<usize> {
-    let block = u8x16::from_array(bytes);
-    let controls = block.min(u8x16::splat(b' ' - 1)).simd_eq(block);
-    let found = controls | block.simd_eq(u8x16::splat(b'"')) | block.simd_eq(u8x16::splat(b'\\'));
+    let found = mark_special(bytes);
     found.any().then(|| found.to_bitmask().trailing_zeros() as usize)
+}
+
+#[inline(always)]
+fn mark_special(bytes: [u8; 16]) -> u8x16 {
+    let block = u8x16::from_array(bytes);
+    // This exchanges the quote with the space, which follows the control characters.
+    let exchanged = block ^ u8x16::splat(b'"' ^ b' ');
+    exchanged.min(u8x16::splat(b' ')).simd_eq(exchanged) | block.simd_eq(u8x16::splat(b'\\'))
+}
+
+#[inline(always)]
+fn mark_non_digits(bytes: [u8; 16]) -> u8x16 {
+    let digits = u8x16::from_array(bytes) ^ u8x16::splat(b'0');
+    digits.max(u8x16::splat(10)).simd_eq(digits)
 }
 
 /// The text between the quotes of a valid string. Half of a surrogate pair, as a cut JavaScript string has it, gives U+FFFD.
@@ -488,10 +568,25 @@ mod tests {
 
     #[test]
     fn the_first_quote_is_found_at_each_place_of_each_length() {
-        for length in 0..50 {
+        for length in 0..220 {
             for place in 0..=length {
                 let text = "a".repeat(place) + &"\"".repeat(length - place);
                 assert_eq!(plain_length(text.as_bytes()), place, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn each_byte_at_each_place_of_a_string_or_a_number_is_judged_as_serde_does() {
+        for length in [1, 7, 12, 13, 14, 15, 16, 17, 33, 150] {
+            let digits = "1".repeat(length);
+            for text in [format!(r#"["{digits}"]"#), format!("[{digits}]"), digits] {
+                for (place, byte) in (0..text.len()).flat_map(|place| (0..0x80).map(move |byte| (place, byte))) {
+                    let mut bytes = text.clone().into_bytes();
+                    bytes[place] = byte;
+                    let is_valid = serde_json::from_slice::<IgnoredAny>(&bytes).is_ok();
+                    assert_eq!(check(&bytes).is_ok(), is_valid, "{}", bytes.escape_ascii());
+                }
             }
         }
     }

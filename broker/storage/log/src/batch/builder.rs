@@ -135,6 +135,7 @@ impl BatchBuilder {
     }
 }
 
+#[inline(always)]
 fn put_part(bytes: &mut BytesMut, part: Option<&[u8]>) {
     match part {
         None => varint::put_signed(bytes, -1),

@@ -10,6 +10,7 @@ pub(super) struct Cursor<'a> {
     position: usize,
 }
 
+/// The steps are inlined: the call of one costs more than its work.
 impl<'a> Cursor<'a> {
     pub(super) fn new(bytes: &'a [u8], position: usize) -> Self {
         Self { bytes, position }
@@ -19,21 +20,25 @@ impl<'a> Cursor<'a> {
         self.position
     }
 
+    #[inline(always)]
     pub(super) fn byte(&mut self, what: &str) -> Result<u8, String> {
-        let byte = *self.bytes.get(self.position).ok_or_else(|| format!("it ends in its {what}"))?;
+        let byte = *self.bytes.get(self.position).ok_or_else(|| explain(VarintError::Incomplete, what))?;
         self.position += 1;
         Ok(byte)
     }
 
+    #[inline(always)]
     pub(super) fn varint_i32(&mut self, what: &str) -> Result<i32, String> {
         i32::try_from(self.varint_i64(what)?).map_err(|_| explain(VarintError::TooWide, what))
     }
 
+    #[inline(always)]
     pub(super) fn varint_i64(&mut self, what: &str) -> Result<i64, String> {
-        self.varint(what).map(varint::signed)
+        varint::read(self.bytes, &mut self.position).map(varint::signed).map_err(|error| explain(error, what))
     }
 
     /// Reads a length and steps over that many bytes, which must end at or before `end`; -1 means null.
+    #[inline(always)]
     pub(super) fn length(&mut self, what: &str, end: usize) -> Result<Option<Range<usize>>, String> {
         let length = self.varint_i32(what)?;
         if length == -1 {
@@ -42,15 +47,15 @@ impl<'a> Cursor<'a> {
         let start = self.position;
         let left = end - start;
         let length = usize::try_from(length).ok().filter(|length| *length <= left);
-        let length = length.ok_or_else(|| format!("its {what} does not fit the {left} bytes that are left"))?;
+        let length = length.ok_or_else(|| explain_length(what, left))?;
         self.position += length;
         Ok(Some(start..self.position))
     }
+}
 
-    #[inline]
-    fn varint(&mut self, what: &str) -> Result<u64, String> {
-        varint::read(self.bytes, &mut self.position).map_err(|error| explain(error, what))
-    }
+#[cold]
+fn explain_length(what: &str, left: usize) -> String {
+    format!("its {what} does not fit the {left} bytes that are left")
 }
 
 #[cold]

@@ -24,7 +24,7 @@ pub struct RecordSection {
 impl Batch {
     /// The records whose offsets are in a range. If the batch is not packed, they are the batch's own bytes. If it is
     /// packed, the first record is returned whatever its size, and others as long as all have at most `unpacked_bytes_max`
-    /// together. Records are read only if not all of them are wanted or may fit.
+    /// together. Records are read only to find where the section begins and ends.
     ///
     /// # Errors
     /// When they cannot be unpacked, or one that is read is malformed.
@@ -42,6 +42,7 @@ impl Batch {
         }
         let mut walk = Walk::new(header);
         let mut wanted = 0..0;
+        let mut skipped = 0;
         let mut record_count = 0;
         while let Some(parts) = walk.next(&bytes, |_, _| ()) {
             let parts = parts?;
@@ -50,7 +51,13 @@ impl Batch {
                 break;
             }
             if offset < offsets.start {
+                skipped += 1;
                 continue;
+            }
+            if header.next_offset() <= offsets.end {
+                wanted = parts.whole.start..bytes.len();
+                record_count = header.record_count - skipped;
+                break;
             }
             if record_count == 0 {
                 wanted.start = parts.whole.start;
