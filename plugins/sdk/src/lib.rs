@@ -38,7 +38,7 @@
 //! assert_eq!(filter(&Strong { at_least: 5.0 }, &records), [true, false, false]);
 //! ```
 //!
-//! Its `Cargo.toml` needs `crate-type = ["cdylib", "rlib"]`. `cargo build --release --target wasm32-wasip1` then creates
+//! Its `Cargo.toml` needs `crate-type = ["cdylib"]`. `cargo build --release --target wasm32-wasip1` then creates
 //! a `.wasm` file for the broker. [`testing`] runs a module in native tests, with the same bytes that the broker sends.
 //!
 //! A module names the parts of a record that it reads ([`Module::FIELDS`]); other parts are null. The only clock and source of

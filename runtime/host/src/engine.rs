@@ -131,7 +131,8 @@ fn config() -> Config {
         .relaxed_simd_deterministic(true);
     if addresses_max().is_some() {
         // The code checks bounds instead. The compiler's process inherits the limit, and decides the same.
-        config.memory_reservation(SMALL_RESERVATION_BYTES);
+        // No memory outgrows its addresses, so the code need not load its place and size for each access.
+        config.memory_reservation(SMALL_RESERVATION_BYTES).memory_may_move(false);
     }
     config
 }

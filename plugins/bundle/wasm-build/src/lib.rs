@@ -17,6 +17,9 @@ const TARGET: &str = "wasm32-unknown-unknown";
 /// The profile for modules in the workspace's manifest.
 const PROFILE: &str = "module";
 
+/// A call is expensive in a module, so those in loops are inlined. The template for Rust has the same flag.
+const INLINING: &str = "-Cllvm-args=-hot-callsite-rel-freq=2 -locally-hot-callsite-threshold=1500";
+
 /// Sources that all modules depend on, relative to the workspace's root.
 const SOURCES: &[&str] = &["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "plugins/sdk", "plugins/wit"];
 
@@ -66,7 +69,7 @@ pub fn out_dir() -> PathBuf {
     PathBuf::from(cargo_variable("OUT_DIR"))
 }
 
-/// Compiler flags that remove the machine's paths, so that modules are the same on every machine.
+/// The compiler's flags. They remove the machine's paths, so that modules are the same on every machine.
 fn flags(root: &Path) -> OsString {
     let home = env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| env::home_dir().map(|home| home.join(".cargo"))).unwrap_or_default();
@@ -74,7 +77,8 @@ fn flags(root: &Path) -> OsString {
     flags.push(root);
     flags.push("=levada\u{1f}--remap-path-prefix=");
     flags.push(home);
-    flags.push("=cargo");
+    flags.push("=cargo\u{1f}");
+    flags.push(INLINING);
     flags
 }
 

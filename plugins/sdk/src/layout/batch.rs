@@ -51,7 +51,12 @@ impl<'a> Record<'a> {
     /// # Errors
     /// When the record has no value, or the value is not JSON or not of this type.
     pub fn json<T: Deserialize<'a>>(&self) -> Result<T, serde_json::Error> {
-        serde_json::from_slice(self.value.unwrap_or_default())
+        let value = self.value.unwrap_or_default();
+        // In bytes, the parser checks the encoding of each name, which takes much longer than one check of all the text.
+        match as_ascii(value) {
+            Some(text) => serde_json::from_str(text),
+            None => serde_json::from_slice(value),
+        }
     }
 
     /// Returns the field at `pointer` in its value, which must be JSON, or none.
@@ -194,6 +199,22 @@ impl<'a> Section<'a> {
     }
 }
 
+/// The bytes as text, if they are ASCII. It tests 32 bytes at once, because the broker checks a deadline in each turn of a loop.
+#[expect(unsafe_code, reason = "the check of the standard library takes three times as long in a module")]
+fn as_ascii(bytes: &[u8]) -> Option<&str> {
+    let is_ascii = match bytes.last_chunk() {
+        Some(last) => bytes.as_chunks().0.iter().all(is_ascii_block) && is_ascii_block(last),
+        None => bytes.is_ascii(),
+    };
+    // SAFETY: the blocks and the last 32 bytes together have all bytes, and ASCII is UTF-8.
+    is_ascii.then(|| unsafe { std::str::from_utf8_unchecked(bytes) })
+}
+
+fn is_ascii_block(block: &[u8; 32]) -> bool {
+    let bits = block.as_chunks().0.iter().fold(0, |bits, word| bits | u64::from_le_bytes(*word));
+    bits & u64::from_le_bytes([0x80; 8]) == 0
+}
+
 /// The topic, partition and base values of a section, for tests that write batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SectionHead<'a> {
@@ -246,4 +267,21 @@ pub(crate) fn put_section(bytes: &mut Vec<u8>, head: &SectionHead<'_>, records: 
     bytes.extend_from_slice(&[0; 8]);
     bytes.extend_from_slice(head.topic.as_bytes());
     bytes.extend_from_slice(&section);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::as_ascii;
+
+    #[test]
+    fn a_high_byte_at_any_place_is_no_ascii() {
+        for length in 0..100 {
+            assert_eq!(as_ascii(&vec![b'a'; length]), Some(&*"a".repeat(length)));
+            for place in 0..length {
+                let mut bytes = vec![b'a'; length];
+                bytes[place] = 0x80;
+                assert_eq!(as_ascii(&bytes), None, "{place} of {length}");
+            }
+        }
+    }
 }

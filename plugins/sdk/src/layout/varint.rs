@@ -1,31 +1,38 @@
 //! Zig-zag varints, the form of numbers in the records of a batch.
 
 /// Reads the number at `at`, and moves `at` to its end. Returns none if it is cut off or has more than 64 bits.
-#[inline]
+#[inline(always)]
 pub(super) fn take(bytes: &[u8], at: &mut usize) -> Option<i64> {
-    let first = *bytes.get(*at)?;
-    *at += 1;
-    if first < 0x80 {
-        return Some(signed(first.into()));
-    }
-    let mut number = u64::from(first & 0x7f);
-    for shift in (7..u64::BITS).step_by(7) {
-        let byte = *bytes.get(*at)?;
-        *at += 1;
+    // Most numbers have one or two bytes.
+    let (number, length) = match *bytes.get(*at..)? {
+        [first @ ..0x80, ..] => (first.into(), 1),
+        [first, second @ ..0x80, ..] => (u64::from(first & 0x7f) | u64::from(second) << 7, 2),
+        ref long => read_long(long)?,
+    };
+    *at += length;
+    Some(signed(number))
+}
+
+/// The number at the start of the bytes, and its length.
+#[inline(never)]
+fn read_long(bytes: &[u8]) -> Option<(u64, usize)> {
+    let mut number = 0;
+    for (index, &byte) in bytes.iter().take(10).enumerate() {
+        let shift = 7 * index;
         let bits = u64::from(byte & 0x7f);
         if (bits << shift) >> shift != bits {
             return None;
         }
         number |= bits << shift;
         if byte < 0x80 {
-            return Some(signed(number));
+            return Some((number, index + 1));
         }
     }
     None
 }
 
 /// Reads the length at `at` and so many bytes, or null. Returns none if they are cut off.
-#[inline]
+#[inline(always)]
 pub(super) fn take_part<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
     let length = take(bytes, at)?;
     if length == -1 {

@@ -21,6 +21,7 @@ impl VerdictWriter {
         Self { bytes: vec![LAYOUT_VERSION, 0, 0, 0, 0, 0, 0, 0], count: 0 }
     }
 
+    #[inline(always)]
     pub(crate) fn put(&mut self, verdict: &Verdict) {
         self.count += 1;
         match verdict {
@@ -52,6 +53,7 @@ impl VerdictWriter {
         }
     }
 
+    #[inline(always)]
     fn record(&mut self, record: &Emitted) {
         let headers = match &record.headers {
             Source::Given(headers) if headers.is_empty() => 0,
