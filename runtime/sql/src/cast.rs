@@ -41,6 +41,7 @@ impl<'a> Value<'a> {
     }
 
     /// The same for JSON that can have times.
+    #[inline]
     pub(crate) fn read_json(text: &'a str, ty: &Type, doubts: &mut Doubts<'_>) -> Result<Self, Failure> {
         match (text.as_bytes().first(), ty) {
             (Some(b'n'), _) => Ok(Self::Null),
@@ -48,6 +49,14 @@ impl<'a> Value<'a> {
             // Most numbers of records are plain integers.
             (_, Type::Int | Type::BigInt) if let Ok(number) = text.parse() => fit_int(number, ty),
             (Some(b'"'), Type::String) => Ok(json::string(text).map_or(Self::Null, Self::String)),
+            _ => Self::convert_json(text, ty, doubts),
+        }
+    }
+
+    /// The other cases of [`read_json`](Self::read_json). It is not inlined, so that the usual ones need few registers.
+    #[inline(never)]
+    fn convert_json(text: &'a str, ty: &Type, doubts: &mut Doubts<'_>) -> Result<Self, Failure> {
+        match (text.as_bytes().first(), ty) {
             (Some(b'"'), _) if !ty.is_nested() => Self::read_text(json::string(text).unwrap_or_default(), ty, doubts),
             (Some(b'"'), _) => {
                 Value::read_json(&open_string(text).ok_or(expected(ty))?, ty, doubts).map(Value::into_owned)

@@ -178,24 +178,41 @@ impl Bound {
     }
 
     pub(crate) fn evaluate<'a>(&'a self, row: &[Value<'a>], faults: &mut Faults) -> Value<'a> {
-        Context { row, variables: &mut Vec::new(), faults }.value(self)
+        match self.read_column(row, faults) {
+            Some(value) => value.clone(),
+            None => Context { row, variables: &mut Vec::new(), faults }.value(self),
+        }
+    }
+
+    /// Writes the JSON of its value.
+    #[inline]
+    pub(crate) fn write_json(&self, row: &[Value<'_>], faults: &mut Faults, out: &mut Vec<u8>) {
+        match self.read_column(row, faults) {
+            Some(value) => value.write_json(out),
+            None => self.evaluate(row, faults).write_json(out),
+        }
     }
 
     pub(crate) fn is_true(&self, row: &[Value<'_>], faults: &mut Faults) -> bool {
         matches!(self.evaluate(row, faults), Value::Boolean(true))
+    }
+
+    /// Its value, if it is only a column, and the work for the record is within its limit.
+    #[inline]
+    fn read_column<'r, 'a>(&self, row: &'r [Value<'a>], faults: &mut Faults) -> Option<&'r Value<'a>> {
+        let value = &row[self.slot()?];
+        faults.spend_using(value).ok()?;
+        Some(value)
     }
 }
 
 impl<'a, 'r> Context<'a, 'r> {
     fn value(&mut self, bound: &'a Bound) -> Value<'a> {
         let result = match &bound.node {
-            Node::Slot(slot) if self.variables.is_empty() => match &self.row[*slot] {
-                // Each use copies these.
-                value @ (Value::String(Cow::Owned(_)) | Value::Json(Cow::Owned(_)) | Value::Bytes(Cow::Owned(_))) => {
-                    self.faults.spend(value.size_bytes()).map(|()| value.clone())
-                }
-                value => self.faults.spend_reading(value).map(|()| value.clone()),
-            },
+            Node::Slot(slot) if self.variables.is_empty() => {
+                let value = &self.row[*slot];
+                self.faults.spend_using(value).map(|()| value.clone())
+            }
             _ if self.variables.is_empty() => {
                 self.operate(bound).and_then(|value| self.faults.spend_reading(&value).map(|()| value))
             }

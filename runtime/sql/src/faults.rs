@@ -1,5 +1,6 @@
 //! The counts of failed expressions and skipped records in a batch, each with its cause and one example.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
@@ -167,6 +168,17 @@ impl Faults {
             _ => value.size_bytes() / READ_BYTES_PER_BYTE,
         };
         self.spend(1 + bytes)
+    }
+
+    /// Adds a use of a column. Each use copies a text that the column owns.
+    #[inline]
+    pub(crate) fn spend_using(&mut self, value: &Value<'_>) -> Result<(), Failure> {
+        match value {
+            Value::String(Cow::Owned(_)) | Value::Json(Cow::Owned(_)) | Value::Bytes(Cow::Owned(_)) => {
+                self.spend(value.size_bytes())
+            }
+            _ => self.spend_reading(value),
+        }
     }
 
     #[cold]

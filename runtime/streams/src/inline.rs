@@ -6,12 +6,14 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use smol_str::SmolStr;
+
 /// As many as fit beside the tag and the length, in the size of the shared form.
 const INLINE_BYTES_MAX: usize = 22;
 
 /// The key of a group. A clone does not allocate.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct GroupKey(InlineBytes);
+pub struct GroupKey(SmolStr);
 
 /// Bytes that never change. The length decides the form, so equal bytes have equal fields.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -20,26 +22,18 @@ pub(crate) enum InlineBytes {
     Shared(Arc<[u8]>),
 }
 
-impl GroupKey {
-    /// Its text. Unlike the conversion to `str`, this does not check the encoding again.
-    #[must_use]
-    #[inline]
-    pub fn as_bytes(&self) -> &[u8] {
-        &self.0
-    }
-}
-
 impl From<&str> for GroupKey {
     fn from(text: &str) -> Self {
-        Self(text.as_bytes().into())
+        Self(text.into())
     }
 }
 
 impl Deref for GroupKey {
     type Target = str;
 
+    #[inline]
     fn deref(&self) -> &str {
-        str::from_utf8(&self.0).expect("it was made from text")
+        self.0.as_str()
     }
 }
 

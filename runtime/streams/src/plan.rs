@@ -4,6 +4,8 @@
 //! that starts from the same accumulator, begins the next *level*. So the number of calls depends on the levels, not on the
 //! records. Not here: what a window is (`planner`).
 
+mod borrowed;
+
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::ops::Range;
@@ -111,7 +113,12 @@ impl Handle {
 impl Plan {
     /// An empty plan with room for one fold and one row of each record.
     pub(crate) fn with_capacity(records: usize) -> Self {
-        Self { nodes: Vec::with_capacity(2 * records), rows: Vec::with_capacity(records), ..Self::default() }
+        Self {
+            nodes: Vec::with_capacity(2 * records),
+            rows: Vec::with_capacity(records),
+            row_sources: Vec::with_capacity(records),
+            ..Self::default()
+        }
     }
 
     /// Whether it has so many rows or accumulators, or enough bytes.
@@ -206,7 +213,7 @@ impl Plan {
     pub(crate) fn add_row(&mut self, key: &GroupKey, window: Option<GroupWindow>, time: i64, source: Option<Handle>) {
         if let Some(source) = source {
             self.keep(source);
-            self.bytes += key.as_bytes().len() + self.node(source).size;
+            self.bytes += key.len() + self.node(source).size;
             self.row_sources.push((index_u32(self.rows.len()), source));
         }
         self.rows.push(Row {
@@ -263,6 +270,9 @@ impl Plan {
         chains: &[Chain],
         records: &[KeyedRecord<'_>],
     ) -> Result<(), ModuleCallError> {
+        if let (Some(aggregator), None) = (calls.aggregator.as_borrowed_calls(), &entries) {
+            return self.fold_borrowed(aggregator, calls.moment, chains, records);
+        }
         let (stepwise, at_once): (Vec<&Chain>, _) =
             chains.iter().partition(|chain| self.folds(chain).any(|node| node.is_needed && node.next.is_some()));
         // One call at a time, so that the answers need no large buffer.
@@ -384,6 +394,10 @@ impl Plan {
             sources.iter().filter_map(|(row, source)| Some((*row as usize, self.failed_merges.get(source)?.clone())));
         let mut errors: BTreeMap<_, _> = failed.collect();
         sources.retain(|(row, _)| !errors.contains_key(&(*row as usize)));
+        if let (Some(aggregator), 0) = (calls.aggregator.as_borrowed_calls(), failures_max) {
+            self.compute_borrowed(aggregator, calls.moment, &sources, &mut rows)?;
+            return Ok(PlanRows { rows, errors });
+        }
         // One call at a time, so that its rows are still in the CPU's cache when they get their values.
         for sources in sources.chunks(CALL_GROUPS_MAX) {
             let answers = caller.call(
@@ -422,7 +436,9 @@ impl Plan {
     fn level(&mut self, level: u32) -> &mut Level {
         let level = level as usize;
         if level == self.levels.len() {
-            self.levels.push(Level::default());
+            // Most plans have one level, with about one chain for each row.
+            let chains = Vec::with_capacity(if level == 0 { self.rows.capacity() } else { 0 });
+            self.levels.push(Level { chains, ..Level::default() });
         }
         &mut self.levels[level]
     }

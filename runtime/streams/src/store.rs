@@ -365,7 +365,7 @@ impl Store {
             let key = self.groups.remove(slot).key;
             let entry = self.slots.find_entry(self.hash(key.as_bytes()), |(_, other)| *other == slot);
             entry.expect("each group is in the table").remove();
-            self.content_bytes -= key.as_bytes().len();
+            self.content_bytes -= key.len();
         }
     }
 

@@ -182,8 +182,8 @@ impl<'a> KeyedRecord<'a> {
 
     /// The size of what the aggregator gets.
     pub(crate) fn size_bytes(&self) -> usize {
-        let headers = self.headers.iter().flat_map(|header| [Some(header.name.as_bytes()), header.value.as_deref()]);
-        [self.key, self.value].into_iter().chain(headers).flatten().map(<[u8]>::len).sum()
+        let headers = self.headers.iter().map(|header| header.name.len() + header.value.as_ref().map_or(0, Bytes::len));
+        self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + headers.sum::<usize>()
     }
 }
 

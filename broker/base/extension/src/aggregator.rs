@@ -1,5 +1,6 @@
 //! Aggregators: they compute values from the records of a group.
 
+mod borrowed;
 mod entries;
 mod native;
 mod ordered;
@@ -12,6 +13,7 @@ use levada_model::Timestamp;
 
 use crate::{CallBatch, ModuleCallError, Moment, StatefulAggregator};
 
+pub use borrowed::{BorrowedCalls, BorrowedGroup, FoldStep};
 pub use entries::{Entries, EntryAggregator, EntrySet, VisitEntry};
 pub use native::NativeAggregator;
 pub use ordered::{OrderedCall, OrderedRows, OrderedState, RowChange};
@@ -66,6 +68,11 @@ pub trait Aggregator: Send + Sync {
     /// Whether it reads the topic, partition and offset of records. If not, records of several partitions may share a section.
     fn reads_places(&self) -> bool {
         true
+    }
+
+    /// Its faster way to fold, and to compute results. Modules have none.
+    fn as_borrowed_calls(&self) -> Option<&dyn BorrowedCalls> {
+        None
     }
 
     /// Its faster way to add each record to many accumulators. Modules have none.

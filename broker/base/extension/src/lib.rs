@@ -16,8 +16,8 @@ mod stateful;
 mod transform;
 
 pub use aggregator::{
-    Aggregator, Entries, EntryAggregator, EntrySet, Group, GroupWindow, Groups, NativeAggregator, OrderedCall,
-    OrderedRows, OrderedState, RangeFold, RowChange, VisitEntry, merge_into_ranges,
+    Aggregator, BorrowedCalls, BorrowedGroup, Entries, EntryAggregator, EntrySet, FoldStep, Group, GroupWindow, Groups,
+    NativeAggregator, OrderedCall, OrderedRows, OrderedState, RangeFold, RowChange, VisitEntry, merge_into_ranges,
 };
 pub use assignor::{
     Assignment, AssignmentError, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorPartition,

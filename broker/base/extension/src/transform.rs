@@ -98,6 +98,7 @@ pub enum Part<T> {
 
 impl EmittedRecord {
     /// The complete record that replaces `input`.
+    #[inline]
     #[must_use]
     pub fn in_place_of(self, timestamp: Timestamp, input: &Record) -> (Timestamp, Record) {
         let record = Record {

@@ -50,7 +50,7 @@ pub(crate) struct OperatorPlan {
     /// The user for whom the operator's module runs.
     pub(crate) user: ModuleUser,
     pub(crate) aggregator: AggregatorSource,
-    form: ResultForm,
+    pub(crate) form: ResultForm,
     stream_table: Option<Box<ProcessorJoin>>,
 }
 
@@ -189,11 +189,6 @@ impl OperatorPlan {
     /// have no section.
     pub(crate) fn results(&self, outcome: &Outcome, calls: Calls<'_>) -> CallBatch {
         self.form.records(outcome, calls)
-    }
-
-    /// Whether a task passes the results through [`after`](Self::after). Values without columns go straight to the sink.
-    pub(crate) fn has_result_steps(&self) -> bool {
-        !matches!(self.form, ResultForm::Window { .. })
     }
 
     /// Counts what the operator did not use of the first outputs: skipped and late records, and those without a number.

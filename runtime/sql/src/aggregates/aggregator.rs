@@ -1,6 +1,8 @@
 //! The calls of [`Aggregator`] for a query, and the same on states in memory. Not here: the calls with entries
 //! (`entry_calls`).
 
+mod borrowed;
+
 use std::cell::Cell;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use levada_extension::{
-    Aggregator, CallBatch, EntryAggregator, Group, GroupWindow, Groups, ModuleCallError, RangeFold, merge_into_ranges,
+    Aggregator, BorrowedCalls, BorrowedGroup, CallBatch, EntryAggregator, Group, GroupWindow, Groups, ModuleCallError,
+    RangeFold, merge_into_ranges,
 };
 use levada_model::Offset;
 
@@ -28,6 +31,8 @@ use crate::value::Value;
 
 /// The state version of a query without a module. The accumulator has the version of its own format.
 const STATE_VERSION: u32 = 1;
+/// A tombstone is a row of NULLs.
+const TOMBSTONE_ROW: &[u8] = b"{}";
 
 /// The aggregates of a query. A record's value is a row, and a result is a row: both are JSON objects.
 ///
@@ -219,10 +224,12 @@ impl SqlAggregator {
     }
 
     fn read_only_accumulator(&self, group: &Group, state: &mut GroupState) -> Result<(), ModuleCallError> {
-        match &group.accumulators[..] {
-            [only] => state.read(only, &self.plan.input.layout).map_err(|error| of_group(error, &group.key)),
-            others => Err(failed(format!("group {:?} has {} accumulators; expected one", group.key, others.len()))),
-        }
+        state.read(only_accumulator(group)?, self.layout()).map_err(|error| of_group(error, &group.key))
+    }
+
+    /// Whether its accumulators have few bytes, whatever the rows are.
+    fn is_small(&self) -> bool {
+        self.modules.0.is_empty() && self.plan.input.calls.iter().all(AggregateCall::is_small)
     }
 
     /// Returns whether the group has a row.
@@ -258,9 +265,11 @@ impl SqlAggregator {
         }
         out.push(b'{');
         for column in columns {
-            out.extend((out.len() > start + 1).then_some(b','));
+            if out.len() > start + 1 {
+                out.push(b',');
+            }
             out.extend_from_slice(&column.member);
-            column.value.evaluate(row, faults).write_json(out);
+            column.value.write_json(row, faults, out);
             check_size(faults, out.len() > SQL_AGGREGATE_CALL_BYTES_MAX)?;
         }
         out.push(b'}');
@@ -280,21 +289,15 @@ impl Aggregator for SqlAggregator {
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
         let count = groups.groups.len();
         let of_modules = self.modules.call_each(groups, count, |_, module, groups| module.result(groups))?;
-        let mut faults = Faults::new(groups.moment.time);
-        let mut state = self.new_state();
-        let mut row = Vec::new();
-        let mut out = Vec::with_capacity(count * 64);
-        let mut ranges = Vec::with_capacity(count);
-        for (index, group) in groups.groups.iter().enumerate() {
-            levada_model::cancellation_point();
-            self.read_only_accumulator(group, &mut state)?;
-            let start = out.len();
-            let group = ResultOf { key: &group.key, window: group.window, of_modules: &of_modules, index };
-            ranges.push(self.write_row(&state, group, &mut row, &mut faults, &mut out)?.then_some(start..out.len()));
+        let mut borrowed = Vec::with_capacity(count);
+        for group in &groups.groups {
+            borrowed.push(BorrowedGroup {
+                key: &group.key,
+                window: group.window,
+                accumulator: only_accumulator(group)?,
+            });
         }
-        gather(&mut self.faults().of_results, faults.take());
-        let out = Bytes::from(out);
-        Ok(ranges.into_iter().map(|range| range.map(|range| out.slice(range))).collect())
+        self.write_rows(groups.moment, &borrowed, &of_modules)
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -334,9 +337,13 @@ impl Aggregator for SqlAggregator {
         Ok(answers.finish())
     }
 
+    fn as_borrowed_calls(&self) -> Option<&dyn BorrowedCalls> {
+        self.is_small().then_some(self)
+    }
+
     fn as_range_fold(&self) -> Option<&dyn RangeFold> {
         // It has the states of all windows in memory at once.
-        (self.modules.0.is_empty() && self.plan.input.calls.iter().all(AggregateCall::is_small)).then_some(self)
+        self.is_small().then_some(self)
     }
 
     fn as_entry_aggregator(&self) -> Option<&dyn EntryAggregator> {
@@ -437,6 +444,13 @@ pub(super) fn of_group(error: StateError, key: &str) -> ModuleCallError {
     error.of(&format!("group {key:?}"))
 }
 
+fn only_accumulator(group: &Group) -> Result<&[u8], ModuleCallError> {
+    match &group.accumulators[..] {
+        [only] => Ok(&only[..]),
+        others => Err(failed(format!("group {:?} has {} accumulators; expected one", group.key, others.len()))),
+    }
+}
+
 /// For the calls without entries.
 fn check_no_set(state: &GroupState) -> Result<(), StateError> {
     if state.tails.set.is_some() { Err(StateError::NeedsEntries) } else { Ok(()) }
@@ -448,12 +462,12 @@ fn call_too_large() -> ModuleCallError {
     ))
 }
 
-/// The offset and the row of each record. A tombstone is a row of NULLs.
+/// The offset and the row of each record.
 fn rows_of(batch: &CallBatch) -> Result<Vec<(Offset, &[u8])>, ModuleCallError> {
     let mut rows = Vec::with_capacity(batch.record_count());
     for record in batch.records() {
         let record = record?;
-        rows.push((record.offset, record.value.unwrap_or(b"{}")));
+        rows.push((record.offset, record.value.unwrap_or(TOMBSTONE_ROW)));
     }
     Ok(rows)
 }
@@ -473,8 +487,8 @@ fn read_keys<'a>(
     };
     if let Err(failure) = read {
         faults.fail("the group key", failure, &Value::String(key.into()));
+        row.resize(columns.len(), Value::Null);
     }
-    row.resize(columns.len(), Value::Null);
 }
 
 /// Moves the faults of a call to those with the same cause.

@@ -257,7 +257,10 @@ impl AggregateCall {
     /// None for NULL, and for a failure, which it counts.
     #[inline]
     fn number(&self, value: &Value<'_>, faults: &mut Faults) -> Option<Scaled> {
-        let number = value.borrowed().number().and_then(|number| Scaled::of(&number));
+        let number = match value {
+            Value::Int(_) | Value::Decimal(_) | Value::Double(_) => Scaled::of(value),
+            _ => value.borrowed().number().and_then(|number| Scaled::of(&number)),
+        };
         number.map_err(|failure| faults.fail(&self.label, failure, value)).ok()
     }
 

@@ -1,6 +1,7 @@
 //! The integers in accumulators, and the errors of operations on accumulators.
 
 use levada_extension::ModuleCallError;
+use levada_model::varint;
 
 use crate::limits::{SQL_COLLECTED_VALUES_MAX, SQL_VALUE_BYTES_MAX};
 
@@ -58,7 +59,10 @@ pub(crate) fn too_large(detail: &str) -> ModuleCallError {
 /// Writes seven bits a byte, the lowest first.
 #[inline]
 pub(crate) fn put(out: &mut Vec<u8>, number: impl Into<u128>) {
-    let mut rest = number.into();
+    let mut rest: u128 = number.into();
+    if let Ok(short) = u64::try_from(rest) {
+        return varint::put(out, short);
+    }
     while rest >= 0x80 {
         out.push(rest as u8 | 0x80);
         rest >>= 7;
@@ -84,11 +88,14 @@ pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 impl<'a> Reader<'a> {
     #[inline]
     pub(crate) fn number(&mut self) -> Result<u64, StateError> {
-        self.wide_number()?.try_into().map_err(|_| StateError::Damaged)
+        varint::take(&mut self.0).map_err(|_| StateError::Damaged)
     }
 
     #[inline]
     pub(super) fn signed(&mut self) -> Result<i128, StateError> {
+        if let Ok(number) = varint::take(&mut self.0) {
+            return Ok(varint::signed(number).into());
+        }
         let number = self.wide_number()?;
         Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
     }
@@ -99,7 +106,7 @@ impl<'a> Reader<'a> {
     }
 
     /// At most 18 bytes, which are 126 bits.
-    #[inline]
+    #[cold]
     fn wide_number(&mut self) -> Result<u128, StateError> {
         let mut number = 0;
         for (index, byte) in self.0.iter().take(18).enumerate() {

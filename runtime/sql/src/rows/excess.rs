@@ -116,7 +116,9 @@ pub(super) fn with_excess<'a>(value: &Value<'a>, ty: &Type, written: &'a str) ->
 /// the outermost field last.
 #[inline]
 pub(super) fn warn_of_cut_time(column: &str, ty: &Type, written: &str, path: &[String], faults: &mut Faults) {
-    if let Some(time) = find_cut_time(written, ty, path) {
+    if (ty.is_time() || ty.is_nested())
+        && let Some(time) = find_cut_time(written, ty, path)
+    {
         faults.doubt(&format!("a time in {column}"), CUT_TIME, &Value::json(time));
     }
 }

@@ -13,7 +13,7 @@ use crate::faults::Faults;
 use crate::syntax::{Expr, ExprKind, differs_only_by_case};
 use crate::time_units::Doubts;
 use crate::types::Type;
-use crate::value::Value;
+use crate::value::{Failure, Value};
 
 /// The names to find.
 #[derive(Default)]
@@ -124,16 +124,8 @@ impl RowDecoder {
                 return;
             };
             let (name, ty) = &self.columns[index];
-            row[index] = Value::read_json(member.value, ty, &mut Doubts::Settled).unwrap_or_else(|failure| {
-                let whole = Value::json(member.value);
-                let mut lost = None;
-                let rest = read_rest(whole.clone(), ty, false, &mut lost, &mut Doubts::Settled);
-                match lost {
-                    Some((part, failure)) if rest.is_some() => faults.fail(&subject_of_part(name, ty), failure, &part),
-                    _ => faults.fail(name, failure, &whole),
-                }
-                rest.unwrap_or_default()
-            });
+            row[index] = Value::read_json(member.value, ty, &mut Doubts::Settled)
+                .unwrap_or_else(|failure| rest_of_column(name, ty, member.value, failure, faults));
             warn_of_cut_time(name, ty, member.value, &[], faults);
             next = index + 1;
         });
@@ -156,6 +148,19 @@ impl Scope for RowDecoder {
         self.used[index] = true;
         Ok(Some((index, self.columns[index].1.clone())))
     }
+}
+
+/// Counts a column that has failed, and returns the parts of it that fit its type.
+#[cold]
+fn rest_of_column<'a>(name: &str, ty: &Type, json: &'a str, failure: Failure, faults: &mut Faults) -> Value<'a> {
+    let whole = Value::json(json);
+    let mut lost = None;
+    let rest = read_rest(whole.clone(), ty, false, &mut lost, &mut Doubts::Settled);
+    match lost {
+        Some((part, failure)) if rest.is_some() => faults.fail(&subject_of_part(name, ty), failure, &part),
+        _ => faults.fail(name, failure, &whole),
+    }
+    rest.unwrap_or_default()
 }
 
 fn length_bit(name: &str) -> u64 {

@@ -92,6 +92,9 @@ impl Outputs {
     }
 
     pub(super) fn copy_headers(&mut self, headers: &[CallHeader<'_>]) -> Vec<Header> {
+        if headers.is_empty() {
+            return Vec::new();
+        }
         let copies = headers.iter().map(|(name, value)| {
             self.other_bytes += size_of::<Header>() + name.len() + value.map_or(0, <[u8]>::len);
             Header { name: (*name).to_owned(), value: value.map(Bytes::copy_from_slice) }
@@ -113,7 +116,9 @@ impl Outputs {
         let memory_bytes = self.memory_bytes();
         let bytes = Bytes::from(self.bytes);
         let outputs = self.list.into_iter().map(|Draft { offset, timestamp, key, value, group, headers }| {
-            let [key, value, group] = [key, value, group].map(|part| part.map(|part| bytes.slice(part)));
+            let key = key.map(|key| bytes.slice(key));
+            let value = value.map(|value| bytes.slice(value));
+            let group = group.map(|group| bytes.slice(group));
             RowOutput { offset, timestamp, record: Record { key, value, headers }, group }
         });
         (outputs.collect(), GroupRows { list: self.group_rows, bytes, values: self.values, memory_bytes })

@@ -71,6 +71,7 @@ impl RowProgram {
             false => run.outputs.list.reserve(batch.record_count()),
         }
         run.outcome.inputs.reserve(if self.reader.is_source { batch.record_count() } else { 0 });
+        run.outcome.passed.iter_mut().for_each(|(_, passed)| passed.reserve(batch.record_count()));
         for record in batch.records() {
             levada_model::cancellation_point();
             run.push_record(&record?)?;

@@ -223,7 +223,7 @@ impl<'a> Wave<'a> {
         let group = store.group(slot);
         let index = self.keys.len();
         let part = group.parts.iter().rfind(|part| !part.bounds.is_waiting_record());
-        self.bytes += group.key.as_bytes().len() + part.map_or(0, Part::size);
+        self.bytes += group.key.len() + part.map_or(0, Part::size);
         self.keys.push(Key {
             name: group.key.clone(),
             slot,

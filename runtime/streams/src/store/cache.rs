@@ -82,7 +82,7 @@ impl Size {
     /// A group without parts does not count.
     pub(super) fn of<'a>(key: &GroupKey, parts: impl IntoIterator<Item = &'a Part>) -> Self {
         let (count, bytes) = parts.into_iter().fold((0, 0), |(count, bytes), part| (count + 1, bytes + part.size()));
-        if count == 0 { Self::default() } else { Self { groups: 1, parts: count, bytes: key.as_bytes().len() + bytes } }
+        if count == 0 { Self::default() } else { Self { groups: 1, parts: count, bytes: key.len() + bytes } }
     }
 
     pub(super) fn memory_bytes(self) -> usize {
@@ -304,7 +304,7 @@ impl Store {
         let parts = self.saved.parts_of(key).unwrap_or_default();
         let size = Size::of(key, &parts);
         self.cache.evicted -= size;
-        self.cache.loaded_bytes += size.memory_bytes().max(GROUP_BYTES + key.as_bytes().len());
+        self.cache.loaded_bytes += size.memory_bytes().max(GROUP_BYTES + key.len());
         self.cache.set_standing(slot, Standing::saved_with(size));
         self.unchanged_bytes += size.bytes;
         for part in parts {

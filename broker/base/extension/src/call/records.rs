@@ -128,6 +128,7 @@ impl<'a> CallRecord<'a> {
 }
 
 impl<'a> CallRecords<'a> {
+    #[inline]
     pub(super) fn new(sections: &'a [CallSection]) -> Self {
         Self { sections: sections.iter(), section: None, left: 0, at: 0, place: 0 }
     }
@@ -137,13 +138,15 @@ impl<'a> CallRecords<'a> {
         (self.at, self.section.map_or(0, |section| section.record_count - self.left))
     }
 
-    #[inline]
+    #[inline(always)]
     fn record(&mut self, section: &'a CallSection) -> Option<CallRecord<'a>> {
         let bytes = &section.records[..];
-        let length = usize::try_from(take_number(bytes, &mut self.at)?).ok()?;
-        let end = self.at.checked_add(length).filter(|end| *end <= bytes.len())?;
-        let body = &bytes[..end];
-        let mut at = self.at + 1;
+        let mut at = self.at;
+        let length = usize::try_from(take_number(bytes, &mut at)?).ok()?;
+        let end = at.checked_add(length)?;
+        let body = bytes.get(..end)?;
+        // The attributes are not used.
+        at += 1;
         let timestamp_delta = take_number(body, &mut at)?;
         let offset_delta = take_number(body, &mut at)?;
         let key = part(body, &mut at)?;
@@ -167,6 +170,7 @@ impl<'a> CallRecords<'a> {
         })
     }
 
+    #[inline]
     fn end(&mut self, detail: &'static str) -> Option<Result<CallRecord<'a>, MalformedRecord>> {
         self.sections = [].iter();
         self.section = None;
@@ -177,7 +181,8 @@ impl<'a> CallRecords<'a> {
 impl<'a> Iterator for CallRecords<'a> {
     type Item = Result<CallRecord<'a>, MalformedRecord>;
 
-    #[inline]
+    /// It is inlined, so that a caller pays only for the fields that it reads.
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let section = loop {
             match self.section {

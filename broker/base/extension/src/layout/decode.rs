@@ -115,7 +115,12 @@ fn emitted_records(
     at_most(reader.item, "records", got, limits.emitted_records_max)?;
     *in_all += got;
     at_most(reader.item, "records in all", *in_all, limits.emitted_in_all_max)?;
-    (0..got).map(|_| emitted_record(reader, kind)).collect()
+    // `collect` would allocate room for four records, and most verdicts have one.
+    let mut records = Vec::with_capacity(got);
+    for _ in 0..got {
+        records.push(emitted_record(reader, kind)?);
+    }
+    Ok(records)
 }
 
 fn emitted_record(reader: &mut Reader, kind: u8) -> Result<EmittedRecord, ModuleResultError> {

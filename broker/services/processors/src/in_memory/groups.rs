@@ -175,7 +175,7 @@ impl Groups {
         }
         for place in places.iter().flatten() {
             let group = &self.groups[*place];
-            black_box((group.key.as_bytes().len(), group.time));
+            black_box((group.key.len(), group.time));
             group.state.load_into_cache();
         }
         for (place, row) in places.iter_mut().zip(rows) {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, SectionWriter};
-use levada_model::{Header, Offset};
+use levada_model::{Header, Offset, Record};
 use levada_sql::RowJoin;
 use levada_streams::{Calls, Outcome, Pairs, Row, sink_records};
 
@@ -27,6 +27,29 @@ impl ResultForm {
         }
         let section = writer.finish(calls.topic.clone(), calls.partition);
         CallBatch { moment: calls.moment, sections: Vec::from_iter((section.record_count > 0).then_some(section)) }
+    }
+
+    /// The same records for some of the rows, for a sink that gets them without steps.
+    pub(crate) fn row_records<'a>(&self, rows: impl ExactSizeIterator<Item = &'a Row> + Clone) -> Vec<Record> {
+        match *self {
+            Self::Window { has_plain_key } => sink_records(rows, has_plain_key),
+            Self::Row { has_plain_key: false } if rows.clone().next().is_some_and(|row| row.window.is_some()) => {
+                let with_window = sink_records(rows.clone(), false).into_iter().zip(rows);
+                with_window.map(|(record, row)| Record { value: row.value.clone(), ..record }).collect()
+            }
+            Self::Row { .. } => {
+                let mut keys = Vec::with_capacity(rows.clone().map(|row| row.key.len()).sum());
+                rows.clone().for_each(|row| keys.extend_from_slice(row.key.as_bytes()));
+                let mut keys = Bytes::from(keys);
+                let records = rows.map(|row| Record {
+                    key: Some(keys.split_to(row.key.len())),
+                    value: row.value.clone(),
+                    headers: Vec::new(),
+                });
+                records.collect()
+            }
+            Self::Join | Self::Table => unreachable!("their results are pairs"),
+        }
     }
 }
 

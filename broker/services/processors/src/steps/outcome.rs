@@ -152,7 +152,10 @@ impl BatchOutcome {
     pub(crate) fn extend(&mut self, mut next: Self) {
         assert!(next.group_rows.list.is_empty(), "the batches of a bounded GROUP BY are not joined");
         self.inputs.append(&mut next.inputs);
-        self.outputs.append(&mut next.outputs);
+        match self.outputs.is_empty() {
+            true => std::mem::swap(&mut self.outputs, &mut next.outputs),
+            false => self.outputs.append(&mut next.outputs),
+        }
         self.passed.iter_mut().zip(&mut next.passed).for_each(|(passed, next)| passed.append(next));
         self.add_unused(next);
     }

@@ -9,6 +9,7 @@ mod build;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use levada_engine::{Decoder, EngineHandle, ModuleUser, TimeSlice};
@@ -29,6 +30,10 @@ pub(crate) use build::steps_at;
 
 /// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
 const SQL_BATCH_TIME_MAX: Duration = Duration::from_secs(1);
+/// A read has at most this many times the bytes that the steps have last processed in one time slice.
+const READ_GROWTH: usize = 2;
+/// Smaller reads save nothing.
+const READ_BYTES_MIN: usize = 64 << 10;
 
 /// The steps of a processor.
 pub(crate) struct Pipeline {
@@ -38,6 +43,8 @@ pub(crate) struct Pipeline {
     decoding: Option<Decoding>,
     /// The records of a batch, if its steps are SQL without modules. Their work does not follow from their size.
     sql_size: Mutex<SliceSize>,
+    /// See [`Pipeline::read_bytes_max`].
+    read_bytes_max: AtomicUsize,
 }
 
 /// The versions of a pipeline's modules that were active at the same moment, by step, and for whom they run.
@@ -70,7 +77,22 @@ impl Pipeline {
         // Each viewer of a push query keeps its pipelines.
         branches.shrink_to_fit();
         branches.iter_mut().for_each(|branch| branch.stages.shrink_to_fit());
-        Self { branches, decoding: None, sql_size: Mutex::new(SliceSize::MAX) }
+        Self {
+            branches,
+            decoding: None,
+            sql_size: Mutex::new(SliceSize::MAX),
+            read_bytes_max: AtomicUsize::new(usize::MAX),
+        }
+    }
+
+    /// Whether its outputs are its inputs.
+    pub(crate) fn is_identity(&self) -> bool {
+        self.decoding.is_none() && matches!(&self.branches[..], [only] if only.stages.is_empty())
+    }
+
+    /// The size of the next read. Slow steps use only the first records of a read, and the task must read the others again.
+    pub(crate) fn read_bytes_max(&self) -> usize {
+        self.read_bytes_max.load(Ordering::Relaxed)
     }
 
     /// Lets steps that are one pass of SQL give [group rows](BatchOutcome::group_rows) for these aggregates.
@@ -248,7 +270,13 @@ impl Pipeline {
             return SteppedInput { input, judged: Ok(BatchOutcome::default()), versions };
         }
         let StepResult { records, judged } = self.run(&versions.for_read(&input), input.batch.clone()).await;
+        let is_whole = records >= input.batch.record_count();
         input.keep_first(records);
+        let fitting_bytes = match is_whole {
+            true => self.read_bytes_max(),
+            false => input.batch.sections.iter().map(|section| section.records.len()).sum(),
+        };
+        self.read_bytes_max.store(fitting_bytes.saturating_mul(READ_GROWTH).max(READ_BYTES_MIN), Ordering::Relaxed);
         SteppedInput { input, judged, versions }
     }
 

@@ -141,6 +141,7 @@ impl Scan {
         let mut outputs = Vec::with_capacity(if is_empty { 0 } else { batch.record_count() });
         let mut found = Vec::new();
         let mut bytes = 0;
+        judged.inputs.reserve(if self.is_first { batch.record_count() } else { 0 });
         for record in batch.records() {
             let record = record?;
             if let End::Regrouped = self.end {

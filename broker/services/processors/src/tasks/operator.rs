@@ -415,8 +415,8 @@ impl OperatorTask {
             let mut records = operator_plan.keyed(outputs, ahead_ms);
             operator_plan.limit_to_present(&mut records, calls.moment.time, has_page_times);
             let outcome = state.operator.process(calls, &records)?;
-            let results = operator_plan.has_result_steps().then(|| operator_plan.results(&outcome, calls));
             let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);
+            let results = output.needs_steps().then(|| operator_plan.results(&output.outcome, calls));
             let used = &outputs[..output.outcome.used];
             let last = (calls.topic.clone(), calls.partition, position);
             counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
@@ -449,6 +449,7 @@ impl OperatorTask {
             None => None,
         };
         self.attempts = 0;
+        self.rows_max = self.rows_max.saturating_mul(2);
         self.store.count_memory(&*self.state().await);
         task.sources[0].is_whole = false;
         let used = output.outcome.used;
@@ -476,9 +477,7 @@ impl OperatorTask {
             }
             Err(reason) => Err(reason),
         };
-        if let Ok(Some(_)) = judged {
-            self.rows_max = self.rows_max.saturating_mul(2);
-        } else {
+        if !matches!(judged, Ok(Some(_))) {
             self.state().await.operator.undo();
             self.rows_max = (self.rows_max.min(batch.record_count()) / 2).max(1);
         }

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use levada_engine::{Extension, Trial, judge};
 use levada_extension::{
-    CallBatch, CallRecord, CallSection, MalformedRecord, ModuleCallError, ModuleVersion, OutputRoom, Seed, Transform,
-    Verdict,
+    CallBatch, CallSection, MalformedRecord, ModuleCallError, ModuleVersion, OutputRoom, Seed, Transform, Verdict,
 };
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_sql::{RowCall, RowOutcome, RowOutput, RowProgram};
@@ -184,24 +183,24 @@ impl ModuleStep {
             judged.passed[self.index].extend(batch.records().flatten().map(|record| record.offset));
             return Ok(None);
         }
-        let mut outputs = Vec::new();
+        let mut outputs = Vec::with_capacity(verdicts.iter().filter(|it| !matches!(it, Verdict::Drop)).count());
         let mut room = OutputRoom::default();
         for (index, (record, verdict)) in batch.records().zip(verdicts).enumerate() {
             let record = record?;
             if let Verdict::Reject(reason) = verdict {
                 judged.rejected.entry(record.offset).or_insert(self.rejection(reason));
             } else if verdict != Verdict::Drop {
-                let input = output(&record)?;
-                room.take(index, &input.record, &verdict)?;
+                let input = record.to_record()?;
+                room.take(index, &input, &verdict)?;
                 let Verdict::Emit(emitted) = verdict else {
-                    outputs.push(input);
+                    outputs.push(Output::new(record.offset, record.timestamp, input));
                     continue;
                 };
                 for emitted in emitted {
                     let to = emitted.to.as_ref().map(|name| self.outputs[name]);
-                    let (timestamp, record) = emitted.in_place_of(input.timestamp, &input.record);
+                    let (timestamp, new) = emitted.in_place_of(record.timestamp, &input);
                     let list = if to.is_some() { &mut judged.outputs } else { &mut outputs };
-                    list.push(Output { to, ..Output::new(input.offset, timestamp, record) });
+                    list.push(Output { to, ..Output::new(record.offset, timestamp, new) });
                 }
             }
         }
@@ -264,9 +263,10 @@ pub(super) fn note_times(judged: &mut BatchOutcome, times: impl Iterator<Item = 
 }
 
 fn outputs_of(batch: &CallBatch) -> Result<Vec<Output>, MalformedRecord> {
-    batch.records().map(|record| output(&record?)).collect()
-}
-
-fn output(record: &CallRecord<'_>) -> Result<Output, MalformedRecord> {
-    Ok(Output::new(record.offset, record.timestamp, record.to_record()?))
+    let mut outputs = Vec::with_capacity(batch.record_count());
+    for record in batch.records() {
+        let record = record?;
+        outputs.push(Output::new(record.offset, record.timestamp, record.to_record()?));
+    }
+    Ok(outputs)
 }

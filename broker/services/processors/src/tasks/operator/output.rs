@@ -1,5 +1,5 @@
 //! What an operator task writes to the topics of users: rows, late records, and dead letters of windows and timers.
-//! Not here: the results of SQL (`result_output`), and the records of a stateful module (`emitted_output`).
+//! Not here: the results that pass steps (`result_output`), and the records of a stateful module (`emitted_output`).
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -7,11 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_engine::{Origins, ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, ModuleCallError, TopicPartition};
-use levada_metadata::{Guarantee, SinkKey, StateLayout};
+use levada_metadata::{Guarantee, StateLayout};
 use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limits, span_text};
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
+use super::RESULTS_BYTES_MAX;
 use super::result_output::ResultOutput;
+use crate::kinds::plan::ResultForm;
 use crate::kinds::properties::FailingUnit;
 use crate::operator::OperatorPlan;
 use crate::operator::emitted::handled_inputs;
@@ -44,7 +46,7 @@ pub(super) struct OperatorOutput {
     pub(crate) outcome: Outcome,
     /// The records that the emissions refer to, if these are not those of the batch.
     pub(super) handled: Option<Vec<Output>>,
-    /// None for the results of SQL.
+    /// None if the results pass steps.
     sink: Option<SinkRows>,
     /// One for each late record, if the document names a topic for them.
     late: Vec<(RecordLocation, ProduceRecord)>,
@@ -57,20 +59,20 @@ struct SinkRows {
     /// One for each row.
     partitions: Vec<PartitionIndex>,
     latest: Timestamp,
-    has_plain_key: bool,
+    form: ResultForm,
 }
 
 impl SinkRows {
-    fn new(rows: &[Row], sink: &TopicState, key: SinkKey, now: Timestamp) -> Self {
+    fn new(rows: &[Row], sink: &TopicState, form: ResultForm, now: Timestamp) -> Self {
         let mut partitions = Vec::with_capacity(rows.len());
         for same in rows.chunk_by(|a, b| sink.active_count == 1 || a.key == b.key) {
             partitions.resize(partitions.len() + same.len(), partition_of(same[0].key.as_bytes(), sink.active_count));
         }
-        Self { partitions, latest: latest_time(sink, now), has_plain_key: key == SinkKey::Group }
+        Self { partitions, latest: latest_time(sink, now), form }
     }
 
     fn records(&self, rows: &[Row], indexes: &[usize]) -> Vec<ProduceRecord> {
-        let records = sink_records(indexes.iter().map(|index| &rows[*index]), self.has_plain_key);
+        let records = self.form.row_records(indexes.iter().map(|index| &rows[*index]));
         let placed = records.into_iter().zip(indexes).map(|(record, index)| ProduceRecord {
             record,
             timestamp: Some(rows[*index].timestamp.min(self.latest)),
@@ -137,14 +139,19 @@ impl OperatorOutput {
             })
         });
         Self {
-            sink: (!operator_plan.has_result_steps())
-                .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), operator_plan.spec.sink_key, now)),
+            sink: goes_straight_to_sink(plan, operator_plan, &outcome.rows)
+                .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), operator_plan.form, now)),
             handled,
             late: late.collect(),
             failing_unit: operator_plan.properties.failing_unit,
             unused: operator_plan.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
             outcome,
         }
+    }
+
+    /// Whether the results must pass the steps that follow the operator.
+    pub(super) fn needs_steps(&self) -> bool {
+        self.sink.is_none()
     }
 
     /// Stores and counts everything.
@@ -168,7 +175,14 @@ impl OperatorOutput {
                 store_all(task, processors, &plan.sink, rows, row_bytes, |part| sink.records(rows, part)).await?;
             task.sources[0].counts.records_out += (rows.len() - refused.len()) as u64;
             for (index, rejection) in refused {
-                failed_windows.reject(task, processors, &rows[index], rejection).await?;
+                let row = &rows[index];
+                if let ResultForm::Window { .. } = sink.form {
+                    failed_windows.reject(task, processors, row, rejection).await?;
+                } else {
+                    let record = sink.records(rows, &[index]).remove(0).record;
+                    let what = describe_row(record.key.as_deref());
+                    task.reject_result(processors, &what, Some((row.timestamp, record)), rejection).await?;
+                }
             }
         }
         if let Some(results) = results {
@@ -246,6 +260,19 @@ impl Task {
     }
 }
 
+/// Rows of SQL skip steps that would not change them. Rows that are too large together do not, so that the next call gives fewer.
+fn goes_straight_to_sink(plan: &Plan, operator_plan: &OperatorPlan, rows: &[Row]) -> bool {
+    match operator_plan.form {
+        ResultForm::Window { .. } => true,
+        ResultForm::Row { .. } => {
+            operator_plan.after.is_identity()
+                && !plan.sink.name().is_internal()
+                && rows.iter().map(row_bytes).sum::<usize>() <= RESULTS_BYTES_MAX
+        }
+        ResultForm::Join | ResultForm::Table => false,
+    }
+}
+
 /// The failure of the operator after all attempts.
 fn last_rejection(plan: &Plan, error: &ModuleCallError) -> Rejection {
     let module = plan.spec.aggregator().map(|(module, _)| module.clone());
@@ -258,6 +285,11 @@ pub(crate) fn describe_failed(unit: FailingUnit, row: &Row) -> String {
         FailingUnit::Window => describe_window(row),
         FailingUnit::Timer => describe_timer(row),
     }
+}
+
+/// Names a row of SQL in a message, by the key of its record.
+pub(super) fn describe_row(key: Option<&[u8]>) -> String {
+    format!("the row of key {:?}", excerpt(&String::from_utf8_lossy(key.unwrap_or_default())))
 }
 
 /// Names the window of a row in a message.
@@ -316,7 +348,7 @@ pub(crate) async fn store_all<T>(
 
 /// The size of a row's record, without the names and bounds in it.
 fn row_bytes(row: &Row) -> usize {
-    2 * row.key.as_bytes().len() + row.value.as_ref().map_or(0, |value| value.len())
+    2 * row.key.len() + row.value.as_ref().map_or(0, |value| value.len())
 }
 
 /// The place of a record in its source.

@@ -8,10 +8,9 @@ use levada_extension::{CallBatch, TopicPartition};
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_streams::Outcome;
 
-use super::output::store_all;
+use super::output::{describe_row, store_all};
 use crate::document::has_sink_time;
 use crate::registry::processors::Processors;
-use crate::steps::findings::excerpt;
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
 use crate::task_error::Halt;
@@ -61,9 +60,7 @@ impl ResultOutput {
         for (index, rejection) in rejected {
             let result = results.find(|result| result.offset == index).expect("each rejection has a result");
             let record = result.to_record().ok().map(|record| (result.timestamp, record));
-            let what =
-                format!("the row of key {:?}", excerpt(&String::from_utf8_lossy(result.key.unwrap_or_default())));
-            task.reject_result(processors, &what, record, rejection).await?;
+            task.reject_result(processors, &describe_row(result.key), record, rejection).await?;
         }
         Ok(())
     }

@@ -258,9 +258,11 @@ impl Task {
         present_owner(&processors.engine, &self.plan.owner(processors)).map_err(Halt::Backoff)
     }
 
-    /// The most bytes of one batch.
-    pub(super) fn batch_bytes(&self) -> usize {
-        limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len())
+    /// The most bytes of the next batch of a source.
+    pub(super) fn batch_bytes(&self, source: usize) -> usize {
+        limits::READ_BYTES_DEFAULT
+            .min(BATCHES_BYTES / self.sources.len())
+            .min(self.sources[source].pipeline.read_bytes_max())
     }
 
     /// The next records of a source, after the steps; none if the position has moved instead, or the task must wait or stop.
@@ -282,7 +284,7 @@ impl Task {
     /// Reads a batch; none if the records were removed or cannot be read. Then the position moves. Also none if they
     /// come from the store: the next turn waits for them before it gets its permits.
     async fn read(&mut self, engine: &EngineHandle, index: usize) -> Result<Option<Input>, Halt> {
-        let bytes = self.batch_bytes();
+        let bytes = self.batch_bytes(index);
         let source = &mut self.sources[index];
         let from = source.position.next;
         let until = source.bisection.end();

@@ -38,7 +38,7 @@ impl Task {
         };
         let topic = source.topic.clone();
         let partition = source.partition.clone();
-        let bytes = self.batch_bytes();
+        let bytes = self.batch_bytes(index);
         let engine = processors.engine.clone();
         let pipeline = source.pipeline.clone();
         let user = self.plan.user.clone();
