@@ -139,6 +139,8 @@ pub const TRANSACTIONAL_ID_CHARS_MAX: usize = 255;
 pub const TRANSACTIONAL_IDS_MAX: usize = 100_000;
 /// How long an unused transactional id is kept (`transactional.id.expiration.ms`): 7 days.
 pub const TRANSACTIONAL_ID_EXPIRATION_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+/// How long the transactional ids of a deleted processor are kept.
+pub const DELETED_PROCESSOR_ID_MS: u64 = 30_000;
 /// Allowed transaction time-outs; the largest is the default of `--transaction-max-timeout-ms`.
 pub const TRANSACTION_TIMEOUT_MS: RangeInclusive<u64> = 100..=15 * 60 * 1000;
 /// Default transaction time-out (Kafka's `transaction.timeout.ms`).

@@ -281,6 +281,11 @@ impl LogDirectory {
         self.clock.tick()
     }
 
+    /// How long a partition remembers a producer after its last append.
+    pub fn producer_expiration(&self) -> Duration {
+        self.producer_expiration
+    }
+
     /// When followers count as silent or late.
     pub fn timing(&self) -> &ClusterTiming {
         &self.timing

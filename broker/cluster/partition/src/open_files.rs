@@ -44,7 +44,15 @@ impl OpenFiles {
     pub(crate) fn note_use(&self, partition: &Arc<Partition>) {
         let usage = &partition.usage().0;
         if usage.load(Ordering::Relaxed) != USED && usage.swap(USED, Ordering::AcqRel) == CLOSED {
-            self.logs.lock().push_back(Arc::downgrade(partition));
+            let mut logs = self.logs.lock();
+            // A weak pointer keeps the allocation of a deleted partition, and below the limit of files nothing else removes it.
+            if logs.len() == logs.capacity() {
+                logs.retain(|log| log.strong_count() > 0);
+                // Otherwise each new log could repeat this scan.
+                let count = logs.len();
+                logs.reserve(count);
+            }
+            logs.push_back(Arc::downgrade(partition));
         }
     }
 

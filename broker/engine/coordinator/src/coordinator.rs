@@ -39,6 +39,7 @@ pub struct Coordinator {
     settings: BTreeMap<GroupName, SettingsRecord>,
     /// The producers of transactions with offsets of these groups.
     producers: Producers,
+    producer_expiration_ms: Option<u64>,
     /// Offsets of all groups whose transactions are open.
     pending: usize,
     /// When each group has pending work.
@@ -65,6 +66,7 @@ impl Coordinator {
             index: GroupIndex::default(),
             settings: BTreeMap::new(),
             producers: Producers::default(),
+            producer_expiration_ms: None,
             pending: 0,
             due: Timers::default(),
             topics_version: None,
@@ -75,6 +77,12 @@ impl Coordinator {
             outdated_queues: BTreeSet::new(),
             queue_memory: ByteBudget::default(),
         }
+    }
+
+    /// The same coordinator, which forgets a producer that has been idle for so long. Its log must have forgotten the producer by then.
+    #[must_use]
+    pub fn with_producer_expiration(self, expiration_ms: u64) -> Self {
+        Self { producer_expiration_ms: Some(expiration_ms), ..self }
     }
 
     /// Applies one record of the partition. The caller passes them in order. An unreadable record changes nothing.
@@ -379,6 +387,9 @@ impl Coordinator {
             }
         }
         assert!(all.records.is_empty(), "what the end of a transaction changes is in the log already");
+        if let Some(expiration_ms) = self.producer_expiration_ms {
+            self.producers.expire(now.time, expiration_ms);
+        }
         all.transactional = Some(TransactionalAppend::Marker(marker));
         all
     }

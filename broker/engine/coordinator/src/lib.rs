@@ -34,7 +34,7 @@ pub use queue::types::{
 pub use saved::{SavedGroup, SavedQueue};
 pub use transactions::{
     AddError, BeginError, BodyDigest, ElectionsView, EndError, ExecuteError, Executing, HandleError, InitError,
-    KafkaTransaction, Participants, Producer, Progress, ResolveError, TRANSACTION_TIMEOUT_MS_CEILING,
+    KafkaTransaction, Participants, ProcessorsView, Producer, Progress, ResolveError, TRANSACTION_TIMEOUT_MS_CEILING,
     TransactionCoordinator, TransactionCounts, TransactionError, TransactionHandle, TransactionOptions,
     TransactionState, TransactionStep, TransactionUse, TransactionView, TransactionalIdView, UncleanElections,
     WriteMarkers,

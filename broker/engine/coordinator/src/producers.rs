@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_model::{GroupName, ProducerEpoch, ProducerId, limits};
+use levada_model::{GroupName, ProducerEpoch, ProducerId, TimeRange, Timestamp, limits};
 
 use crate::{AddOffsetsError, MarkerError, OffsetsMarker, Producer};
 
@@ -14,6 +14,8 @@ pub(crate) struct Producers {
     /// Producers without an open transaction, by their last write, the oldest first.
     idle: BTreeSet<(u64, ProducerId)>,
     next_write: u64,
+    /// The number of a write, and a time before which all earlier writes were.
+    mark: Option<(u64, Timestamp)>,
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +95,22 @@ impl Producers {
         groups
     }
 
+    /// Forgets idle producers, at the earliest `expiration_ms` after their last write.
+    pub(crate) fn expire(&mut self, now: TimeRange, expiration_ms: u64) {
+        if let Some((write, time)) = self.mark {
+            if now.earliest.0 <= time.0.saturating_add_unsigned(expiration_ms) {
+                return;
+            }
+            while let Some(&(last_write, id)) = self.idle.first()
+                && last_write < write
+            {
+                self.idle.pop_first();
+                self.known.remove(&id);
+            }
+        }
+        self.mark = Some((self.next_write, now.latest));
+    }
+
     fn open(&self) -> usize {
         self.known.len() - self.idle.len()
     }
@@ -131,6 +149,17 @@ mod tests {
     fn marker(id: i64, epoch: i16) -> OffsetsMarker {
         let producer = Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) };
         OffsetsMarker { producer, coordinator_epoch: 0, outcome: TransactionOutcome::Commit }
+    }
+
+    #[test]
+    fn an_idle_producer_expires_and_one_with_an_open_transaction_stays() {
+        let mut producers = Producers::default();
+        producers.add(marker(0, 0).producer, &GroupName::new("g").expect("a name"));
+        for (id, ms, expected) in [(1, 0, &[0, 1][..]), (2, 100, &[0, 1, 2]), (3, 101, &[0, 2, 3]), (4, 202, &[0, 4])] {
+            producers.end(marker(id, 1));
+            producers.expire(TimeRange { earliest: Timestamp(ms), latest: Timestamp(ms) }, 100);
+            assert_eq!(Vec::from_iter(producers.known.keys().map(|id| id.0)), expected, "at {ms}");
+        }
     }
 
     #[test]

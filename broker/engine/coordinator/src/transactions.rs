@@ -14,7 +14,7 @@ pub use coordinator::TransactionCoordinator;
 pub use error::{AddError, BeginError, EndError, ExecuteError, InitError, ResolveError, TransactionError};
 pub use handle::{HandleError, TransactionHandle};
 pub use types::{
-    BodyDigest, ElectionsView, Executing, KafkaTransaction, Participants, Producer, Progress,
+    BodyDigest, ElectionsView, Executing, KafkaTransaction, Participants, ProcessorsView, Producer, Progress,
     TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts, TransactionOptions, TransactionState, TransactionStep,
     TransactionUse, TransactionView, TransactionalIdView, UncleanElections, WriteMarkers,
 };

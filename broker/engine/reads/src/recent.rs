@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_access_control::{Permit, PermitPoolsByKey};
@@ -13,9 +14,12 @@ use levada_log::{Batch, RecordRef};
 use levada_model::{LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Principal, TopicId};
 use levada_topic_catalog::PartitionHandle;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::counting;
 
+/// A new part replaces those of this age, so that the parts of finished or deleted topics do not fill the budget.
+const AGE_MAX: Duration = Duration::from_secs(30);
 /// Most offsets that are unpacked together. A batch can have millions of empty records.
 const PART_OFFSETS_MAX: u64 = 16_384;
 /// So many times the wanted offsets make a part large.
@@ -36,7 +40,7 @@ pub struct RecentBatches {
 struct KeptParts {
     /// By the end of their offsets, with the bytes that count for each.
     parts: BTreeMap<(Log, Offset), (Arc<BatchPart>, usize)>,
-    oldest_first: VecDeque<(Log, Offset)>,
+    oldest_first: VecDeque<((Log, Offset), Instant)>,
     bytes: usize,
 }
 
@@ -90,11 +94,13 @@ impl RecentBatches {
         let kept = &mut *self.kept.lock();
         match kept.parts.insert(key, (part.clone(), bytes)) {
             Some((_, before)) => kept.bytes -= before,
-            None => kept.oldest_first.push_back(key),
+            None => kept.oldest_first.push_back((key, Instant::now())),
         }
         kept.bytes += bytes;
-        while kept.bytes > MemoryBudget::RecentBatches.bytes() {
-            let oldest = kept.oldest_first.pop_front().and_then(|key| kept.parts.remove(&key));
+        while kept.bytes > MemoryBudget::RecentBatches.bytes()
+            || kept.oldest_first.front().is_some_and(|(_, since)| since.elapsed() > AGE_MAX)
+        {
+            let oldest = kept.oldest_first.pop_front().and_then(|(key, _)| kept.parts.remove(&key));
             kept.bytes -= oldest.expect("the bytes belong to some part").1;
         }
     }

@@ -77,12 +77,14 @@ impl Groups {
     /// Loads no coordinator yet: see [`start_ticker`](crate::start_ticker).
     pub fn new(options: &GroupOptions, context: Arc<Context>, topics: Arc<dyn TopicCreator>) -> Self {
         let queue_memory = ByteBudget::new(options.queue_memory_bytes, 0);
+        // Longer than the log, whose time for a producer begins a little later.
+        let producer_expiration_ms = millis(context.directory.producer_expiration()).saturating_mul(2);
         let options = CoordinatorOptions {
             initial_rebalance_delay_ms: millis(options.initial_rebalance_delay),
             rebalance_interval_ms: millis(options.rebalance_interval),
             offsets_retention_ms: millis(options.offsets_retention),
         };
-        let kind = GroupKind::new(options, queue_memory, context.modules.clone());
+        let kind = GroupKind::new(options, queue_memory, producer_expiration_ms, context.modules.clone());
         let retention_reads = Arc::new(Semaphore::new(RETENTION_READS_MAX));
         let shards = Arc::new(ShardSet::new(kind, context.clone(), topics));
         Self { context, shards, ranking: parking_lot::Mutex::default(), retention_reads }

@@ -25,6 +25,11 @@ impl Partition {
         Ok(retained.unwrap_or_default())
     }
 
+    /// Frees the batches in memory that no reader has needed since the last call.
+    pub fn maintain_cache(&self) {
+        self.tail.maintain();
+    }
+
     /// Returns true if [`retain`](Self::retain) is enough for this maintenance. The journal may then have entries of the log. Blocks.
     pub fn postpone_maintenance(&self, now: TimeRange) -> bool {
         !self.directory.open_files().is_full()

@@ -1,6 +1,7 @@
 //! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one budget.
 //! When it is exceeded, the oldest group of any partition is dropped. Besides its newest groups, a partition keeps only those
 //! from the start of a recent read on. So it leaves the budget to others, and its appends reuse memory instead of mapping new pages.
+//! The newest groups go too, when they have been unread from one maintenance to the next.
 //!
 //! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one request
 //! body, and a single slice would keep the whole body in memory.
@@ -20,7 +21,8 @@ const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<Ta
 
 /// What a partition keeps even without a recent read, besides its oldest group.
 const NEWEST_BYTES: u64 = 256 << 10;
-/// A period ends each time that a partition has appended so much. A read is recent in its own period and in the next one.
+/// A period ends each time that a partition has appended so much, and at each maintenance.
+/// A read is recent in its own period and in the next one.
 const PERIOD_BYTES: u64 = 2 << 20;
 
 /// The order is pruned for the first time when it has so many entries.
@@ -90,16 +92,18 @@ struct Kept {
     aborted: VecDeque<AbortedTransaction>,
     /// The memory of all groups that were ever added.
     added_bytes: u64,
+    /// The same at the last maintenance.
+    maintained_bytes: u64,
     /// The lowest offset at which a read has begun: in this period, and in the one before.
     lowest_reads: [Option<Offset>; 2],
 }
 
 impl Kept {
-    /// Drops the groups that are not among the newest, and lie below the start of all recent reads.
-    fn drop_passed(&mut self) {
+    /// Drops the groups that are followed by at least `newer_bytes`, and lie below the start of all recent reads.
+    fn drop_passed(&mut self, newer_bytes: u64) {
         let lowest = self.lowest_reads.into_iter().flatten().min();
         while let Some(oldest) = self.groups.front()
-            && self.added_bytes - oldest.id > NEWEST_BYTES
+            && self.added_bytes - oldest.id >= newer_bytes
             && lowest.is_none_or(|lowest| oldest.next_offset() <= lowest)
         {
             self.groups.pop_front();
@@ -176,7 +180,7 @@ impl TailCache {
         kept.added_bytes = id;
         kept.groups.push_back(Group { id, batches, _memory: memory });
         kept.aborted.extend(aborted);
-        kept.drop_passed();
+        kept.drop_passed(NEWEST_BYTES + 1);
         drop(kept);
         self.budget.add(self, id);
     }
@@ -215,6 +219,15 @@ impl TailCache {
         let count = kept.groups.partition_point(|group| group.batches[0].header().base_offset < end);
         kept.groups.drain(..count);
         kept.shrink();
+    }
+
+    /// Drops the unread groups that the last call has seen. Otherwise partitions with few appends would fill the budget over days.
+    pub(crate) fn maintain(&self) {
+        let mut kept = self.kept.lock();
+        let newer_bytes = kept.added_bytes - kept.maintained_bytes;
+        kept.drop_passed(newer_bytes);
+        kept.maintained_bytes = kept.added_bytes;
+        kept.lowest_reads = [None, kept.lowest_reads[0]];
     }
 
     /// Removes all entries.
@@ -398,6 +411,20 @@ mod tests {
         }
         assert!(budget.order.lock().groups.len() <= ORDER_MIN);
         assert_eq!(bases(lasting.read(Offset(0), 1, Offset(9))), [0]);
+    }
+
+    #[test]
+    fn maintenance_drops_the_groups_that_are_neither_new_nor_read() {
+        let size = memory_bytes(&[batch(0, 1)]);
+        let budget = Arc::new(TailCacheBudget::new(usize::MAX));
+        let tail = Arc::new(TailCache::new(budget.clone()));
+        (0..3).for_each(|offset| tail.push(vec![batch(offset, 1)], Vec::new()));
+        tail.maintain();
+        assert_eq!(bases(tail.read(Offset(1), usize::MAX, Offset(9))), [1, 2]);
+        for groups in [2, 2, 0] {
+            tail.maintain();
+            assert_eq!(budget.used_bytes(), groups * size);
+        }
     }
 
     #[test]

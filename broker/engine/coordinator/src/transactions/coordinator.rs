@@ -16,8 +16,8 @@ use super::record::{StoredResponse, TransactionRecord, decode_key};
 use crate::timers::{TICK_BYTES, Timers};
 use crate::{
     AddError, BeginError, BodyDigest, CoordinatorRecord, ElectionsView, EndError, ExecuteError, Executing, InitError,
-    Now, Participants, Producer, Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts, TransactionError,
-    TransactionOptions, TransactionOutcome, TransactionStep, TransactionView,
+    Now, Participants, ProcessorsView, Producer, Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts,
+    TransactionError, TransactionOptions, TransactionOutcome, TransactionStep, TransactionView,
 };
 
 /// One coordinator's share of the memory for stored responses.
@@ -36,6 +36,7 @@ pub struct TransactionCoordinator {
     open: usize,
     allows_reservations: bool,
     elections: Option<Arc<dyn ElectionsView>>,
+    processors: Option<Arc<dyn ProcessorsView>>,
 }
 
 impl TransactionCoordinator {
@@ -51,6 +52,7 @@ impl TransactionCoordinator {
             open: 0,
             allows_reservations: false,
             elections: None,
+            processors: None,
         }
     }
 
@@ -58,6 +60,11 @@ impl TransactionCoordinator {
     /// record. Every node that may load this coordinator must know such records.
     pub fn allow_reservations(&mut self) {
         self.allows_reservations = true;
+    }
+
+    /// Makes the ids of deleted processors expire early. Call it before the replay.
+    pub fn watch_processors(&mut self, view: Arc<dyn ProcessorsView>) {
+        self.processors = Some(view);
     }
 
     /// From now on, a transaction cannot commit after an unclean election of one of its participants.
@@ -400,8 +407,17 @@ impl TransactionCoordinator {
         let options = &self.options;
         let allows_reservations = self.allows_reservations;
         let elections = self.elections.as_deref();
-        let mut ctx =
-            Context { now, options, allows_reservations, elections, markers: Vec::new(), completed: false, counts };
+        let processors = self.processors.as_deref();
+        let mut ctx = Context {
+            now,
+            options,
+            allows_reservations,
+            elections,
+            processors,
+            markers: Vec::new(),
+            completed: false,
+            counts,
+        };
         let result = event(entry, &mut ctx);
         let mut step = TransactionStep {
             result,

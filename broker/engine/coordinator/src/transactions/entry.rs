@@ -21,8 +21,8 @@ use super::record::{Contents, Phase, TransactionRecord, encode_key};
 use crate::timers::{after, after_stored};
 use crate::{
     AddError, BeginError, BodyDigest, CoordinatorRecord, ElectionsView, ExecuteError, Executing, InitError, Now,
-    Participants, Producer, Progress, TransactionCounts, TransactionOptions, TransactionOutcome, TransactionState,
-    TransactionView, UncleanElections, WriteMarkers,
+    Participants, ProcessorsView, Producer, Progress, TransactionCounts, TransactionOptions, TransactionOutcome,
+    TransactionState, TransactionView, UncleanElections, WriteMarkers,
 };
 use epochs::EpochStatus;
 
@@ -81,6 +81,7 @@ pub(super) struct Context<'a> {
     pub(super) options: &'a TransactionOptions,
     pub(super) allows_reservations: bool,
     pub(super) elections: Option<&'a dyn ElectionsView>,
+    pub(super) processors: Option<&'a dyn ProcessorsView>,
     pub(super) markers: Vec<WriteMarkers>,
     /// Whether a transaction has ended completely.
     pub(super) completed: bool,
@@ -128,9 +129,7 @@ impl Entry {
     pub(super) fn loaded(&mut self, ctx: &mut Context<'_>) {
         match &self.record.phase {
             Phase::Idle if self.has_unknown_participants() => self.become_idle(ctx),
-            Phase::Idle => {
-                self.due = Some(after_stored(ctx.now, self.record.written_at, self.retention_ms(ctx.options)))
-            }
+            Phase::Idle => self.due = Some(after_stored(ctx.now, self.record.written_at, self.retention_ms(ctx))),
             Phase::Open(contents) => {
                 let started_at = contents.started_at;
                 let timeout_ms = self.record.timeout_ms;
@@ -149,9 +148,7 @@ impl Entry {
             return;
         }
         match &self.record.phase {
-            Phase::Idle if self.open_transaction.is_none() && !self.has_unknown_participants() => {
-                self.is_deleted = true
-            }
+            Phase::Idle if self.open_transaction.is_none() && !self.has_unknown_participants() => self.expire(ctx),
             Phase::Idle | Phase::Open(_) => {
                 ctx.counts.timed_out += u64::from(self.open_transaction.is_some());
                 self.decide(ctx, TransactionOutcome::Abort, false);
@@ -414,13 +411,29 @@ impl Entry {
     /// The id has no transaction now: its retention time starts, or the time-out of a transaction that it may have.
     fn become_idle(&mut self, ctx: &Context<'_>) {
         self.open_transaction = None;
-        let wait_ms =
-            if self.has_unknown_participants() { self.record.timeout_ms } else { self.retention_ms(ctx.options) };
+        let wait_ms = if self.has_unknown_participants() { self.record.timeout_ms } else { self.retention_ms(ctx) };
         self.due = Some(after(ctx.now.tick, wait_ms));
     }
 
-    fn retention_ms(&self, options: &TransactionOptions) -> u64 {
-        if self.id.is_of_requests() { options.execute_response_ms } else { options.id_expiration_ms }
+    fn retention_ms(&self, ctx: &Context<'_>) -> u64 {
+        if self.id.is_of_requests() {
+            ctx.options.execute_response_ms
+        } else if self.id.processor().is_some() && ctx.processors.is_some() {
+            limits::DELETED_PROCESSOR_ID_MS
+        } else {
+            ctx.options.id_expiration_ms
+        }
+    }
+
+    /// The retention time of an idle id is over. It starts again while the id's processor exists, until the id expires as others do.
+    fn expire(&mut self, ctx: &Context<'_>) {
+        let has_processor = self.id.processor().zip(ctx.processors).is_some_and(|(name, all)| all.exists(name));
+        let expires_at = after_stored(ctx.now, self.record.written_at, ctx.options.id_expiration_ms);
+        if has_processor && expires_at > ctx.now.tick {
+            self.become_idle(ctx);
+        } else {
+            self.is_deleted = true;
+        }
     }
 
     fn contents(&self) -> Option<&Contents> {

@@ -28,6 +28,12 @@ pub trait ElectionsView: Debug + Send + Sync {
     fn may_store(&self) -> bool;
 }
 
+/// What a coordinator needs to know about processors.
+pub trait ProcessorsView: Debug + Send + Sync {
+    /// Whether a processor has this name.
+    fn exists(&self, name: &str) -> bool;
+}
+
 /// The settings of a coordinator of transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOptions {

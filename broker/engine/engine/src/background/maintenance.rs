@@ -98,6 +98,7 @@ fn maintain_logs(context: &Context, depth: Depth) {
         if context.is_closing() || context.directory.fenced().is_some() {
             return;
         }
+        partition.maintain_cache();
         let (topic, index) = partition.key();
         let kept_from = image.kept_from(topic, index);
         let maintained = if depth == Depth::Light && partition.postpone_maintenance(now) {

@@ -30,6 +30,7 @@ pub struct GroupKind {
     pub(super) waiting: WaitingRequests,
     /// All coordinators of the node share it.
     queue_memory: ByteBudget,
+    producer_expiration_ms: u64,
     /// One request at a time reads the outlines of a queue.
     pub(crate) outline_permits: PermitPoolsByKey<GroupName>,
     pub(crate) outline_errors: OutlineErrors,
@@ -48,12 +49,18 @@ pub enum Watched {
 }
 
 impl GroupKind {
-    pub(super) fn new(options: CoordinatorOptions, queue_memory: ByteBudget, modules: Arc<Modules>) -> Self {
+    pub(super) fn new(
+        options: CoordinatorOptions,
+        queue_memory: ByteBudget,
+        producer_expiration_ms: u64,
+        modules: Arc<Modules>,
+    ) -> Self {
         Self {
             options,
             modules,
             waiting: WaitingRequests::default(),
             queue_memory,
+            producer_expiration_ms,
             outline_permits: PermitPoolsByKey::new(1, "reads of outlines"),
             outline_errors: OutlineErrors::default(),
             own_workers: OwnWorkers::default(),
@@ -80,7 +87,9 @@ impl Kind for GroupKind {
     }
 
     fn machine(&self, _: PartitionIndex, _: LeaderEpoch) -> Coordinator {
-        Coordinator::new(self.options.clone()).with_queue_memory(self.queue_memory.clone())
+        Coordinator::new(self.options.clone())
+            .with_queue_memory(self.queue_memory.clone())
+            .with_producer_expiration(self.producer_expiration_ms)
     }
 
     fn replay(machine: &mut Coordinator, stored: Stored<'_>) -> Result<(), String> {

@@ -3,10 +3,12 @@
 use std::sync::{Arc, Weak};
 
 use levada_coordinator::{
-    Now, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
+    Now, ProcessorsView, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
 };
 use levada_engine_errors::TransactionError;
-use levada_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Tick, TopicName, TransactionalId, limits};
+use levada_model::{
+    LeaderEpoch, PartitionIndex, ProcessorName, ProducerEpoch, Tick, TopicName, TransactionalId, limits,
+};
 use levada_node_context::Context;
 use levada_topic_catalog::Catalog;
 
@@ -21,6 +23,17 @@ pub struct TransactionKind {
     context: Weak<Context>,
     markers: Arc<dyn MarkerSender>,
     pub(super) known: KnownPartitions,
+}
+
+/// The processors in this node's image. If that is behind, a new task can lose its idle id, and then starts again.
+#[derive(Debug)]
+struct ImageProcessors(Weak<Context>);
+
+impl ProcessorsView for ImageProcessors {
+    fn exists(&self, name: &str) -> bool {
+        let Some(context) = self.0.upgrade() else { return true };
+        ProcessorName::new(name).is_ok_and(|name| context.metadata.image().processors.contains_key(&name))
+    }
 }
 
 impl TransactionKind {
@@ -55,6 +68,7 @@ impl Kind for TransactionKind {
             marker_retry_ms: limits::MARKER_RETRY_MS,
         });
         machine.watch_elections(Arc::new(ImageElections(self.context.clone())));
+        machine.watch_processors(Arc::new(ImageProcessors(self.context.clone())));
         machine
     }
 
