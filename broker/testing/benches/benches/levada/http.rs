@@ -8,7 +8,7 @@ mod aged;
 mod bare;
 mod cases;
 mod disk;
-mod inlets;
+pub(crate) mod inlets;
 mod memory;
 mod security;
 pub(crate) mod sockets;

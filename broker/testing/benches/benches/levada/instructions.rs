@@ -23,7 +23,7 @@ type Load = fn(&CountedBroker) -> u64;
 
 #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 pub(crate) fn run() {
-    let all: [(&str, Load); 11] = [
+    let all: [(&str, Load); 14] = [
         ("http-produce-one", loads::http_produce_one),
         ("http-produce-hundred", loads::http_produce_hundred),
         ("http-read", loads::http_read),
@@ -35,6 +35,9 @@ pub(crate) fn run() {
         ("sql-join", loads::sql_join),
         ("module-rust", loads::rust_module),
         ("module-javascript", loads::javascript_module),
+("script", loads::script),
+("live-query", loads::live_query),
+("inlet", loads::inlet),
     ];
     let text = fs::read_to_string(COUNTS_FILE).expect("the repository has the counts");
     let mut counts: BTreeMap<String, u64> = serde_json::from_str(&text).expect("a count for each name");

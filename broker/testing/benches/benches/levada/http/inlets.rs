@@ -14,7 +14,7 @@ use crate::measuring::load::{self, Script, request};
 use crate::measuring::process::Server;
 
 const CONNECTIONS: usize = 16;
-const SECRET: &str = "whsec_bench";
+pub(crate) const SECRET: &str = "whsec_bench";
 const BODY_BYTES: usize = 1024;
 
 #[derive(Clone, Copy)]
@@ -76,6 +76,6 @@ impl Script for Sender {
     }
 }
 
-fn sign(text: &str) -> String {
+pub(crate) fn sign(text: &str) -> String {
     HEXLOWER.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes()), text.as_bytes()).as_ref())
 }

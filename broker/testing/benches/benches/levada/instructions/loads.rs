@@ -1,6 +1,7 @@
 //! The loads whose instructions are counted. Each has orders of 100 bytes in one partition with `fsync`, and one client that sends one
 //! request at a time. So the broker does the same work on a slow machine as on a fast one.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
@@ -11,12 +12,14 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::callgrind::CountedBroker;
+use crate::http::inlets;
 use crate::http::sockets::{self, Socket};
 use crate::measuring::broker::Broker;
 use crate::measuring::orders;
 use crate::streams::cases::{self, PROCESSOR};
 use crate::streams::modules::JAVASCRIPT;
 use crate::streams::sql;
+use crate::viewers::queries::next_frame;
 
 const RECORDS: usize = 100_000;
 const KAFKA_BATCH_RECORDS: usize = 16;
@@ -27,6 +30,9 @@ export const { module, transformJson } = transform({
   fields: ['value'],
   transform: ({ value }) => (value.amount < 500 ? 'drop' : 'pass'),
 });";
+const SCRIPT_FILTER: &str = "import { filter } from 'levada';
+export default filter({ keep: ({ value }) => value.amount >= 500 });";
+const LIVE_TOTALS: &str = "LIVE SELECT shop, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY shop";
 
 pub(super) fn http_produce_one(counted: &CountedBroker) -> u64 {
     http_produce(counted, 1)
@@ -118,6 +124,44 @@ pub(super) fn javascript_module(counted: &CountedBroker) -> u64 {
     transform(counted, &wasm, orders::filter(&store_orders(&counted.broker)))
 }
 
+/// A filter that passes half of the records.
+pub(super) fn script(counted: &CountedBroker) -> u64 {
+    let rows = orders::filter(&store_orders(&counted.broker));
+    counted.broker.ask(Method::PUT, "/v1/modules/m", "text/javascript", SCRIPT_FILTER.into());
+    count_module(counted, rows)
+}
+
+/// One viewer of `COUNT` and `SUM` for 100 keys. Each request has 100 records, and follows the version for the request before it.
+pub(super) fn live_query(counted: &CountedBroker) -> u64 {
+    let broker = &counted.broker;
+    let values = orders::values(0..10_000);
+    cases::create(broker, "in", 1);
+    sql::declare_orders(broker);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let mut socket = runtime.block_on(Socket::open(&broker.server, "/v1/ws")).expect("it opens");
+    let subscribe = json!({ "type": "subscribe", "id": 0, "sql": LIVE_TOTALS, "versions": true, "interval_ms": 1 });
+    let mut counts = BTreeMap::new();
+    runtime.block_on(socket.send(&subscribe.to_string())).expect("it reads");
+    runtime.block_on(receive_counts(&mut socket, &mut counts, 0));
+    counted.count(values.len(), || {
+        let mut stored = 0;
+        for values in values.chunks(100) {
+            cases::store_in(broker, "in", values, |order| order.customer);
+            stored += values.len() as u64;
+            runtime.block_on(receive_counts(&mut socket, &mut counts, stored));
+        }
+    })
+}
+
+/// Signed deliveries with the preset `github`. Each has one record and a new id.
+pub(super) fn inlet(counted: &CountedBroker) -> u64 {
+    let broker = &counted.broker;
+    let values = orders::values(0..1_000);
+    cases::create(broker, "in", 1);
+    broker.json(Method::PUT, "/v1/inlets/i", &json!({ "topic": "in", "preset": "github", "secret": inlets::SECRET }));
+    counted.count(values.len(), || sockets::run(deliver_orders(broker, &values)))
+}
+
 fn http_produce(counted: &CountedBroker, request_records: usize) -> u64 {
     let broker = &counted.broker;
     cases::create(broker, "in", 1);
@@ -131,8 +175,13 @@ fn http_produce(counted: &CountedBroker, request_records: usize) -> u64 {
 
 /// The module must have no schema for its config. The check of a schema has a fixed CPU time, which valgrind uses up on a slow machine.
 fn transform(counted: &CountedBroker, wasm: &[u8], rows: u64) -> u64 {
+    counted.broker.module("m", wasm);
+    count_module(counted, rows)
+}
+
+/// Counts a processor whose only step is the module `m`.
+fn count_module(counted: &CountedBroker, rows: u64) -> u64 {
     let broker = &counted.broker;
-    broker.module("m", wasm);
     broker.json(Method::PATCH, "/v1/modules/m", &json!({ "record_ms": 60_000, "start_ms": 60_000 }));
     let document = json!({ "steps": [{ "transform": { "module": "m" } }] });
     count_processor(counted, rows, || cases::put(broker, document))
@@ -171,6 +220,38 @@ async fn receive_orders(broker: &Broker) {
     while received < RECORDS {
         let message: Value = serde_json::from_slice(&socket.message().await.expect("it continues")).expect("JSON");
         received += message["records"].as_array().map_or(0, Vec::len);
+    }
+}
+
+/// Follows the count of each shop up to the version that has so many orders.
+async fn receive_counts(socket: &mut Socket, counts: &mut BTreeMap<String, u64>, orders: u64) {
+    socket.send(r#"{"type":"credit","id":0,"records":1000}"#).await.expect("it reads");
+    loop {
+        let frame: Value = serde_json::from_str(&next_frame(socket).await).expect("JSON");
+        for line in frame["lines"].as_array().into_iter().flatten() {
+            let row = &line["row"];
+            match line["type"].as_str() {
+                Some("row") => _ = counts.insert(row["shop"].to_string(), row["n"].as_u64().expect("a count")),
+                Some("caught_up") if counts.values().sum::<u64>() == orders => return,
+                Some("problem") => panic!("{line}"),
+                _ => (),
+            }
+        }
+    }
+}
+
+async fn deliver_orders(broker: &Broker, values: &[String]) {
+    let client = reqwest::Client::new();
+    for (id, value) in values.iter().enumerate() {
+        let request = client
+            .post(format!("http://127.0.0.1:{}/in/i", broker.server.port))
+            .header("Content-Type", "application/json")
+            .header("X-Hub-Signature-256", format!("sha256={}", inlets::sign(value)))
+            .header("X-GitHub-Delivery", id)
+            .header("X-GitHub-Event", "push");
+        let response = request.body(value.clone()).send().await.expect("it answers");
+        let answer = response.text().await.expect("it answers whole");
+        assert!(answer.starts_with(r#"{"stored":1,"#), "{answer}");
     }
 }
 
