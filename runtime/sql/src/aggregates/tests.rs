@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_api::SqlAggregate;
 use levada_extension::{
-    Aggregator, CallBatch, Group, GroupWindow, Groups, ModuleCallError, Moment, NativeAggregator, SectionWriter,
-    conformance,
+    Aggregator, CallBatch, FoldStep, Group, GroupWindow, Groups, ModuleCallError, Moment, NativeAggregator,
+    SectionWriter, conformance,
 };
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use levada_soak::quick_or_full;
@@ -475,6 +475,15 @@ fn sums_of_any_doubles_have_the_same_bytes_in_any_order_and_after_subtraction() 
             &vec![1..5; 12],
         );
         assert_eq!(ranges.expect("it folds")[3], all, "seed {seed}");
+
+        let first = fold(&aggregator, &[], &batch(0, &values[..7])).expect("it folds");
+        let rows: Vec<_> = values.iter().map(|value| format!(r#"{{"x":{value}}}"#)).collect();
+        let adds: Vec<_> = (0..).zip(&rows).map(|(at, row)| FoldStep::Add(Offset(at), Some(row.as_bytes()))).collect();
+        let continued = [&[FoldStep::Begin("7", Some(&first[..]))][..], &adds[7..], &[FoldStep::Answer]].concat();
+        let new = [&[FoldStep::Begin("8", None)][..], &adds[..7], &[FoldStep::Answer]].concat();
+        let borrowed =
+            aggregator.as_borrowed_calls().expect("it has them").fold_steps(MOMENT, &[continued, new].concat());
+        assert_eq!(borrowed, Ok(vec![all.clone(), first]), "seed {seed}");
 
         let rest = subtract(&aggregator, all, &batch(0, &values[..7])).expect("it subtracts");
         values.reverse();

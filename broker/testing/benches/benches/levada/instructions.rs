@@ -35,9 +35,9 @@ pub(crate) fn run() {
         ("sql-join", loads::sql_join),
         ("module-rust", loads::rust_module),
         ("module-javascript", loads::javascript_module),
-("script", loads::script),
-("live-query", loads::live_query),
-("inlet", loads::inlet),
+        ("script", loads::script),
+        ("live-query", loads::live_query),
+        ("inlet", loads::inlet),
     ];
     let text = fs::read_to_string(COUNTS_FILE).expect("the repository has the counts");
     let mut counts: BTreeMap<String, u64> = serde_json::from_str(&text).expect("a count for each name");

@@ -39,6 +39,25 @@ fn a_wrong_type_a_null_group_and_a_tombstone_are_counted_and_named() {
 }
 
 #[test]
+fn each_row_of_an_aggregate_that_the_sink_refuses_is_a_dead_letter() {
+    on_one_node(async |node| {
+        create(&node, "out", 1, &[("cleanup.policy", json!("compact")), ("max.message.bytes", json!(100))]).await;
+        node.sql(
+            "CREATE STREAM s (g STRING);
+             CREATE TABLE out WITH (KAFKA_TOPIC='out') AS SELECT g, COUNT(*) AS n FROM s GROUP BY g",
+        )
+        .await;
+        let long = "x".repeat(100);
+        let values = ["a", &long, "bc", &long].map(|group| json!({ "g": group }).to_string());
+        node.write("s", &values.each_ref().map(|value| ("k", value.as_str(), 1))).await;
+        assert_eq!(Vec::from_iter(current(&results(&node, "out").await).into_keys()), ["a", "bc"]);
+        let letters = stored(&node, "s.dead-letter").await;
+        assert_eq!((letters[0].key_text(), column(&letters, "n")), (long, json!([1, 2])));
+        assert_warns(&node, "out", &["the row of key"]).await;
+    });
+}
+
+#[test]
 fn the_table_of_a_join_is_read_twice_and_counted_once() {
     on_one_node(async |node| {
         node.sql("CREATE STREAM s (k STRING KEY, n INT); CREATE TABLE t (k STRING PRIMARY KEY, d INT) WITH (KAFKA_TOPIC='plain')").await;
