@@ -1,7 +1,10 @@
 //! The transactions of a processor's task add the participants of earlier ones without a record.
 
+use std::sync::Arc;
+
+use levada_model::limits::DELETED_PROCESSOR_ID_MS;
 use levada_coordinator::TransactionOutcome::{Abort, Commit};
-use levada_coordinator::{BeginError, Participants, Producer, TransactionHandle};
+use levada_coordinator::{BeginError, Participants, ProcessorsView, Producer, TransactionHandle};
 
 use super::kit::{OPTIONS, TIMEOUT_MS, World, handle, off, participants};
 
@@ -145,5 +148,32 @@ fn an_id_with_reservations_expires_after_a_load() {
     world.pass(TIMEOUT_MS);
     world.write_all();
     world.pass(OPTIONS.id_expiration_ms);
+    assert!(world.log.is_empty());
+}
+
+#[derive(Debug)]
+struct OneProcessor;
+
+impl ProcessorsView for OneProcessor {
+    fn exists(&self, name: &str) -> bool {
+        name == "kept"
+    }
+}
+
+#[test]
+fn only_the_ids_of_a_deleted_processor_expire_early() {
+    let mut world = World::new();
+    world.coordinator.allow_reservations();
+    world.coordinator.watch_processors(Arc::new(OneProcessor));
+    let producers = ["__processor.deleted.t.0", "__processor.kept.t.0", "of-a-user"].map(|id| {
+        let first = world.started(id);
+        commit(&mut world, first, &[0]).0
+    });
+    for (wait_ms, expected) in
+        [(DELETED_PROCESSOR_ID_MS - 1, [true; 3]), (1, [false, true, true]), (OPTIONS.id_expiration_ms, [false; 3])]
+    {
+        world.pass(wait_ms);
+        assert_eq!(producers.map(|producer| world.coordinator.knows_producer(producer.id)), expected, "{wait_ms}");
+    }
     assert!(world.log.is_empty());
 }

@@ -12,6 +12,7 @@ use crate::metrics::Metrics;
 use crate::problems::access::{quota_exceeded, too_large_for_subject};
 use crate::problems::{produce, topic_name};
 use crate::rejections::Causes;
+use crate::request::memory_full;
 use crate::routes::produce::options::engine_acks;
 use crate::routes::produce::{encoding, failures, placements};
 use crate::state::AppState;
@@ -80,7 +81,9 @@ async fn begin_records(
     let size_bytes = records.len();
     // The message has arrived, but it stays in memory while it waits.
     let mut held = state.incoming().of(who).join();
-    let _ = held.set(size_bytes);
+    if !held.set(size_bytes) {
+return Err(memory_full());
+}
     // Only until the partitions have the batches: the socket does not finish its earlier produces while it waits here.
     let _share = state.parsing().reserve_for(&records, b"{").await?;
     let parsed = run_for(who, CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;

@@ -11,10 +11,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Sink, Stream};
+use futures_util::{FutureExt, Sink, Stream};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use levada_model::ByteBudget;
+use levada_model::limits::INCOMING_BYTES_FREE;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
@@ -99,6 +100,10 @@ struct Sending {
 pub(super) struct Socket {
     inner: WebSocketStream<Transport<TokioIo<Upgraded>>>,
     receiving: InputMemory,
+    /// The library has at most so many bytes that it has not returned in a message.
+    buffered_bytes: usize,
+    /// Whether a large message has made the library's buffer grow.
+    is_buffer_large: bool,
     sending: Option<Sending>,
     /// Whether the peer has sent its close. The response to it is the last frame.
     has_peer_closed: bool,
@@ -113,7 +118,7 @@ impl Socket {
             .max_frame_size(Some(message_bytes_max));
         let io = Transport::new(TokioIo::new(upgraded));
         let inner = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        Self { inner, receiving: InputMemory::new(all), sending: None, has_peer_closed: false }
+        Self { inner, receiving: InputMemory::new(all), buffered_bytes: 0, is_buffer_large: false, sending: None, has_peer_closed: false }
     }
 
     /// Whether [`send`](Self::send) may be called.
@@ -180,7 +185,7 @@ impl Socket {
             return;
         }
         let (time, bytes) = LINGERING;
-        let _ = timeout(time, linger(&mut self.inner.get_mut().inner, bytes)).await;
+        let _ = timeout(time, linger(self.inner.get_mut().connection(), bytes)).await;
     }
 
     /// Sends the next frame of the current message.
@@ -214,12 +219,19 @@ impl Socket {
             return Poll::Pending;
         }
         let next = Pin::new(&mut self.inner).poll_next(cx);
-        if !self.receiving.add(self.inner.get_mut().take_read(), running_now()) && next.is_pending() {
+let read_bytes = self.inner.get_mut().take_read();
+self.buffered_bytes += read_bytes;
+if let Poll::Ready(Some(Ok(message))) = &next && !message.is_close() {
+self.buffered_bytes -= frame_bytes_min(message.len());
+}
+        if !self.receiving.add(read_bytes, running_now()) && next.is_pending() {
             return Poll::Ready(Event::Broken(FULL));
         }
         Poll::Ready(match ready!(next) {
             Some(Ok(Message::Text(text))) => {
                 self.receiving.end();
+self.is_buffer_large |= text.len() > INCOMING_BYTES_FREE;
+self.free_large_buffer();
                 Event::Text(text.into())
             }
             Some(Ok(Message::Binary(_))) => Event::Broken(Close { code: 1003, reason: "frames of a client are text" }),
@@ -243,11 +255,26 @@ impl Socket {
         })
     }
 
+    /// The library keeps a buffer for its largest frame for ever. So a new instance replaces it, when it has no unread bytes.
+    fn free_large_buffer(&mut self) {
+        if self.is_buffer_large && self.buffered_bytes == 0 {
+            let config = *self.inner.get_config();
+            let renewed = WebSocketStream::from_raw_socket(self.inner.get_mut().take(), Role::Server, Some(config));
+            self.inner = renewed.now_or_never().expect("without a handshake, it does not wait");
+            self.is_buffer_large = false;
+        }
+    }
+
     /// Lets the library add its response to a ping or a close to the queue.
     fn queue_response(&mut self, cx: &mut Context<'_>) {
         // The transport accepts all at once.
         let _ = Pin::new(&mut self.inner).poll_flush(cx);
     }
+}
+
+/// The size of a client's message in one frame. Two frames with the same payload are never smaller.
+fn frame_bytes_min(payload_bytes: usize) -> usize {
+    FrameHeader { mask: Some([0; 4]), ..FrameHeader::default() }.len(payload_bytes as u64) + payload_bytes
 }
 
 /// The close for an error of the protocol; none if the connection is closed.

@@ -15,20 +15,33 @@ use crate::routes::ws::pieces::Pieces;
 
 /// Most pieces of one write.
 const WRITE_PIECES_MAX: usize = 128;
+const TAKEN: &str = "a transport is not used after `take`";
 
 /// A connection whose writes only add to a queue. Its owner limits that queue, and sends it.
 #[derive(Debug)]
 pub(super) struct Transport<T> {
-    pub(super) inner: T,
+    /// None after [`take`](Self::take).
+    inner: Option<T>,
     read_bytes: usize,
     queue: Pieces,
     /// Since when the peer has accepted nothing. None if it has accepted all.
     waiting_since: Option<Instant>,
 }
 
+impl<T> Transport<T> {
+    pub(super) fn connection(&mut self) -> &mut T {
+        self.inner.as_mut().expect(TAKEN)
+    }
+
+    /// Moves everything to a new transport. This one can only be dropped then.
+    pub(super) fn take(&mut self) -> Self {
+        Self { inner: self.inner.take(), queue: std::mem::take(&mut self.queue), ..*self }
+    }
+}
+
 impl<T: AsyncWrite + Unpin> Transport<T> {
     pub(super) fn new(inner: T) -> Self {
-        Self { inner, read_bytes: 0, queue: Pieces::default(), waiting_since: None }
+        Self { inner: Some(inner), read_bytes: 0, queue: Pieces::default(), waiting_since: None }
     }
 
     /// The number of bytes that were read since the last call.
@@ -54,13 +67,13 @@ impl<T: AsyncWrite + Unpin> Transport<T> {
     pub(super) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.queue.is_empty() {
             let slices: Vec<_> = self.queue.slices().take(WRITE_PIECES_MAX).collect();
-            match ready!(Pin::new(&mut self.inner).poll_write_vectored(cx, &slices))? {
+            match ready!(Pin::new(self.inner.as_mut().expect(TAKEN)).poll_write_vectored(cx, &slices))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 bytes => self.queue.remove_first(bytes, drop),
             }
             self.waiting_since = Some(running_now());
         }
-        ready!(Pin::new(&mut self.inner).poll_flush(cx))?;
+        ready!(Pin::new(self.connection()).poll_flush(cx))?;
         self.waiting_since = None;
         Poll::Ready(Ok(()))
     }
@@ -69,7 +82,7 @@ impl<T: AsyncWrite + Unpin> Transport<T> {
 impl<T: AsyncRead + Unpin> AsyncRead for Transport<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        let read = Pin::new(&mut self.inner).poll_read(cx, buf);
+        let read = Pin::new(self.connection()).poll_read(cx, buf);
         self.read_bytes += buf.filled().len() - before;
         read
     }
@@ -86,6 +99,6 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Transport<T> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(cx)
+        Pin::new(self.connection()).poll_shutdown(cx)
     }
 }
