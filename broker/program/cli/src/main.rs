@@ -2,6 +2,8 @@
 //! failure, 2 wrong usage). Not here: what the commands do.
 
 mod access;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod allocator;
 mod bench;
 mod cluster;
 mod config;
@@ -133,19 +135,6 @@ enum Command {
     #[command(name = host::COMPILE_COMMAND, hide = true)]
     CompileModule(host::CompileCommand),
 }
-
-/// glibc's allocator would keep the memory of a burst, once for each arena. A thread of jemalloc returns free memory to the system.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// All threads share the free blocks of 1 MiB and more. Otherwise each arena keeps its own, and work that moves between threads
-/// takes several times its budget. A thread trims its cache of small blocks after 4 MiB of allocations. With the default of 64 KiB,
-/// it drops the blocks that the next request needs.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "jemalloc reads this symbol as a pointer to a text that ends with a zero")]
-#[unsafe(export_name = "malloc_conf")]
-static ALLOCATOR_OPTIONS: &[u8; 56] = b"oversize_threshold:1048576,tcache_gc_incr_bytes:4194304\0";
 
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {

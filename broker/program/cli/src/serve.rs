@@ -84,6 +84,8 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         ..Limits::default()
     };
     limits.check()?;
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    crate::allocator::keep_below(config.memory_bytes).context("cannot start the thread that returns free memory")?;
     let modules = config.modules.then_some(limits);
     let mut options = NodeOptions { store, ..config.options() };
     (options.jwt, options.server.oidc) = (company_login::jwt(&config)?, company_login::oidc(&config)?);

@@ -28,5 +28,6 @@ pub use node::{
 };
 pub use operator_files::OperatorFiles;
 pub use options::{Auth, EngineSettings, NodeOptions};
+pub use process_limits::resident_bytes;
 pub use store_settings::StoreSettings;
 pub use tls::{TlsSettings, authority_file};

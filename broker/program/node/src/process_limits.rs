@@ -123,6 +123,12 @@ pub(crate) fn memory_bytes() -> usize {
     group_memory_bytes(Path::new(GROUPS_DIR), &groups).map_or(machine, |limit| limit.min(machine))
 }
 
+/// The memory that the process has now. None if the system does not report it.
+#[must_use]
+pub fn resident_bytes() -> Option<usize> {
+    size_field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
 /// The lowest limit of the process's control groups and their ancestors. `groups` has lines `ID:CONTROLLERS:PATH` (cgroups(7)).
 fn group_memory_bytes(root: &Path, groups: &str) -> Option<usize> {
     let mut files = Vec::new();
@@ -149,7 +155,7 @@ fn macos_setting(name: &str) -> Option<u64> {
 }
 
 /// The bytes of a line `NAME: N kB` in a file of `/proc`.
-pub(crate) fn size_field(text: &str, name: &str) -> Option<usize> {
+fn size_field(text: &str, name: &str) -> Option<usize> {
     let kib = text.lines().find_map(|line| line.strip_prefix(name)?.strip_suffix("kB"))?;
     kib.trim().parse::<usize>().ok()?.checked_mul(1024)
 }

@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use rustix::process::{Resource, getrlimit};
 
-use crate::process_limits::{OpenFiles, size_field};
+use crate::process_limits::{OpenFiles, resident_bytes};
 
 /// The unit of times in `/proc`, on all architectures for which Rust builds Linux programs (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -42,8 +42,7 @@ pub(crate) fn registry(files: &OpenFiles, memory_bytes: usize) -> Registry {
 
 impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let resident = size_field(&status, "VmRSS:").map(|bytes| bytes as u64);
+        let resident = resident_bytes().map(|bytes| bytes as u64);
         for (name, help, value) in [
             ("process_start_time_seconds", "When the node started, in seconds since 1970.", Some(self.started_seconds)),
             ("process_resident_memory_bytes", "Memory of the process.", resident),

@@ -18,5 +18,5 @@ pub(crate) use event_stream::{
 };
 pub(crate) use iceberg_error::{as_iceberg_error, is_catalog_path};
 pub(crate) use json::{Json, json_response, raw_json, to_line};
-pub(crate) use memory::{IsCounted, ResponseMemory, count_memory};
+pub(crate) use memory::{CountedPiece, IsCounted, ResponseMemory, count_memory};
 pub(crate) use problem::ProblemResponse;

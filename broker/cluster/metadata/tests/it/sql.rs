@@ -147,3 +147,18 @@ fn an_image_without_sql_has_no_field_that_older_nodes_reject() {
         assert!(!snapshot.contains(field), "{field} in {snapshot}");
     }
 }
+
+#[test]
+fn the_limit_of_processors_is_that_of_the_command_or_else_200() {
+    let mut image = nothing();
+    let spec = spec("a", "b", &json!({ "table": "{}" }), json!({}));
+    for (processors_max, expected) in [(Some(3), 3), (None, 200), (Some(202), 202), (Some(3), 202)] {
+        let refusal = (0..1_000).find_map(|number| {
+            let name = called(&format!("p{number}"));
+            let owner = Principal::anonymous();
+            let layout = Some(layout(2 * number, false));
+            image.apply(&Command::PutProcessor { name, owner, spec: spec.clone(), layout, processors_max }).err()
+        });
+        assert_eq!((refusal, image.processors.len()), (Some(Refusal::TooManyProcessors), expected));
+    }
+}

@@ -48,7 +48,8 @@ fn the_page_of_limits_is_up_to_date() {
     let mut page = Page::new("Limits", "broker/base/model/src/limits.rs and runtime/sql/src/limits.rs");
     page.paragraph(
         "The broker rejects a request that exceeds a limit, unless the table says otherwise. The value is a default if a \
-         [flag](flags.md) or a [topic setting](settings.md) changes it. The constants are in \
+         [flag](flags.md) or a [topic setting](settings.md) changes it. Memory that all clients share is less on a \
+         [small node](../operate/memory.md). The constants are in \
          [limits.rs](../../base/model/src/limits.rs), and those of SQL in [its own](../../../runtime/sql/src/limits.rs).",
     );
     let all = read_limits();

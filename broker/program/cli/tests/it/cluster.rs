@@ -13,6 +13,7 @@ mod links;
 mod node_keys;
 pub(crate) mod nodes;
 mod operation;
+mod processor_limit;
 mod projects;
 mod queues;
 mod socket;

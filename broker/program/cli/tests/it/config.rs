@@ -116,6 +116,14 @@ fn every_option_comes_from_flag_environment_and_file_in_this_order() {
 }
 
 #[test]
+fn the_budgets_follow_the_memory_unless_they_are_set() {
+    let config = printed(serve().args(["--memory-bytes=536870912", "--sql-memory-bytes=1048576"]));
+    let budgets = ["streams-memory", "sql-memory", "modules-memory", "compaction-memory", "store-cache"];
+    let mebibytes = budgets.map(|name| config[&format!("{name}-bytes")].as_integer().expect("a number") >> 20);
+    assert_eq!((mebibytes, config["max-connections"].as_integer()), ([128, 1, 64, 8, 16], Some(4096)));
+}
+
+#[test]
 fn a_flag_overrides_a_boolean_of_the_file() {
     let dir = TempDir::new().expect("a temporary directory");
     let file = dir.path().join("levada.toml");
@@ -234,6 +242,8 @@ fn wrong_values_are_usage_errors() {
         (["--admin-group=ops", "--auth=off"], "--admin-group needs a login"),
         (["--admin-group=ops", "--join=127.0.0.1:8081"], "give all nodes --join-secret-file"),
         (["--max-connections", "0"], "--max-connections"),
+        (["--memory-bytes", "512"], "--memory-bytes"),
+        (["--max-processors", "0"], "--max-processors"),
         (["--module-memory-bytes", "1"], "--module-memory-bytes"),
         (["--module-start-ms-max", "9"], "--module-start-ms-max"),
         (["--store-url", "/mnt/levada"], "file:///"),

@@ -15,13 +15,15 @@ MIB = 1 << 20
 
 
 class Node(Levada):
-    def open(self, path: str, body: bytes | None = None, media: str = "application/json", accept: str = "*/*") -> http.client.HTTPResponse:
+    def open(
+        self, path: str, body: bytes | None = None, media: str = "application/json", accept: str = "*/*", method: str = "POST"
+    ) -> http.client.HTTPResponse:
         """Returns a response of any status, whose body is not read yet."""
         connection = http.client.HTTPConnection(urlsplit(self.url).netloc, timeout=TIMEOUT_S)
         headers = {"Content-Type": media, "Accept": accept, "Connection": "close"}
         # The node may reject a body before its end.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-            connection.request("GET" if body is None else "POST", f"/v1/{path}", body, headers)
+            connection.request("GET" if body is None else method, f"/v1/{path}", body, headers)
         return connection.getresponse()
 
     def watch(self, path: str, query: dict[str, str]) -> http.client.HTTPResponse:
@@ -38,11 +40,13 @@ class Node(Levada):
     def memory_bytes(self, field: str) -> int:
         return status_bytes(self.process.child.pid, field)
 
-    def children(self) -> Iterator[int]:
-        for stat in Path("/proc").glob("[0-9]*/stat"):
+    def compilers(self) -> Iterator[int]:
+        """The compilers that run. A child that has not started its program yet shows the memory of the node."""
+        for listed in Path(f"/proc/{self.process.child.pid}/task").iterdir():
             with contextlib.suppress(OSError):
-                if int(stat.read_text().rpartition(")")[2].split()[1]) == self.process.child.pid:
-                    yield int(stat.parent.name)
+                for child in (listed / "children").read_text().split():
+                    if b"compile-module" in Path(f"/proc/{child}/cmdline").read_bytes():
+                        yield int(child)
 
 
 class WebSocket:

@@ -3,6 +3,7 @@
 //! Not here: records that are read from the log in pieces, which the engine counts.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -19,7 +20,25 @@ use super::ProblemResponse;
 /// A body that keeps its memory until the client has read it.
 struct HeldBody {
     body: Body,
-    _held: HeldBytes,
+    held: Arc<HeldBytes>,
+}
+
+/// Bytes with their memory. hyper drops a body when it has taken the last piece, which may then wait long for the client.
+pub(crate) struct CountedPiece {
+    pub(crate) bytes: Bytes,
+    pub(crate) _held: Option<Arc<HeldBytes>>,
+}
+
+impl CountedPiece {
+    pub(crate) fn new(bytes: impl Into<Bytes>, held: impl Into<Arc<HeldBytes>>) -> Self {
+        Self { bytes: bytes.into(), _held: Some(held.into()) }
+    }
+}
+
+impl AsRef<[u8]> for CountedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl HttpBody for HeldBody {
@@ -27,7 +46,8 @@ impl HttpBody for HeldBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        polled.map_ok(|frame| frame.map_data(|bytes| Bytes::from_owner(CountedPiece::new(bytes, self.held.clone()))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -62,7 +82,7 @@ impl ResponseMemory {
 
     /// The response, which keeps this memory from now on.
     pub(crate) fn with(self, response: Response) -> Response {
-        let mut response = response.map(|body| Body::new(HeldBody { body, _held: self.0 }));
+        let mut response = response.map(|body| Body::new(HeldBody { body, held: Arc::new(self.0) }));
         response.extensions_mut().insert(IsCounted);
         response
     }
@@ -105,6 +125,7 @@ fn has_effect(method: &Method, uri: &Uri) -> bool {
 #[cfg(test)]
 mod tests {
     use http::StatusCode;
+    use http_body_util::BodyExt;
 
     use super::*;
 
@@ -119,14 +140,17 @@ mod tests {
         )
     }
 
-    #[test]
-    fn the_unread_response_of_a_write_counts_as_input() {
+    #[tokio::test]
+    async fn the_response_of_a_write_counts_as_input_until_its_bytes_are_sent() {
         let incoming = ByteBudget::new(1, 0);
         let size = 2 * ANSWER_BYTES_FREE;
         let uri = Uri::from_static("/v1/topics/t/records");
         let response = vec![b'x'; size].into_response();
         let unread = count_memory(response, &ByteBudget::default(), &incoming, None, &Method::POST, &uri);
-        assert_eq!((unread.status(), incoming.used_bytes()), (StatusCode::OK, size));
+        let piece = unread.into_body().frame().await;
+        assert_eq!(incoming.used_bytes(), size);
+        drop(piece);
+        assert_eq!(incoming.used_bytes(), 0);
     }
 
     #[test]

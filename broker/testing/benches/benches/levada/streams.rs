@@ -8,6 +8,7 @@
 pub(crate) mod cases;
 mod edits;
 mod go;
+mod many;
 pub(crate) mod modules;
 mod rules;
 pub(crate) mod sql;
@@ -36,6 +37,7 @@ pub(crate) fn run() {
         ("restore", cases::restore),
         ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
         ("tasks", cases::tasks),
+        ("many", many::measure),
         ("stateful", modules::stateful),
         ("sorted", modules::sorted),
         ("timers", modules::timers),

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use levada_model::limits::DELETED_PROCESSOR_ID_MS;
 use levada_coordinator::TransactionOutcome::{Abort, Commit};
 use levada_coordinator::{BeginError, Participants, ProcessorsView, Producer, TransactionHandle};
+use levada_model::limits::DELETED_PROCESSOR_ID_MS;
 
 use super::kit::{OPTIONS, TIMEOUT_MS, World, handle, off, participants};
 

@@ -18,7 +18,7 @@ use http::header;
 use levada_api::media::NDJSON;
 use levada_api::{InvalidRecords, LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
 use levada_engine::{Acks, Encoding, Idempotence, Placed, ProduceRequest};
-use levada_model::{HeldBytes, PartitionIndex};
+use levada_model::PartitionIndex;
 use tokio::time::timeout;
 
 use super::intake::Intake;
@@ -30,7 +30,7 @@ use super::{Target, encoding};
 use crate::problems::produce::line;
 use crate::rejections::Causes;
 use crate::request::{Params, memory_full, with_cause};
-use crate::response::{ProblemResponse, streamed};
+use crate::response::{CountedPiece, ProblemResponse, streamed};
 use crate::state::AppState;
 
 /// The response begins anyway after so many refused lines, since their results wait in memory.
@@ -77,18 +77,6 @@ pub(super) async fn produce(
         Some((Ok::<_, std::convert::Infallible>(lines), upload))
     });
     Ok(streamed(Body::from_stream(stream::iter(first).chain(lines)), NDJSON))
-}
-
-/// Results whose memory counts until they are sent.
-struct HeldResults {
-    results: Vec<u8>,
-    _held: HeldBytes,
-}
-
-impl AsRef<[u8]> for HeldResults {
-    fn as_ref(&self) -> &[u8] {
-        &self.results
-    }
 }
 
 /// A line as it was sent, or why it cannot be stored.
@@ -152,7 +140,7 @@ impl Upload {
             Some(problem) => Err(problem),
             None => {
                 self.report_causes();
-                Ok(Bytes::from_owner(HeldResults { results, _held: held }))
+                Ok(Bytes::from_owner(CountedPiece::new(results, held)))
             }
         }
     }

@@ -18,12 +18,12 @@ use levada_api::{Aborted, Gap, GapCause, GroupGap, Problem, RefusedReceipt, Rend
 use levada_engine::{Fetched, FetchedRecords, GroupPart, ReceivedPart};
 use levada_log::{Batch, Damage, RecordsError};
 use levada_model::limits::READ_ABORTED_MAX;
-use levada_model::{HeldBytes, Offset, QueueReceipt, TopicName};
+use levada_model::{Offset, QueueReceipt, TopicName};
 use serde::Serialize;
 
 use crate::problems::fetch;
 use crate::record_writer::RecordWriter;
-use crate::response::IsCounted;
+use crate::response::{CountedPiece, IsCounted};
 
 /// Bytes after which a piece of a response is full. A response that fits into one piece has a Content-Length.
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
@@ -272,18 +272,6 @@ fn body_of(mut pieces: PieceWriter, mut first: Vec<u8>, end: Vec<u8>) -> Result<
         }
     });
     Ok(Body::from_stream(rest).into_response())
-}
-
-/// Bytes of a read with its memory. hyper drops a body when it has taken the last piece, which may then wait long for the client.
-struct CountedPiece {
-    bytes: Bytes,
-    _held: Option<Arc<HeldBytes>>,
-}
-
-impl AsRef<[u8]> for CountedPiece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 /// A body of shared bytes whose length is known.

@@ -82,8 +82,8 @@ async fn begin_records(
     // The message has arrived, but it stays in memory while it waits.
     let mut held = state.incoming().of(who).join();
     if !held.set(size_bytes) {
-return Err(memory_full());
-}
+        return Err(memory_full());
+    }
     // Only until the partitions have the batches: the socket does not finish its earlier produces while it waits here.
     let _share = state.parsing().reserve_for(&records, b"{").await?;
     let parsed = run_for(who, CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;

@@ -15,7 +15,7 @@ use levada_api::{
 };
 use levada_engine::Engine;
 use levada_model::limits::{
-    WS_ANSWER_BYTES_MAX, WS_ERRORS_IN_A_ROW_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX,
+    ANSWER_BYTES_FREE, WS_ANSWER_BYTES_MAX, WS_ERRORS_IN_A_ROW_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX,
     WS_MESSAGE_TIMEOUT_MS, WS_SUBSCRIPTIONS_MAX,
 };
 use levada_model::{Denied, NodeId, Principal};
@@ -26,6 +26,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use super::channels::{self, COMMANDS_MAX, Channels, Command, Delivery};
 use super::login::{LoginEvent, LoginWatch};
+use super::pieces::Pieces;
 use super::produce::{self, PendingProduce};
 use super::socket::{Close, Event, Outgoing, Socket};
 use super::{query, whole_ms, worker};
@@ -33,6 +34,7 @@ use crate::connection::Phase;
 use crate::problems;
 use crate::problems::access::login_failed;
 use crate::request::running_now;
+use crate::response::CountedPiece;
 use crate::routes::queues::acknowledgement;
 use crate::routes::sql::QueryRequest;
 use crate::routes::throttle::Throttle;
@@ -251,7 +253,16 @@ impl Session {
     }
 
     fn respond(&mut self, frame: &ServerFrame) {
-        self.queue(frame.to_json().into());
+        let json = frame.to_json();
+        if json.len() <= ANSWER_BYTES_FREE {
+            return self.queue(json.into());
+        }
+        // It may report a change, so it must stay. Until it is sent, it takes the memory of further large messages.
+        let mut held = self.state.incoming().of(&self.who).join();
+        let _ = held.set(json.len());
+        let mut text = Pieces::default();
+        text.push_owned(CountedPiece::new(json, held));
+        self.queue(Outgoing::Text(text));
     }
 
     fn queue(&mut self, message: Outgoing) {

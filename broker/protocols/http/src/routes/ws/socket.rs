@@ -118,7 +118,14 @@ impl Socket {
             .max_frame_size(Some(message_bytes_max));
         let io = Transport::new(TokioIo::new(upgraded));
         let inner = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        Self { inner, receiving: InputMemory::new(all), buffered_bytes: 0, is_buffer_large: false, sending: None, has_peer_closed: false }
+        Self {
+            inner,
+            receiving: InputMemory::new(all),
+            buffered_bytes: 0,
+            is_buffer_large: false,
+            sending: None,
+            has_peer_closed: false,
+        }
     }
 
     /// Whether [`send`](Self::send) may be called.
@@ -219,19 +226,21 @@ impl Socket {
             return Poll::Pending;
         }
         let next = Pin::new(&mut self.inner).poll_next(cx);
-let read_bytes = self.inner.get_mut().take_read();
-self.buffered_bytes += read_bytes;
-if let Poll::Ready(Some(Ok(message))) = &next && !message.is_close() {
-self.buffered_bytes -= frame_bytes_min(message.len());
-}
+        let read_bytes = self.inner.get_mut().take_read();
+        self.buffered_bytes += read_bytes;
+        if let Poll::Ready(Some(Ok(message))) = &next
+            && !message.is_close()
+        {
+            self.buffered_bytes -= frame_bytes_min(message.len());
+        }
         if !self.receiving.add(read_bytes, running_now()) && next.is_pending() {
             return Poll::Ready(Event::Broken(FULL));
         }
         Poll::Ready(match ready!(next) {
             Some(Ok(Message::Text(text))) => {
                 self.receiving.end();
-self.is_buffer_large |= text.len() > INCOMING_BYTES_FREE;
-self.free_large_buffer();
+                self.is_buffer_large |= text.len() > INCOMING_BYTES_FREE;
+                self.free_large_buffer();
                 Event::Text(text.into())
             }
             Some(Ok(Message::Binary(_))) => Event::Broken(Close { code: 1003, reason: "frames of a client are text" }),
