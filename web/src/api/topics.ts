@@ -2,6 +2,7 @@
 
 import { api, unwrap, type Schemas } from './client';
 import { listQueuesOrNone, type Queue } from './lists';
+import type { operations } from './schema';
 
 export type Topic = Schemas['Topic'];
 export type Reader = Omit<Schemas['Reader'], 'kind'> & {
@@ -10,6 +11,16 @@ export type Reader = Omit<Schemas['Reader'], 'kind'> & {
 
 export function readTopic(topic: string): Promise<Topic> {
   return unwrap(api.GET('/v1/topics/{topic}', { params: { path: { topic } } }));
+}
+
+/** The most topics of one summary. */
+export const SUMMARY_TOPICS_MAX = 1000;
+
+/** The sums of the matching topics, and the first of them. A page that polls uses this, and not the whole list. */
+export function summarizeTopics(
+  query: operations['summarize_topics']['parameters']['query'],
+): Promise<Schemas['TopicSummary']> {
+  return unwrap(api.GET('/v1/topic-summary', { params: { query } }));
 }
 
 export function readRecord(topic: string, position: { partition: number; offset: number }) {

@@ -59,6 +59,40 @@ test('the overview draws the flow and names the worst problem', async ({ page, b
   await expectAccessible(page);
 });
 
+test('with many topics, the pages that poll load a summary, and the overview finds the busy topic', async ({
+  page,
+  broker,
+}) => {
+  await Promise.all(Array.from({ length: 110 }, (_, index) => broker.createTopic(`idle-${index}`)));
+  for (const name of ['z-busy', 'z-source', 'z-sink']) await broker.createTopic(name);
+  const paths = new Set<string>();
+  page.on('request', (request) => paths.add(new URL(request.url()).pathname));
+  await page.goto('/?topic=z-sink');
+  await expect(page.getByText('The broker has 113 topics')).toBeVisible();
+  await expect(page.getByText('The flow leaves out 73 quieter nodes')).toBeVisible();
+  await expect(page.getByLabel('Newest records in')).toHaveValue('z-sink');
+  await expect(async () => {
+    await broker.produce('z-busy', numbered(1));
+    expect(await page.getByRole('link', { name: 'topic z-busy' }).count()).toBe(1);
+  }).toPass({ intervals: [300] });
+
+  await broker.request('PUT', '/v1/processors/copy', {
+    sources: [{ topic: 'z-source' }],
+    sink: { topic: 'z-sink' },
+  });
+  await broker.request('POST', '/v1/processors/copy/pause');
+  await expect(page.getByRole('link', { name: 'topic z-source' })).toBeVisible();
+
+  await page.goto('/ui/topics?search=Z-S');
+  await expect(page.getByRole('heading', { level: 1 })).toHaveText('113 topics');
+  await expect(page.getByRole('row')).toContainText(['Topic', 'z-sink', 'z-source']);
+  await page.goto('/ui/storage');
+  await expect(page.getByText('These are the 100 largest of 113 topics.')).toBeVisible();
+  await page.goto('/ui/dead-letters');
+  await expect(page.getByText('No record has failed')).toBeVisible();
+  expect(paths).not.toContain('/v1/topics');
+});
+
 test('the keyboard opens the search, a record and the shortcuts, and the theme is remembered', async ({
   page,
   broker,

@@ -1,21 +1,16 @@
 <!-- @component The dead letters of one topic, with links to the other topics that have some. -->
 <script lang="ts">
-  import { listProcessors, listQueuesOrNone, listTopics } from '../../api/lists';
   import Loaded from '../../components/Loaded.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
   import State from '../../components/State.svelte';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import TopicLetters from './TopicLetters.svelte';
-  import { deadLetterTopics } from './letters';
+  import { listDeadLetterTopics } from './letters';
 
   let { name }: { name?: string } = $props();
 
-  const topics = new Resource(
-    async () =>
-      deadLetterTopics(...(await Promise.all([listTopics(), listProcessors(), listQueuesOrNone()]))),
-    5000,
-  );
+  const topics = new Resource(listDeadLetterTopics, 5000);
   const topic = $derived(name ?? topics.value?.[0]);
 </script>
 

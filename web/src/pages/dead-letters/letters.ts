@@ -1,7 +1,7 @@
 // What the headers of dead letters say, and which letters have the same error.
 
-import type { Schemas } from '../../api/client';
-import type { Processor, Queue } from '../../api/lists';
+import { listProcessors, listQueuesOrNone } from '../../api/lists';
+import { summarizeTopics, SUMMARY_TOPICS_MAX } from '../../api/topics';
 import { groupBy } from '../../collections';
 import { headersOf, textOf, type StoredRecord } from '../../records/payload';
 import { DEAD_LETTER_TOPIC } from '../queues/queue';
@@ -54,14 +54,23 @@ export function groupByError(letters: DeadLetter[]): [pattern: string, letters: 
 }
 
 /** Topics with the usual suffix, and those that processors and queues name for their dead letters. */
-export function deadLetterTopics(
-  topics: Schemas['Topic'][],
-  processors: Processor[],
-  queues: Queue[],
-): string[] {
+export async function listDeadLetterTopics(): Promise<string[]> {
+  const suffix = '.dead-letter';
+  const [{ topics }, processors, queues] = await Promise.all([
+    summarizeTopics({ search: suffix, internal: true, limit: SUMMARY_TOPICS_MAX }),
+    listProcessors(),
+    listQueuesOrNone(),
+  ]);
   const named = new Set([
     ...processors.map(({ document }) => document.on_error?.topic),
     ...queues.map(({ config }) => config[DEAD_LETTER_TOPIC]),
   ]);
-  return topics.map(({ name }) => name).filter((name) => name.endsWith('.dead-letter') || named.has(name));
+  const names = topics.map(({ name }) => name).filter((name) => name.endsWith(suffix));
+  for (const name of named) {
+    if (typeof name !== 'string' || !name || name.endsWith(suffix)) continue;
+    // The topic may be missing, or hidden from the user.
+    const [first] = (await summarizeTopics({ prefix: name, limit: 1 })).topics;
+    if (first?.name === name) names.push(name);
+  }
+  return names.sort();
 }

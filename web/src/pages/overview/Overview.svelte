@@ -2,8 +2,9 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { readCluster } from '../../api/cluster';
+  import { ifFound } from '../../api/reads';
   import { readStore, STORE_POLL_MS } from '../../api/store';
-  import { countOffsets } from '../../api/topics';
+  import { countOffsets, readTopic } from '../../api/topics';
   import PageTitle from '../../components/PageTitle.svelte';
   import { plural } from '../../format';
   import { href } from '../../links';
@@ -37,12 +38,21 @@
   const wholeFlow = $derived(buildFlow(inventory));
   const flow = $derived(limitFlow(wholeFlow, NODES_MAX));
   const nodes = $derived(placeNodes(flow));
+  const omitted = $derived(
+    inventory.totals.topics + wholeFlow.nodes.filter(({ kind }) => kind !== 'topic').length - nodes.length,
+  );
 
   const firstWithRecords = untrack(
     () => inventory.topics.find(({ partitions }) => countOffsets(partitions) > 0)?.name,
   );
   const shownName = $derived(router.query('topic') ?? firstWithRecords);
-  const shown = $derived(inventory.topics.find(({ name }) => name === shownName) ?? inventory.topics[0]);
+  const listed = $derived(inventory.topics.find(({ name }) => name === shownName));
+  // The shown topic stays when others become busier.
+  const chosen = new Resource(async () =>
+    shownName ? (listed ?? ifFound(readTopic(shownName))) : undefined,
+  );
+  const shown = $derived(listed ?? chosen.value ?? inventory.topics[0]);
+  const choices = $derived(new Set([...inventory.topics, ...(shown ? [shown] : [])].map(({ name }) => name)));
 </script>
 
 <PageTitle title={summary.title}>
@@ -58,9 +68,9 @@
       edges={flow.edges}
       available={width}
     />{:else if width}<FlowList {nodes} edges={flow.edges} />{/if}
-  {#if wholeFlow.nodes.length > nodes.length}
+  {#if omitted > 0}
     <p class="dim">
-      The flow leaves out {plural(wholeFlow.nodes.length - nodes.length, 'quieter node')}.
+      The flow leaves out {plural(omitted, 'quieter node')}.
       <a class="link" href={href('topics')}>See all topics</a>
     </p>
   {/if}
@@ -78,7 +88,7 @@
           value={shown.name}
           onchange={(event) => router.setQuery({ topic: event.currentTarget.value })}
         >
-          {#each inventory.topics as { name } (name)}<option>{name}</option>{/each}
+          {#each choices as name (name)}<option>{name}</option>{/each}
         </select>
         <a class="link end opt" href={href('topics', shown.name)}>Open topic</a>
       </div>

@@ -8,10 +8,11 @@ import { href } from '../../links';
 import { groupMetric, processorMetric, samples, topicMetric } from '../../state/samples.svelte';
 import { outputsOf } from '../processors/stages';
 import { statusOf } from '../queues/queue';
-import type { Inventory } from './inventory';
+import { isUserTopic, type Inventory } from './inventory';
 import type { Flow, FlowEdge, FlowNode } from './layout';
 
-export function buildFlow({ topics, processors, queues, readers, stuck }: Inventory): Flow {
+export function buildFlow(inventory: Inventory): Flow {
+  const { topics, processors, queues, readers, stuck } = inventory;
   const flow: Flow = { nodes: [], edges: [] };
   for (const { name, partitions } of topics) {
     const unavailable = partitions.some(whyUnavailable);
@@ -56,11 +57,23 @@ export function buildFlow({ topics, processors, queues, readers, stuck }: Invent
       rate: Math.min(count * topicRate(topic), samples.rate(topicMetric(topic, 'records_out'))),
     });
   }
+  addQuietTopics(flow, inventory);
   return flow;
 }
 
 export function topicRate(topic: string): number {
   return samples.rate(topicMetric(topic, 'records_in'));
+}
+
+/** Readers and processors also use topics that the inventory omits. A topic for dead letters may not exist yet. */
+function addQuietTopics({ nodes, edges }: Flow, inventory: Inventory) {
+  const missing = new Set(edges.flatMap(({ from, to, spillway }) => (spillway ? [] : [from, to])));
+  for (const { id } of nodes) missing.delete(id);
+  for (const id of missing) {
+    const name = id.slice('topic/'.length);
+    if (isUserTopic(inventory, name))
+      nodes.push({ ...identify('topic', name), rate: topicRate(name), note: '' });
+  }
 }
 
 function identify(kind: 'topic' | 'processor', name: string) {

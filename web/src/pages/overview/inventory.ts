@@ -1,16 +1,18 @@
 // Reads what the overview shows besides the samples: the objects of the broker, and which groups are stuck.
 
 import type { Schemas } from '../../api/client';
-import { listProcessors, listQueuesOrNone, listTopics, type Processor, type Queue } from '../../api/lists';
+import { listProcessors, listQueuesOrNone, type Processor, type Queue } from '../../api/lists';
 import { addWebhookFailures } from '../../api/queues';
 import { ifFound, readGroup } from '../../api/reads';
-import { listReaders, type Reader, type Topic } from '../../api/topics';
+import { listReaders, summarizeTopics, type Reader, type Topic } from '../../api/topics';
 import { isStuck } from '../groups/ladder';
 import { reportOn } from '../groups/report';
 
 export interface Inventory {
-  /** Without internal topics. */
+  /** Those in trouble and the busiest ones, by name. */
   topics: Topic[];
+  /** Of all topics, except internal ones. */
+  totals: Schemas['TopicTotals'];
   processors: Processor[];
   queues: Queue[];
   readers: Reader[];
@@ -23,15 +25,16 @@ export interface Inventory {
 const CHECKED_GROUPS_MAX = 10;
 
 export async function loadInventory(): Promise<Inventory> {
-  const [allTopics, processors, queues, allReaders] = await Promise.all([
-    listTopics(),
+  const [summary, processors, queues, allReaders] = await Promise.all([
+    summarizeTopics({ sort: 'attention' }),
     listProcessors(),
     listQueuesOrNone().then(addWebhookFailures),
     listReaders(),
   ]);
-  const topics = allTopics.filter(({ internal }) => !internal);
-  const names = new Set(topics.map(({ name }) => name));
-  const readers = allReaders.filter(({ topic, name }) => names.has(topic) && name !== `redrive.${topic}`);
+  const topics = summary.topics.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const readers = allReaders.filter(
+    ({ topic, name }) => isUserTopic(summary, topic) && name !== `redrive.${topic}`,
+  );
   const groupReaders = readers
     .filter(({ kind }) => kind === 'group')
     .sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0));
@@ -41,12 +44,20 @@ export async function loadInventory(): Promise<Inventory> {
   ]);
   return {
     topics,
+    totals: summary.totals,
     processors,
     queues,
     readers,
     groups: [...active, ...stopped],
     stuck: await findStuckGroups(active),
   };
+}
+
+/** For a topic that a reader or a processor uses. If the summary omits topics, only the name tells. */
+export function isUserTopic({ topics, totals }: Schemas['TopicSummary'], topic: string): boolean {
+  return (
+    (totals.topics > topics.length && !topic.startsWith('__')) || topics.some(({ name }) => name === topic)
+  );
 }
 
 async function readFirstGroups(readers: Reader[]): Promise<Inventory['groups']> {

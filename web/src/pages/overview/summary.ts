@@ -18,18 +18,20 @@ export interface Summary {
 }
 
 export function summarize(inventory: Inventory, store?: Store, cluster?: Cluster): Summary {
+  const { topics, totals, processors, queues, readers } = inventory;
   const [worst, ...others] = findProblems(inventory, store, cluster);
   if (worst) {
-    const rest = others.length
-      ? `${plural(others.length, 'more problem needs', 'more problems need')} attention.`
+    const listed = topics.filter(({ partitions }) => partitions.some(whyUnavailable));
+    const more = others.length + totals.unavailable_topics - listed.length;
+    const rest = more
+      ? `${plural(more, 'more problem needs', 'more problems need')} attention.`
       : 'Everything else is running.';
     return { ...worst, title: `${worst.title}. ${rest}` };
   }
-  const { topics, processors, queues, readers } = inventory;
   const groups = new Set(readers.filter(({ kind }) => kind === 'group').map(({ name }) => name));
   return {
     title: 'Everything is running',
-    reason: `The broker has ${plural(topics.length, 'topic')}, ${plural(processors.length, 'processor')}, ${plural(queues.length, 'queue')} and ${plural(groups.size, 'consumer group')}.`,
+    reason: `The broker has ${plural(totals.topics, 'topic')}, ${plural(processors.length, 'processor')}, ${plural(queues.length, 'queue')} and ${plural(groups.size, 'consumer group')}.`,
   };
 }
 
@@ -66,13 +68,11 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
         href: href('topics', name, { tab: 'storage' }),
       };
   }
-  const behind = topics
-    .flatMap(({ partitions }) => partitions)
-    .filter(({ isr, replicas }) => isr.length < replicas.length);
+  const behind = inventory.totals.partitions_not_in_sync;
   // A replica that a move adds is not in sync either, and only the cluster's count leaves it out.
-  if (behind.length > 0 && cluster?.partitions.under_replicated !== 0)
+  if (behind > 0 && cluster?.partitions.under_replicated !== 0)
     yield {
-      title: `${plural(behind.length, 'partition has', 'partitions have')} a replica that is not in sync`,
+      title: `${plural(behind, 'partition has', 'partitions have')} a replica that is not in sync`,
       reason: 'A node is down, or it is copying records.',
       href: href('server'),
     };

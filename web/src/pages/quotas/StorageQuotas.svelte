@@ -2,9 +2,7 @@
 <script lang="ts">
   import { parseLimit, writeLimit } from '../../access/quotas';
   import { api, unwrap, type Schemas } from '../../api/client';
-  import { listTopics } from '../../api/lists';
-  import { countBytes } from '../../api/topics';
-  import { sum } from '../../collections';
+  import { summarizeTopics } from '../../api/topics';
   import Field from '../../components/Field.svelte';
   import FormDialog from '../../components/FormDialog.svelte';
   import Loaded from '../../components/Loaded.svelte';
@@ -19,9 +17,11 @@
   const PAGE_SIZE = 50;
 
   const resource = new Resource(async () => {
+    const first = page * PAGE_SIZE;
     const { quotas } = await unwrap(api.GET('/v1/storage-quotas'));
-    const topics = quotas.length > 0 ? await listTopics() : [];
-    return { quotas, topics: topics.filter(({ internal }) => !internal) };
+    const shown = quotas.slice(first, first + PAGE_SIZE);
+    const usage = await Promise.all(shown.map(async (it) => [it.prefix, await usedBy(it.prefix)] as const));
+    return { quotas, usage: new Map(usage) };
   }, 10_000);
   let page = $state(0);
   let editing = $state(false);
@@ -30,12 +30,10 @@
 
   const limit = $derived(parseLimit(text, true));
 
-  /** The list of topics omits those that the user may not describe, so their sum could be too low. */
-  function usedBy(start: string): number | undefined {
+  /** The summary omits topics that the user may not describe, so their sum could be too low. */
+  async function usedBy(start: string): Promise<number | undefined> {
     if (!session.mayAll('describe', 'topic', start)) return undefined;
-    return sum(resource.value?.topics ?? [], ({ name, partitions }) =>
-      name.startsWith(start) ? countBytes(partitions) : 0,
-    );
+    return (await summarizeTopics({ prefix: start, limit: 0 })).totals.local_bytes;
   }
 
   function edit(quota: Schemas['StorageQuota']) {
@@ -63,7 +61,7 @@
     </span>
   </div>
   <Loaded {resource} what="the storage quotas">
-    {#snippet children({ quotas })}
+    {#snippet children({ quotas, usage })}
       {#if quotas.length === 0}
         <State
           kind="empty"
@@ -83,7 +81,7 @@
             </thead>
             <tbody>
               {#each quotas.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE) as quota (quota.prefix)}
-                {const used = $derived(usedBy(quota.prefix))}
+                {const used = $derived(usage.get(quota.prefix))}
                 {const max = $derived(quota.max_bytes ?? 0)}
                 {const full = $derived(used !== undefined && used >= max)}
                 <tr>

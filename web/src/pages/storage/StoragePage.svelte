@@ -1,8 +1,8 @@
 <!-- @component What is on the disks and what is in the object store: tiers, backups and tables. -->
 <script lang="ts">
   import { api, unwrap, type Schemas } from '../../api/client';
-  import { listTopics } from '../../api/lists';
-  import { faultOf, hasTier, readStore, STORE_POLL_MS, totalBytes, usageOf } from '../../api/store';
+  import { faultOf, hasTier, readStore, STORE_POLL_MS, usageOf } from '../../api/store';
+  import { summarizeTopics, SUMMARY_TOPICS_MAX } from '../../api/topics';
   import CodeSheet from '../../components/CodeSheet.svelte';
   import type { Figure } from '../../components/Figures.svelte';
   import Loaded from '../../components/Loaded.svelte';
@@ -24,7 +24,7 @@
 
   const maySeeStore = $derived(session.may('alter', 'cluster'));
   const resource = new Resource(async () => (maySeeStore ? readStore() : undefined), STORE_POLL_MS);
-  const topics = new Resource(async () => (await listTopics()).filter(({ internal }) => !internal), 3000);
+  const topics = new Resource(loadTopics, 3000);
   const backup = new Action();
   let made = $state.raw<Schemas['Backup']>();
 
@@ -32,28 +32,35 @@
   const isUsed = $derived(store !== undefined && store.state !== 'unused');
   const fault = $derived(store && faultOf(store));
   const rows = $derived(
-    (topics.value ?? [])
-      .map((topic) => ({
-        name: topic.name,
-        href: href('topics', topic.name, { tab: 'storage' }),
-        usage: usageOf(topic.partitions),
-        hasTier: hasTier(topic),
-        note: describeLocalRetention(topic),
-      }))
-      .sort((a, b) => totalBytes(b.usage) - totalBytes(a.usage)),
+    (topics.value?.topics ?? []).map((topic) => ({
+      name: topic.name,
+      href: href('topics', topic.name, { tab: 'storage' }),
+      usage: usageOf(topic.partitions),
+      hasTier: hasTier(topic),
+      note: describeLocalRetention(topic),
+    })),
   );
-  const tiered = $derived(rows.filter((row) => row.hasTier).length);
+  const tiered = $derived(topics.value?.totals.tiered_topics ?? 0);
+  const count = $derived(topics.value?.totals.topics ?? 0);
   const lastBackup = $derived<Figure[]>(
     store ? [['Last backup', store.last_backup ? formatAgo(store.last_backup.time, now()) : 'none']] : [],
   );
 
+  async function loadTopics() {
+    const [largest, withTables] = await Promise.all([
+      summarizeTopics({ sort: 'size' }),
+      summarizeTopics({ tables: true, sort: 'attention', limit: SUMMARY_TOPICS_MAX }),
+    ]);
+    return { ...largest, tables: withTables.topics.toSorted((a, b) => (a.name < b.name ? -1 : 1)) };
+  }
+
   function title(): string {
-    const stopped = topics.value?.find(({ table }) => table?.error);
+    const stopped = topics.value?.tables.find(({ table }) => table?.error);
     if (stopped) return `The table of ${stopped.name} has stopped`;
-    if (rows.length === 0) return 'Storage';
+    if (count === 0) return 'Storage';
     if (tiered === 0) return 'All records are on the disks';
-    if (tiered === rows.length) return 'Every topic is copied to the object store';
-    return `${tiered} of ${plural(rows.length, 'topic')} ${tiered === 1 ? 'is' : 'are'} copied to the object store`;
+    if (tiered === count) return 'Every topic is copied to the object store';
+    return `${tiered} of ${plural(count, 'topic')} ${tiered === 1 ? 'is' : 'are'} copied to the object store`;
   }
 
   async function backUp() {
@@ -109,12 +116,17 @@
 {#if store && isUsed}<StoreCheck {store} onchange={() => resource.refresh()} />{/if}
 
 <Loaded resource={topics} what="the topics">
-  {#snippet children(all)}
+  {#snippet children({ totals, tables })}
     <section>
-      <UsageFigures usage={usageOf(all.flatMap(({ partitions }) => partitions))} more={lastBackup} />
+      <UsageFigures usage={totals} more={lastBackup} />
     </section>
     {#if rows.length > 0}
-      <section><UsageTable noun="Topic" noteTitle="Stays on disk" {rows} /></section>
+      <section>
+        <UsageTable noun="Topic" noteTitle="Stays on disk" {rows} />
+        {#if count > rows.length}<p class="dim">
+            These are the {rows.length} largest of {plural(count, 'topic')}.
+          </p>{/if}
+      </section>
     {/if}
     {#if store && !isUsed}
       <section class="stack start">
@@ -126,7 +138,7 @@
       </section>
     {/if}
     <div class={{ two: isUsed }}>
-      <Tables topics={all} example={rows[0]?.name ?? 'TOPIC'} />
+      <Tables topics={tables} example={rows[0]?.name ?? 'TOPIC'} />
       {#if store && isUsed}<Backups {store} />{/if}
     </div>
   {/snippet}

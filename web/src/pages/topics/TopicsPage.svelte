@@ -1,8 +1,7 @@
 <!-- @component All topics, to find one. -->
 <script lang="ts">
-  import { listTopics } from '../../api/lists';
   import { totalBytes, usageOf } from '../../api/store';
-  import { countBytes, countOffsets, listReaders, type Topic } from '../../api/topics';
+  import { countOffsets, listReaders, summarizeTopics, SUMMARY_TOPICS_MAX } from '../../api/topics';
   import Loaded from '../../components/Loaded.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
   import Sparkline from '../../components/Sparkline.svelte';
@@ -17,26 +16,26 @@
   import LastRecord from './LastRecord.svelte';
 
   const PAGE_ROWS = 50;
-  const SORT_KEYS: Record<string, (topic: Topic) => number> = {
-    rate: ({ name }) => samples.rate(topicMetric(name, 'records_in')),
-    records: ({ partitions }) => countOffsets(partitions),
-    size: ({ partitions }) => totalBytes(usageOf(partitions)),
-  };
+  const SORTS = ['rate', 'records', 'size'];
 
-  const topics = new Resource(listTopics, 5000);
+  const summary = new Resource(load, 5000);
   const readers = new Resource(async () => (session.seesCluster ? listReaders() : undefined), 5000);
   let limit = $state(PAGE_ROWS);
 
   const search = $derived(router.query('search') ?? '');
   const sort = $derived(router.query('sort') ?? '');
   const withInternal = $derived(router.query('internal') !== undefined);
-  const own = $derived(topics.value?.filter(({ internal }) => !internal));
-  const found = $derived(
-    ((withInternal ? topics.value : own) ?? [])
-      .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
-      .map((topic) => ({ topic, key: SORT_KEYS[sort]?.(topic) ?? 0 }))
-      .sort((a, b) => b.key - a.key),
-  );
+  const own = $derived(summary.value?.own);
+  const found = $derived(summary.value?.totals.topics ?? 0);
+
+  /** The title has the sums of all topics, whatever the table shows. */
+  async function load() {
+    const [matching, all] = await Promise.all([
+      summarizeTopics({ search, internal: withInternal, sort: SORTS.includes(sort) ? sort : 'name', limit }),
+      search || withInternal ? summarizeTopics({ limit: 0 }) : undefined,
+    ]);
+    return { ...matching, own: (all ?? matching).totals };
+  }
 </script>
 
 {#snippet sortable(key: string, label: string, classes = '')}
@@ -45,15 +44,12 @@
   </th>
 {/snippet}
 
-<PageTitle title={own?.length ? plural(own.length, 'topic') : 'Topics'}>
-  {#if own?.length}
-    {const partitions = $derived(own.flatMap((topic) => topic.partitions))}
-    {const stored = $derived(usageOf(partitions).store_bytes)}
+<PageTitle title={own?.topics ? plural(own.topics, 'topic') : 'Topics'}>
+  {#if own?.topics}
     <p>
-      {plural(countOffsets(partitions), 'record')} in {plural(partitions.length, 'partition')}, {formatBytes(
-        countBytes(partitions),
-      )} on disk{#if stored}, <a class="link" href={href('storage')}>
-          {formatBytes(stored)} in the store
+      {plural(own.offsets, 'record')} in {plural(own.partitions, 'partition')}, {formatBytes(own.local_bytes)} on
+      disk{#if own.store_bytes}, <a class="link" href={href('storage')}>
+          {formatBytes(own.store_bytes)} in the store
         </a>{/if}.
     </p>
   {/if}
@@ -77,8 +73,8 @@
   </label>
 </div>
 
-<Loaded resource={topics} what="the topics">
-  {#if found.length === 0}
+<Loaded resource={summary} what="the topics">
+  {#if found === 0}
     <State
       kind="empty"
       title={search
@@ -90,7 +86,7 @@
     />
   {:else}
     <div class="sheet wide">
-      <table aria-label="Topics" aria-rowcount={found.length + 1}>
+      <table aria-label="Topics" aria-rowcount={found + 1}>
         <thead>
           <tr>
             {@render sortable('', 'Topic')}
@@ -106,7 +102,7 @@
           </tr>
         </thead>
         <tbody>
-          {#each found.slice(0, limit) as { topic } (topic.name)}
+          {#each summary.value?.topics ?? [] as topic (topic.name)}
             {const rates = $derived(
               topic.internal ? [] : samples.rates(topicMetric(topic.name, 'records_in'), 180),
             )}
@@ -134,10 +130,12 @@
         </tbody>
       </table>
     </div>
-    {#if found.length > limit}
+    {#if found > limit}
       <div class="tools actions">
-        <button class="btn" onclick={() => (limit += PAGE_ROWS)}>Show more</button>
-        <span class="mid">{limit} of {plural(found.length, 'topic')}</span>
+        {#if limit < SUMMARY_TOPICS_MAX}<button class="btn" onclick={() => (limit += PAGE_ROWS)}>
+            Show more
+          </button>{:else}Search to find the others.{/if}
+        <span class="mid">{limit} of {plural(found, 'topic')}</span>
       </div>
     {/if}
   {/if}
