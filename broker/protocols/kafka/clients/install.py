@@ -9,6 +9,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[3] / "target/kafka-clients"
+CHECK_MOVE = HERE.parents[2] / "program/deploy/CheckMove.java"
 # Without LEVADA_SOAK, only CLIENT is tested. Kafka's tools then only set up its clusters.
 HAS_ALL_CLIENTS = bool(os.environ.get("LEVADA_SOAK"))
 CLIENT = "confluent-kafka"
@@ -92,8 +93,6 @@ def jars(release):
 def install_jars(release):
     other_loggers = "-DexcludeArtifactIds=log4j-slf4j-impl,slf4j-reload4j,logback-classic"
     options = [f"-Dkafka.version={KAFKA[release]}", f"-DoutputDirectory={jars(release)}", other_loggers]
-    if release == "broker":
-        options.append("--activate-profiles=broker")
     run_maven("copy-dependencies", *options)
 
 
@@ -101,6 +100,8 @@ def install_java(release):
     install_jars(release)
     options = [f"-J{option}" for option in QUICK_JVM]
     sources = [path for path in sorted((HERE / "java").glob("*.java")) if release != "old" or path.name != "Worker.java"]
+    if release == "broker":
+        sources.append(CHECK_MOVE)
     run_in("java", "javac", *options, "-proc:none", "-cp", f"{jars(release)}/*", "-d", jars(release), *sources)
 
 

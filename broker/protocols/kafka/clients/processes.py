@@ -4,11 +4,14 @@ import json
 import os
 import queue
 import socket
+import ssl
 import subprocess
 import threading
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
+from typing import Any
 
 from install import QUICK_JVM, java_command
 
@@ -68,12 +71,12 @@ class Process:
         self.write(line)
         return self.read(timeout_s)
 
-    def finish(self):
-        """Closes the input, waits for a successful end, and returns the unread lines."""
+    def finish(self, expected_code=0):
+        """Closes the input, waits for the end with this exit code, and returns the unread lines."""
         self.child.stdin.close()
         code = self.child.wait(TIMEOUT_S)
         lines = list(iter(self.lines.get, None))
-        assert code == 0, f"{self.child.args} ended with {code}: {lines[-20:]}"
+        assert code == expected_code, f"{self.child.args} ended with {code}: {lines[-20:]}"
         return lines
 
     def kill(self):
@@ -131,6 +134,30 @@ class Levada:
         self.process = self.sandbox.start(self.program, "serve", *options.split(), *self.options)
         ready = json.loads(self.process.read())
         self.url, self.address = ready["url"], ready["kafka_address"]
+
+
+class SecureLevada(Levada):
+    """Its requests over HTTP are those of the operator."""
+
+    def __init__(self, sandbox: Sandbox, program: str | Path, *options: str) -> None:
+        data = sandbox.folder / "data"
+        super().__init__(sandbox, program, "--data-dir", data, "--auth=on", "--tls=self-signed", *options)
+        self.authority = data / "tls/ca.pem"
+        self.operator_token = (data / "operator-token").read_text().strip()
+        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.authority))
+        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
+
+    def http(self, path: str, body: object = None, method: str | None = None) -> Any:
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {self.operator_token}"}
+        data = None if body is None else json.dumps(body).encode()
+        with self.opener.open(urllib.request.Request(f"{self.url}/v1/{path}", data, headers, method=method), timeout=TIMEOUT_S) as response:
+            return json.loads(response.read() or "null")
+
+    def create_user(self, name: str) -> dict[str, str]:
+        """Returns the token of a principal that may produce to and consume from the topic of its name."""
+        self.http("topics", {"name": name, "partitions": 1})
+        self.http("grants", {"presets": [{"to": name, "preset": preset, "prefix": name} for preset in ("produce", "consume")]})
+        return self.http("tokens", {"principal": name})
 
 
 class Kafka:

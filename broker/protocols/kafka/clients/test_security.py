@@ -1,41 +1,13 @@
 """Clients and tools against a broker with TLS and a login. The tests share the broker, and each has its own names."""
 
-import json
-import ssl
 import sys
-import urllib.request
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 from install import HERE, TARGET, java_command
-from processes import TIMEOUT_S, Levada, Sandbox, run_steps, wait_for
+from processes import Sandbox, SecureLevada, run_steps, wait_for
 
 MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
-
-
-class SecureLevada(Levada):
-    """Its requests over HTTP are those of the operator."""
-
-    def __init__(self, sandbox: Sandbox, program: str) -> None:
-        data = sandbox.folder / "data"
-        super().__init__(sandbox, program, "--data-dir", data, "--auth=on", "--tls=self-signed")
-        self.authority = data / "tls/ca.pem"
-        self.operator_token = (data / "operator-token").read_text().strip()
-        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.authority))
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
-
-    def http(self, path: str, body: object = None, method: str | None = None) -> Any:
-        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {self.operator_token}"}
-        data = None if body is None else json.dumps(body).encode()
-        with self.opener.open(urllib.request.Request(f"{self.url}/v1/{path}", data, headers, method=method), timeout=TIMEOUT_S) as response:
-            return json.loads(response.read() or "null")
-
-    def create_user(self, name: str) -> dict[str, str]:
-        """Returns the token of a principal that may produce to and consume from the topic of its name."""
-        self.http("topics", {"name": name, "partitions": 1})
-        self.http("grants", {"presets": [{"to": name, "preset": preset, "prefix": name} for preset in ("produce", "consume")]})
-        return self.http("tokens", {"principal": name})
 
 
 @pytest.fixture(scope="module")

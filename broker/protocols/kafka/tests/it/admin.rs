@@ -305,3 +305,41 @@ async fn a_topic_without_a_number_of_partitions_gets_that_of_the_broker() {
     assert_eq!(Vec::from_iter(found.iter().map(|topic| topic.partitions.len())), [3, 3]);
     assert_eq!(describe(&mut client, BROKER, "1", Some(&["num.partitions"])).await, ["num.partitions=3/4"]);
 }
+
+#[tokio::test]
+async fn a_topic_that_names_no_retention_or_resets_it_gets_that_of_the_broker() {
+    let broker =
+        Broker::start_with(|options| (options.auto_create_topics, options.default_retention_ms) = (true, Some(-1)))
+            .await;
+    let mut client = broker.client().await;
+    let new = vec![new_topic("created", 1, 1, &[]), new_topic("t", 1, 1, &[("retention.ms", "5")])];
+    client.call(&create_topics::Request { topics: new, ..Default::default() }).await;
+    topics(&mut client, &["automatic"], true).await;
+    assert_eq!(describe(&mut client, TOPIC, "t", Some(&["retention.ms"])).await, ["retention.ms=5/1"]);
+    assert_eq!(alter(&mut client, (1, "retention.ms", ""), false).await, 0);
+    for topic in ["created", "automatic", "t"] {
+        assert_eq!(
+            describe(&mut client, TOPIC, topic, Some(&["retention.ms"])).await,
+            ["retention.ms=-1/1"],
+            "{topic}"
+        );
+    }
+    assert_eq!(describe(&mut client, BROKER, "1", Some(&["log.retention.ms"])).await, ["log.retention.ms=-1/4"]);
+}
+
+#[tokio::test]
+async fn a_size_that_only_kafka_accepts_is_capped() {
+    let broker = Broker::start().await;
+    broker.create_topic("t", 1).await;
+    let mut client = broker.client().await;
+    for (name, sent, used) in [
+        ("segment.bytes", "2147483647", "1073741824"),
+        ("segment.bytes", "14", "1024"),
+        ("max.message.bytes", "2147483647", "268435456"),
+        ("retention.bytes", "-2", "-1"),
+    ] {
+        assert_eq!(alter(&mut client, (0, name, sent), false).await, 0, "{name}={sent}");
+        assert_eq!(describe(&mut client, TOPIC, "t", Some(&[name])).await, [format!("{name}={used}/1")]);
+    }
+    assert_eq!(alter(&mut client, (0, "segment.bytes", "-1"), false).await, ErrorCode::INVALID_CONFIG.0);
+}

@@ -77,6 +77,21 @@ fn entries_are_created_changed_and_pruned_and_losses_need_a_confirmation() {
 }
 
 #[test]
+fn a_topic_without_a_retention_in_the_file_has_that_of_the_broker() {
+    let project = Project::new(&["--retention-ms", "-1"]);
+    project.write("a.sql", PIPELINE);
+    project.write("project.toml", "[topics.plain]\n[topics.brief]\nconfig = { retention.ms = 5 }");
+    project.apply("");
+    project.edit("project.toml", "retention.ms = 5", "");
+    assert_has(&project.apply(""), "retention.ms changes from 5 to -1");
+    assert_has(&project.apply(""), "0 changes");
+    for topic in ["plain", "brief", "paid"] {
+        let described = project.levada(&format!("topic describe {topic} --output json")).json();
+        assert_eq!(described["effective_config"]["retention.ms"], -1, "{topic}");
+    }
+}
+
+#[test]
 fn a_bad_entry_has_its_place_and_changes_nothing() {
     let project = Project::new(&[ALLOW]);
     project.write("a.sql", PIPELINE);

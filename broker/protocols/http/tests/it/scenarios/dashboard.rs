@@ -1,5 +1,6 @@
 //! The requests that were made for the dashboard, and all their errors.
 
+use http::Method;
 use serde_json::json;
 
 use crate::groups::member::Member;
@@ -16,6 +17,7 @@ pub(crate) async fn run(harness: &Harness) {
         ("/v1/queries?topic=t", 400),
         ("/v1/readers", 200),
         ("/v1/readers?topic=a%20b", 400),
+        ("/v1/topic-summary?sort=colour", 400),
         ("/v1/topics/viewed/volume", 200),
         ("/v1/topics/viewed/volume?from=5&to=5", 400),
         ("/v1/topics/viewed/volume?to=0", 400),
@@ -26,6 +28,7 @@ pub(crate) async fn run(harness: &Harness) {
         harness.get(path).await.expect(status);
     }
     settings(harness).await;
+    summaries(harness).await;
     templates(harness).await;
     redrives(harness).await;
 }
@@ -38,6 +41,29 @@ async fn settings(harness: &Harness) {
     assert_eq!(defaults.collect::<serde_json::Value>(), topic["effective_config"]);
     for (name, unit) in [("retention.ms", Some("ms")), ("segment.bytes", Some("bytes")), ("cleanup.policy", None)] {
         assert_eq!(settings.iter().find(|it| it["name"] == name).expect("a setting")["unit"].as_str(), unit);
+    }
+}
+
+async fn summaries(harness: &Harness) {
+    for (name, values) in
+        [("summed-a", json!([1])), ("summed-B", json!([1, 2, 3])), ("summed-c", json!(["x".repeat(999)]))]
+    {
+        harness.topic(name).await;
+        harness.json(Method::POST, &format!("/v1/topics/{name}/values"), &values).await.expect(200);
+    }
+    for (query, names, topics, offsets) in [
+        ("prefix=summed", vec!["summed-B", "summed-a", "summed-c"], 3, 5),
+        ("prefix=summed&sort=size&limit=1", vec!["summed-c"], 3, 5),
+        ("prefix=summed&sort=records&limit=2", vec!["summed-B", "summed-a"], 3, 5),
+        ("prefix=summed&sort=attention&limit=0", vec![], 3, 5),
+        ("search=MMED-b", vec!["summed-B"], 1, 3),
+        ("prefix=summed&tables=true", vec![], 0, 0),
+    ] {
+        let summary = harness.get(&format!("/v1/topic-summary?{query}")).await.expect(200).json();
+        let found: Vec<_> = summary["topics"].as_array().expect("a list").iter().map(|it| it["name"].clone()).collect();
+        assert_eq!(found, names, "{query}");
+        assert_eq!(summary["totals"]["topics"], topics, "{query}");
+        assert_eq!(summary["totals"]["offsets"], offsets, "{query}");
     }
 }
 
