@@ -1,6 +1,7 @@
 //! Why a login fails, and the identities that another party has checked.
 
 use std::fmt::Debug;
+use std::pin::Pin;
 
 use levada_model::limits::CREDENTIAL_BYTES_MAX;
 use levada_model::{DenialCause, Timestamp};
@@ -19,7 +20,14 @@ pub struct ExternalIdentity {
     pub lacks_groups: bool,
     /// When the login ends.
     pub expires: Option<Timestamp>,
+    /// When the issuer has made the JWT, if it says so.
+    pub issued_at: Option<Timestamp>,
+    /// The e-mail address or name of the user, for the audit topic. Users can often change it.
+    pub display_name: Option<String>,
 }
+
+/// The wait for the newest keys of an issuer.
+pub type KeyFetch<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// Checks JWTs with keys that may change while the broker runs. It must not block.
 pub trait JwtVerifier: Debug + Send + Sync {
@@ -28,6 +36,11 @@ pub trait JwtVerifier: Debug + Send + Sync {
     /// # Errors
     /// When the JWT is not valid at this time.
     fn verify(&self, jwt: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError>;
+
+    /// Asks the issuer for its keys, if the key of this JWT is unknown and the issuer may be asked now.
+    fn fetch_key_of(&self, _jwt: &str) -> Option<KeyFetch<'_>> {
+        None
+    }
 }
 
 /// Why a credential is rejected. No message contains a part of it.
@@ -54,8 +67,8 @@ pub enum LoginError {
     /// No such session is stored.
     #[error("the session has ended; log in again")]
     UnknownSession,
-    /// The code was used, is old, or is from another node.
-    #[error("the link was already used, has expired, or is for another node; `levada login-link` prints a new one")]
+    /// The code was used, is old, or its node does not answer.
+    #[error("the link was already used, has expired, or its node has stopped; `levada login-link` prints a new one")]
     UnknownCode,
     /// The text is no ticket of this cluster.
     #[error("the ticket is invalid; get one from POST /v1/tickets, and never put a token into a URL")]
@@ -88,6 +101,12 @@ pub enum LoginError {
 }
 
 impl ExternalIdentity {
+    /// An identity without groups.
+    #[must_use]
+    pub fn new(principal: Subject, expires: Option<Timestamp>) -> Self {
+        Self { principal, groups: Vec::new(), lacks_groups: false, expires, issued_at: None, display_name: None }
+    }
+
     /// The warning for an identity that [lacks its groups](Self::lacks_groups).
     pub const LACKS_GROUPS: &str = "a JWT has no groups, because its user has too many; let the issuer name only the groups \
                                     of this application";

@@ -23,9 +23,9 @@ impl AccessImage {
             match resource {
                 _ if who.has_all_permissions() => Ok(()),
                 Resource::Topic(topic) if topic.is_internal() => {
-                    self.check_grants(own, login, Operation::Alter, Resource::Cluster).or(Err(DenialCause::Reserved))
+                    self.check_grants(who, own, login, Operation::Alter, Resource::Cluster).or(Err(DenialCause::Reserved))
                 }
-                _ => self.check_grants(own, login, operation, resource),
+                _ => self.check_grants(who, own, login, operation, resource),
             }
         });
         checked.map_err(|cause| Denied::new(who, operation, resource, cause))
@@ -90,12 +90,13 @@ impl AccessImage {
 
     fn check_grants(
         &self,
+        who: &Principal,
         own: Option<&SubjectImage>,
         login: &Login,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<(), DenialCause> {
-        let groups = self.groups(own, login).map(|(_, row)| &**row);
+        let groups = self.groups(who, own, login).map(|(_, row)| &**row);
         let everyone = std::iter::once_with(|| self.subject(EVERYONE)).flatten();
         let mut grants = own.into_iter().chain(groups).chain(everyone).flat_map(|row| &row.grants);
         if grants.any(|grant| grant.allows(operation, resource)) { Ok(()) } else { Err(DenialCause::NoGrant) }

@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use levada_model::limits::{GRANTS_MAX, PRINCIPAL_GROUPS_MAX, PRINCIPALS_MAX, STORAGE_QUOTAS_MAX, TOKENS_MAX};
-use levada_model::{CredentialId, Timestamp, TopicName};
+use levada_model::{CredentialId, Feature, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{AccessImage, Credential, Grant, Quota, Subject, SubjectImage, SubjectKind, TicketKey};
+use crate::{AccessImage, Credential, Grant, LastLogin, Quota, Subject, SubjectImage, SubjectKind, TicketKey};
 
 /// One change. A change that names a new principal creates it. The names of variants and fields are part of the serialized form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +42,10 @@ pub enum AccessChange {
     RevokeCredential(CredentialId),
     /// Sets the key of tickets, unless there is one.
     InitTicketKey(TicketKey),
+    /// Replaces the last login of a principal, unless the stored one was issued later. It creates no principal.
+    RememberLogin(Subject, Arc<LastLogin>),
+    /// Removes the last logins that were seen at this time or earlier.
+    ForgetLogins(Timestamp),
 }
 
 /// Why a change is not possible.
@@ -68,6 +72,15 @@ pub enum AccessRefusal {
 }
 
 impl AccessChange {
+    /// The feature that a node needs to read it.
+    #[must_use]
+    pub fn feature(&self) -> Feature {
+        match self {
+            Self::RememberLogin(..) | Self::ForgetLogins(_) => Feature::OwnerGroups,
+            _ => Feature::Logins,
+        }
+    }
+
     /// Whether the change stores a principal or a group, and so turns the login on.
     #[must_use]
     pub fn stores_subject(&self) -> bool {
@@ -98,6 +111,7 @@ impl AccessImage {
             AccessChange::DeleteSubject(name) => {
                 Arc::make_mut(&mut self.subjects).remove(name).ok_or_else(|| AccessRefusal::NoSubject(name.clone()))?;
                 Arc::make_mut(&mut self.credentials).retain(|_, credential| credential.principal != name.as_str());
+                Arc::make_mut(&mut self.last_logins).remove(name);
             }
             AccessChange::Grant(to, grant) => self.grant(to, grant)?,
             AccessChange::Revoke(from, grant) => {
@@ -125,6 +139,14 @@ impl AccessImage {
             AccessChange::RevokeCredential(id) => {
                 self.credentials.get(id).ok_or(AccessRefusal::NoCredential(*id))?;
                 Arc::make_mut(&mut self.credentials).retain(|own, other| own != id && other.parent() != Some(*id));
+            }
+            AccessChange::RememberLogin(name, new) => {
+                if self.last_logins.get(name).is_none_or(|old| old.issued_at <= new.issued_at) {
+                    Arc::make_mut(&mut self.last_logins).insert(name.clone(), new.clone());
+                }
+            }
+            AccessChange::ForgetLogins(until) => {
+                Arc::make_mut(&mut self.last_logins).retain(|_, last| last.seen_at > *until);
             }
             AccessChange::InitTicketKey(key) => {
                 Arc::make_mut(&mut self.settings).ticket_key.get_or_insert_with(|| key.clone());

@@ -72,7 +72,7 @@ pub enum Verifier {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         original: Option<OriginalToken>,
     },
-    /// A session of the dashboard.
+    /// A session of the dashboard, or the token of a company login.
     Session {
         /// Of the whole cookie.
         #[serde(with = "base64_bytes")]

@@ -7,7 +7,7 @@ use levada_model::{CredentialId, Login, Principal};
 use serde::{Deserialize, Serialize};
 
 use crate::subject::EVERYONE;
-use crate::{Credential, Grant, Quotas, ScramKeys, ScramMechanism, Subject, TicketKey, Verifier};
+use crate::{Credential, Grant, LastLogin, Quotas, ScramKeys, ScramMechanism, Subject, TicketKey, Verifier};
 
 /// Who may do what, at one moment. A change copies the one map that it changes, but not its rows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub struct AccessImage {
     pub credentials: Arc<BTreeMap<CredentialId, Arc<Credential>>>,
     /// What belongs to no subject.
     pub settings: Arc<AccessSettings>,
+    /// The company logins whose groups are remembered.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_logins: Arc<BTreeMap<Subject, Arc<LastLogin>>>,
 }
 
 /// A principal, a group, or everyone.
@@ -49,7 +52,7 @@ impl AccessImage {
     /// Whether nothing is stored.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        !self.has_principals() && self.credentials.is_empty() && *self.settings == AccessSettings::default()
+        !self.has_principals() && self.credentials.is_empty() && self.last_logins.is_empty() && *self.settings == AccessSettings::default()
     }
 
     /// The keys of the password that Kafka's tools have given to a principal.
@@ -72,7 +75,7 @@ impl AccessImage {
     pub fn grants_of(&self, who: &Principal) -> Vec<(Subject, Grant)> {
         who.read_login(|login| {
             let own = self.subjects.get_key_value(who.as_str());
-            let groups: BTreeMap<_, _> = self.groups(own.map(|(_, row)| &**row), login).collect();
+            let groups: BTreeMap<_, _> = self.groups(who, own.map(|(_, row)| &**row), login).collect();
             let rows = own.into_iter().chain(groups).chain(self.subjects.get_key_value(EVERYONE));
             rows.flat_map(|(subject, row)| row.grants.iter().map(|grant| (subject.clone(), grant.clone()))).collect()
         })
@@ -86,7 +89,7 @@ impl AccessImage {
         }
         let own = self.subject(who.as_str());
         let of_groups = who.read_login(|login| {
-            self.groups(own, login).fold(Quotas::default(), |highest, (_, row)| highest.highest(row.quotas))
+            self.groups(who, own, login).fold(Quotas::default(), |highest, (_, row)| highest.highest(row.quotas))
         });
         let [own, everyone] = [own, self.subject(EVERYONE)].map(|row| row.map(|row| row.quotas).unwrap_or_default());
         own.or(of_groups).or(everyone)
@@ -98,13 +101,16 @@ impl AccessImage {
         self.subjects.get(name).map(|row| &**row)
     }
 
-    /// The rows of a principal's stored groups, and of those of its JWT.
+    /// The rows of a principal's stored groups, and of those of its JWT. An owner has those of its last login.
     pub(crate) fn groups<'a>(
         &'a self,
+        who: &'a Principal,
         own: Option<&'a SubjectImage>,
         login: &'a Login,
     ) -> impl Iterator<Item = (&'a Subject, &'a Arc<SubjectImage>)> {
-        let stored = own.into_iter().flat_map(|row| &row.groups).map(Subject::as_str);
+        let last_login = if login.is_name_alone() { self.last_logins.get(who.as_str()) } else { None };
+        let remembered = last_login.into_iter().flat_map(|last| &last.groups);
+        let stored = own.into_iter().flat_map(|row| &row.groups).chain(remembered).map(Subject::as_str);
         stored.chain(login.groups.iter().map(String::as_str)).filter_map(|name| self.subjects.get_key_value(name))
     }
 }

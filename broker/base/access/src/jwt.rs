@@ -9,7 +9,7 @@ use std::str::FromStr;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use levada_model::Timestamp;
-use levada_model::limits::{JSON_INTEGER_MAX, JWT_CLOCK_LEEWAY_MS, PRINCIPAL_GROUPS_MAX};
+use levada_model::limits::{JSON_INTEGER_MAX, JWT_CLOCK_LEEWAY_MS, PRINCIPAL_GROUPS_MAX, PRINCIPAL_NAME_CHARS_MAX};
 use serde_json::Value;
 use thiserror::Error;
 
@@ -17,6 +17,8 @@ use crate::{ExternalIdentity, JwtVerifier, LoginError, Subject};
 
 /// The sizes of an RSA modulus that aws-lc accepts: 2,048 to 8,192 bits.
 const RSA_MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1_024;
+/// The claims by which people know a user, the best one first.
+const NAME_CLAIMS: [&str; 3] = ["email", "preferred_username", "name"];
 
 /// An algorithm with public keys. There is none with a shared secret, and none without a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,6 +158,36 @@ impl JwtIssuer {
         self.identity(&claims, now)
     }
 
+    /// Whether a JWT has the claim with the groups, even if that is empty.
+    #[must_use]
+    pub fn has_groups_claim(&self, jwt: &str) -> bool {
+        self.signed_claims(jwt).is_ok_and(|claims| !claim(&claims, &self.rules.claims.groups).is_null())
+    }
+
+    /// The identity in a verified ID token, with the groups and names that only the response of `UserInfo` has (Core 1.0 §5.3.2).
+    ///
+    /// # Errors
+    /// When the response is about another user, or has too many groups.
+    pub fn add_user_info(&self, jwt: &str, info: &Value, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
+        let mut claims = self.signed_claims(jwt)?;
+        if !info["sub"].is_string() || info["sub"] != claims["sub"] {
+            return Err(invalid("its sub is not that of the provider's UserInfo"));
+        }
+        for name in NAME_CLAIMS.into_iter().chain([self.rules.claims.groups.as_str()]) {
+            if claim(&claims, name).is_null() {
+                claims[name] = claim(info, name).clone();
+            }
+        }
+        self.identity(&claims, now)
+    }
+
+    /// Whether the header of a JWT has a `kid` that none of the keys has.
+    #[must_use]
+    pub fn lacks_key_of(&self, jwt: &str) -> bool {
+        let header = jwt.split('.').next().and_then(read_object).unwrap_or_default();
+        header["kid"].as_str().is_some_and(|id| self.keys.iter().all(|key| key.id.as_deref() != Some(id)))
+    }
+
     /// Checks at most one signature. The claims are not parsed before that.
     fn signed_claims(&self, jwt: &str) -> Result<Value, LoginError> {
         let malformed =
@@ -223,7 +255,11 @@ impl JwtIssuer {
                 "it names more than {PRINCIPAL_GROUPS_MAX} groups; let the issuer filter them"
             )));
         }
-        Ok(ExternalIdentity { principal, groups, lacks_groups, expires: Some(expires) })
+        let issued_at = time(&claims["iat"]).map(|issued| issued.min(Timestamp(latest_start)));
+        let display_name = NAME_CLAIMS.into_iter().find_map(|name| claims[name].as_str());
+        let display_name =
+            display_name.map(|name| name.chars().filter(|it| !it.is_control()).take(PRINCIPAL_NAME_CHARS_MAX).collect());
+        Ok(ExternalIdentity { principal, groups, lacks_groups, expires: Some(expires), issued_at, display_name })
     }
 }
 

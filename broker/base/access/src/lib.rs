@@ -22,7 +22,7 @@ mod ticket;
 mod trust;
 
 pub use audit::{AuditEntry, AuditImage, AuditOutcome};
-pub use authentication::{ExternalIdentity, JwtVerifier, LoginError};
+pub use authentication::{ExternalIdentity, JwtVerifier, KeyFetch, LoginError};
 pub use change::{AccessChange, AccessRefusal};
 pub use credential::{Credential, OriginalToken, Secret, SecretKind, Token, Verifier};
 pub use first_admins::FirstAdmins;
@@ -30,7 +30,7 @@ pub use grant::{Grant, Pattern, Preset};
 pub use image::{AccessImage, AccessSettings, SubjectImage};
 pub use join_secrets::{JoinSecrets, Prover};
 pub use jwt::{JwksError, JwtAlgorithm, JwtIssuer, JwtRules, UserClaims};
-pub use owner::{Owner, OwnerAbsence};
+pub use owner::{LastLogin, Owner, OwnerAbsence};
 pub use query_secret::QuerySecret;
 pub use quota::{Balances, Quota, QuotaExceeded, Quotas};
 pub use scram::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};

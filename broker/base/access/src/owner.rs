@@ -1,6 +1,9 @@
 //! The user for whom the broker works later. Not here: which permissions that work needs.
 
-use levada_model::Principal;
+use std::collections::BTreeSet;
+
+use levada_model::{Principal, Timestamp};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::{AccessImage, Subject, SubjectKind};
@@ -10,6 +13,18 @@ use crate::{AccessImage, Subject, SubjectKind};
 /// Only [`AccessImage::owner`] makes one, so it is never the broker. Get a new one for each step of long-lived work.
 #[derive(Clone, Debug)]
 pub struct Owner(Principal);
+
+/// The last company login of a principal. Its groups count for the work that the principal owns, and never for a client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LastLogin {
+    /// The groups that the provider has named.
+    pub groups: BTreeSet<Subject>,
+    /// When the provider has named them. An older JWT that is still valid must not bring a group back.
+    pub issued_at: Timestamp,
+    /// When the principal has logged in.
+    pub seen_at: Timestamp,
+}
 
 /// Why stored work has no owner now. The grants of `everyone` must not keep that work running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -28,6 +43,19 @@ impl Owner {
     #[must_use]
     pub fn principal(&self) -> &Principal {
         &self.0
+    }
+}
+
+impl LastLogin {
+    /// What to store in place of `old`, if anything. Unchanged groups are stored again only after `renewal_ms`.
+    #[must_use]
+    pub fn replacing(self, old: Option<&Self>, renewal_ms: u64) -> Option<Self> {
+        match old {
+            None => (!self.groups.is_empty()).then_some(self),
+            Some(old) if old.groups != self.groups => (self.issued_at >= old.issued_at).then_some(self),
+            Some(old) if self.seen_at.0 < old.seen_at.0.saturating_add_unsigned(renewal_ms) => None,
+            Some(old) => Some(Self { issued_at: self.issued_at.max(old.issued_at), ..self }),
+        }
     }
 }
 

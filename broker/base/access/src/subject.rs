@@ -97,6 +97,12 @@ impl Subject {
         Self::new(&format!("{CERTIFICATE}{name}"))
     }
 
+    /// Whether this is the name of a principal with a company login.
+    #[must_use]
+    pub fn is_of_jwt(name: &str) -> bool {
+        name.starts_with(JWT)
+    }
+
     /// The name with its prefix.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -154,6 +154,10 @@ pub struct Inlet {
     pub url: String,
     /// The principal that has changed it last, and with whose permissions and quotas it writes.
     pub owner: String,
+    /// Why the owner may not write now. The inlet responds with 503 meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub waiting: Option<String>,
     /// Its document, without `secret` and `old_secret_ms`.
     pub document: PutInlet,
     /// Whether it has a secret.

@@ -70,11 +70,15 @@ pub struct CreateSession {
 /// The code of a one-time link to the dashboard: `URL/#login=CODE`.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct LoginCode {
-    /// It works once, at the node that has created it.
+    /// It works once, at any node, while the node that has created it runs.
     #[schema(value_type = String)]
     pub code: SecretText,
     /// When it ends.
     pub expires_at: i64,
+    /// The broker's `--public-url`, if it has one. The link begins with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub public_url: Option<String>,
 }
 
 /// The caller, and what it may do.
@@ -96,6 +100,10 @@ pub struct Whoami {
     pub credential_id: Option<String>,
     /// Whether it may change principals, grants and quotas.
     pub may_manage: bool,
+    /// Until when the groups of its last company login count for the work that it owns. Absent if none are remembered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub owner_groups_expire_at: Option<i64>,
 }
 
 /// A token to create.

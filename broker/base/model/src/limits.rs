@@ -681,6 +681,10 @@ pub const SCRAM_SALT_BYTES: RangeInclusive<usize> = 1..=256;
 pub const PEM_FILE_BYTES_MAX: u64 = 1 << 20;
 /// Time between two reads of the files of TLS, and of the keys of JWTs.
 pub const KEY_RELOAD_INTERVAL_MS: u64 = 10_000;
+/// Time between two requests for the URL of `--jwt-keys`.
+pub const KEY_FETCH_INTERVAL_MS: u64 = 60_000;
+/// Least time between two such requests for JWTs with unknown keys.
+pub const KEY_FETCH_PAUSE_MS: u64 = 5_000;
 /// Most storage quotas.
 pub const STORAGE_QUOTAS_MAX: usize = 1_000;
 /// Longest pause of a stream or a Kafka connection at a quota. Then it repeats its checks, and so notices a changed quota.

@@ -23,7 +23,7 @@ pub(crate) fn identity(certificate: &CertificateDer<'_>) -> Result<ExternalIdent
         )));
     };
     let principal = Subject::of_certificate(name).map_err(|error| LoginError::InvalidCertificate(error.to_string()))?;
-    Ok(ExternalIdentity { principal, groups: Vec::new(), lacks_groups: false, expires: expiry(certificate) })
+    Ok(ExternalIdentity::new(principal, expiry(certificate)))
 }
 
 /// When a certificate ends; none if it cannot be read.

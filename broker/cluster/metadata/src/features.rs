@@ -1,6 +1,7 @@
 //! The features that a node must know to read a command or a document. Not here: those within the JSON texts and the SQL of a
 //! document, which the metadata do not parse.
 
+use levada_access::AccessChange;
 use levada_model::{Feature, ModuleWorld};
 
 use crate::sql::has_schemas;
@@ -84,7 +85,8 @@ impl Command {
             Self::Rebalance(_) => vec![Feature::Rebalances],
             Self::RaiseLevel { .. } => vec![Feature::HeldUpgrades],
             Self::SetListeners { .. } => vec![Feature::NamedListeners],
-            Self::ChangeAccess(_) | Self::ChangeTrust(_) | Self::SetProcessorOwner { .. } => vec![Feature::Logins],
+            Self::ChangeAccess(changes) => changes.iter().map(AccessChange::feature).chain([Feature::Logins]).collect(),
+            Self::ChangeTrust(_) | Self::SetProcessorOwner { .. } => vec![Feature::Logins],
             Self::ForgetAudit { .. } => vec![Feature::Audit],
             Self::AlterTopic { .. }
             | Self::DropPartitions { .. }

@@ -202,7 +202,7 @@ impl Image {
         }
     }
 
-    /// The image for a backup: with principals and grants, but without credentials, keys, invitations, webhooks, waiting audit
+    /// The image for a backup: with principals and grants, but without credentials, logins, keys, invitations, webhooks, waiting audit
     /// entries, the rebalance and the secrets of inlets.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
@@ -210,6 +210,7 @@ impl Image {
         let access = AccessImage {
             subjects: self.access.subjects.clone(),
             credentials: Arc::default(),
+            last_logins: Arc::default(),
             settings: Arc::new(settings),
         };
         Self {

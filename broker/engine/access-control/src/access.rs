@@ -2,6 +2,7 @@
 
 mod login;
 mod meter;
+mod owner_groups;
 mod recent;
 mod tally;
 
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use levada_access::{AccessImage, Credential, JwtVerifier, SecretKind, Token};
+use levada_access::{AccessImage, Credential, JwtVerifier, SecretKind, Subject, Token};
 use levada_membership::Metadata;
 use levada_model::{Clock, CredentialId, Denied, Operation, Principal, Resource, Timestamp};
 use levada_threads::{WatchedValue, boxed};
@@ -47,6 +48,8 @@ pub struct AccessOptions {
     pub operator_token: Option<Token>,
     /// Checks JWTs. Without it, none is accepted.
     pub jwt: Option<Arc<dyn JwtVerifier>>,
+    /// How long after a company login its groups count for the work that its principal owns; none: they do not count.
+    pub owner_groups_ms: Option<u64>,
 }
 
 /// A check that long-lived work repeats.
@@ -58,6 +61,9 @@ pub struct Access {
     pub mode: LoginMode,
     operator: Option<(CredentialId, Arc<Credential>)>,
     jwt: Option<Arc<dyn JwtVerifier>>,
+    owner_groups_ms: Option<u64>,
+    /// The company logins that the metadata do not have yet.
+    pending_logins: WatchedValue<BTreeMap<Subject, owner_groups::PendingLogin>>,
     metadata: Arc<dyn Metadata>,
     clock: Arc<dyn Clock>,
     /// The last image of which the waiting checks were notified.
@@ -103,6 +109,8 @@ impl Access {
             mode: options.mode,
             operator,
             jwt: options.jwt.clone(),
+owner_groups_ms: options.owner_groups_ms,
+pending_logins: WatchedValue::default(),
             followed: Mutex::new(metadata.image().access.clone()),
             metadata,
             clock,
@@ -154,7 +162,7 @@ impl Access {
     pub fn check(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         let image = &self.metadata.image().access;
         if self.needs_login_in(image) {
-            image.authorize(who, operation, resource, self.now())
+            image.authorize(who, operation, resource, self.now()).map_err(|denied| self.explain_for_owner(denied))
         } else {
             image.authorize_without_login(who, operation, resource, self.now())
         }

@@ -10,7 +10,7 @@ use levada_converter::{InvalidSchema, Schema};
 use levada_engine_errors::{RegistryError, TopicError};
 use levada_metadata::{Applied, Command, Image, RegistryChange, RegistryImage, RegistryRefusal, SchemaImage};
 use levada_model::{
-    DenialCause, Denied, Feature, OlderNode, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference,
+     Denied, Feature, OlderNode, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference,
     SchemaType, ShareUse, Subject, check_share, leaves_reserve, limits, share_of,
 };
 use levada_node_context::{CatchUp, Context};
@@ -224,7 +224,7 @@ impl<'a> Subjects<'a> {
         is_wanted: &dyn Fn(&SchemaReference) -> bool,
     ) -> Result<(), Denied> {
         match self.context.access.check(who, Operation::Describe, Resource::Topic(&subject.topic())) {
-            Err(denied) if denied.cause == DenialCause::NoGrant && self.sees_reference(who, registry, is_wanted) => {
+            Err(denied) if denied.cause.lacks_grant() && self.sees_reference(who, registry, is_wanted) => {
                 Ok(())
             }
             checked => checked,

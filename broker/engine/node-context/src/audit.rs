@@ -199,6 +199,8 @@ fn access_action(change: &AccessChange, access: &AccessImage) -> (&'static str, 
         AccessChange::RevokeCredential(id) => {
             credential_action(*id, access.credentials.get(id), ["revoke token", "end session", "remove password"])
         }
+        AccessChange::RememberLogin(name, _) => ("remember groups", name.to_string()),
+        AccessChange::ForgetLogins(until) => ("forget groups", until.to_iso()),
         AccessChange::InitTicketKey(_) => ("create ticket key", String::new()),
     }
 }

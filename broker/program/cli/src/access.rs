@@ -96,6 +96,9 @@ fn whoami(own: &Whoami, printer: &mut Printer) -> std::io::Result<()> {
         text.extend(own.credential_id.iter().map(|id| format!("\ntoken:   {id}")));
         text.extend(own.expires_at.map(|time| format!("\nexpires: {}", time_text(time))));
         text.extend((!own.groups.is_empty()).then(|| format!("\ngroups:  {}", own.groups.join(", "))));
+        if let Some(time) = own.owner_groups_expire_at {
+            text += &format!("\nowner:   the groups of the last login count for your work until {}", time_text(time));
+        }
         text.extend(quota::limits_text(&own.quotas).map(|limits| format!("\nquotas:  {limits}")));
         text += &format!("\n\n{}", grant::grant_table(&own.grants));
     }
@@ -104,9 +107,9 @@ fn whoami(own: &Whoami, printer: &mut Printer) -> std::io::Result<()> {
 
 async fn print_login_link(client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let code = client.create_login_code().await?;
-    let link = login_link(client.url(), &code.code.0);
+    let link = login_link(code.public_url.as_deref().unwrap_or(client.url()), &code.code.0);
     printer.result(&json!({ "link": link, "code": code.code, "expires_at": code.expires_at }), &link)?;
-    explain(printer, "the link works once, within an hour, at every address of this node");
+    explain(printer, "the link works once, within an hour, at every node");
     Ok(())
 }
 

@@ -273,8 +273,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LOG_LEVEL", value_name = "FILTER")]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_level: Option<String>,
-    /// Accept JWTs that a public key in this file (JWKS) has signed. The file is read again every 10 seconds.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_KEYS", value_name = "FILE")]
+    /// Accept JWTs that a public key in this file or at this URL (JWKS) has signed. The broker follows changes of the keys.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_KEYS", value_name = "FILE|URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_keys: Option<PathBuf>,
     /// The value that a JWT must have in `iss`.
@@ -299,6 +299,11 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_GROUPS_CLAIM", value_name = "CLAIM")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_groups_claim: Option<String>,
+    /// Milliseconds after a company login for which its groups count for the queries, processors, queues, webhooks and inlets that
+    /// the person owns. Give all nodes the same value. Without it, an owner needs grants of their own.
+    #[arg(long, help_heading = COMPANY, env = "LEVADA_OWNER_GROUPS_MS", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner_groups_ms: Option<u64>,
     /// Let people log in to the dashboard at this provider of OpenID Connect.
     #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_ISSUER", value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -487,6 +492,7 @@ pub(crate) struct ServeConfig {
     pub(crate) jwt_algorithms: Vec<String>,
     pub(crate) jwt_subject_claim: String,
     pub(crate) jwt_groups_claim: String,
+    pub(crate) owner_groups_ms: Option<u64>,
     pub(crate) oidc_issuer: Option<String>,
     pub(crate) oidc_client_id: Option<String>,
     pub(crate) oidc_client_secret_file: Option<PathBuf>,
@@ -595,6 +601,7 @@ impl From<NodeOptions> for ServeConfig {
             jwt_algorithms: ["RS256", "ES256", "EdDSA"].map(str::to_owned).into(),
             jwt_subject_claim: UserClaims::default().subject,
             jwt_groups_claim: UserClaims::default().groups,
+owner_groups_ms: None,
             oidc_issuer: None,
             oidc_client_id: None,
             oidc_client_secret_file: None,

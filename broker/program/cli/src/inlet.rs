@@ -153,7 +153,8 @@ fn describe(inlet: &Inlet) -> String {
     let document = json!(inlet.document);
     let fields = document.as_object().into_iter().flatten().map(|(field, value)| (field.as_str(), plain(value)));
     let rows = [("address", inlet.url.clone()), ("owner", inlet.owner.clone()), ("login", login(inlet))];
-    table(["FIELD", "VALUE"], rows.into_iter().chain(fields).map(|(field, value)| [field.to_owned(), value]))
+    let waiting = inlet.waiting.clone().map(|reason| ("waiting", reason));
+    table(["FIELD", "VALUE"], rows.into_iter().chain(waiting).chain(fields).map(|(field, value)| [field.to_owned(), value]))
 }
 
 fn login(inlet: &Inlet) -> String {

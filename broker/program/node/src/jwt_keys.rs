@@ -1,24 +1,24 @@
-//! The keys that check JWTs: a JWKS file, which is read again while the node runs. Not here: the checks (`levada_access`).
+//! The keys that check JWTs: a JWKS file or URL, which is read again while the node runs. Not here: the checks (`levada_access`).
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use levada_access::{
-    ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, LoginError, Subject, UserClaims,
+    ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, KeyFetch, LoginError, Subject, UserClaims,
 };
-use levada_http::OptionError;
+use levada_http::{KeysUrl, OptionError};
 use levada_model::Timestamp;
-use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
-use levada_threads::run_blocking;
-use tokio::time::{Instant, sleep_until};
+use levada_model::limits::{KEY_FETCH_INTERVAL_MS, KEY_FETCH_PAUSE_MS, KEY_RELOAD_INTERVAL_MS};
+use levada_threads::{WatchedValue, run_blocking};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Which JWTs a node accepts.
 #[derive(Clone, Debug)]
 pub struct JwtSettings {
-    /// The file with the issuer's public keys, as JWKS.
+    /// The file or the URL with the issuer's public keys, as JWKS.
     pub keys: PathBuf,
     /// The value of `iss`.
     pub issuer: String,
@@ -30,15 +30,27 @@ pub struct JwtSettings {
     pub claims: UserClaims,
 }
 
-/// The last valid keys of the file.
+/// The last valid keys of the file or the URL.
 #[derive(Debug)]
 pub(crate) struct JwtKeys {
     path: PathBuf,
     rules: JwtRules,
-    /// With the text that it was read from.
-    current: RwLock<(String, JwtIssuer)>,
+    /// Set if `path` is a URL.
+    url: Option<KeysUrl>,
+    demand: WatchedValue<Demand>,
+    /// With the text that it was read from. None until the URL has answered.
+    current: RwLock<Option<(String, JwtIssuer)>>,
     /// The principals whose missing groups are in the log. Only the issuer can add one.
     reported: Mutex<BTreeSet<Subject>>,
+}
+
+/// Whether a JWT with an unknown key has asked for a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Demand {
+    Idle,
+    Waiting,
+    /// The last such fetch has just ended. Everyone can send an unknown key, so their rate is limited.
+    Paused,
 }
 
 impl JwtSettings {
@@ -61,35 +73,63 @@ impl JwtSettings {
 }
 
 impl JwtKeys {
-    /// Reads the file for the first time.
+    /// Reads a file for the first time. It does not ask a URL: the broker starts and serves tokens while the provider is down.
     pub(crate) fn open(settings: &JwtSettings) -> Result<Self, OptionError> {
-        let path = settings.keys.clone();
-        let rules = settings.rules()?;
-        let current = read(&path, &rules).map_err(|rule| OptionError::new("--jwt-keys", path.display(), rule))?;
-        warn_of_unusable_keys(&path, &current.1);
-        Ok(Self { path, rules, current: RwLock::new(current), reported: Mutex::default() })
+        let path = &settings.keys;
+        let keys = Self {
+            path: path.clone(),
+            rules: settings.rules()?,
+            url: path.to_str().filter(|text| text.contains("://")).map(KeysUrl::new).transpose()?,
+            demand: WatchedValue::new(Demand::Idle),
+            current: RwLock::default(),
+            reported: Mutex::default(),
+        };
+        if keys.url.is_none() {
+            let first = read(path).and_then(|text| keys.replace(text));
+            first.map_err(|rule| OptionError::new("--jwt-keys", path.display(), rule))?;
+        }
+        Ok(keys)
     }
 
-    /// Follows the changes of the file for ever. It logs each fault once.
+    /// Follows the changes of the keys for ever. It logs each fault once.
     pub(crate) async fn follow(self: Arc<Self>) {
+        let interval = Duration::from_millis(if self.url.is_some() { KEY_FETCH_INTERVAL_MS } else { KEY_RELOAD_INTERVAL_MS });
         let mut last_error = None;
         loop {
-            sleep_until(Instant::now() + Duration::from_millis(KEY_RELOAD_INTERVAL_MS)).await;
-            let keys = Arc::clone(&self);
-            let error = run_blocking(move || keys.reload()).await.err();
+            let is_demanded = self.demand.read(|demand| *demand == Demand::Waiting);
+            let error = self.reload().await.err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                tracing::warn!(path = %self.path.display(), error, "the file of --jwt-keys is invalid; its last keys stay in use");
+                tracing::warn!(path = %self.path.display(), error, "--jwt-keys cannot be read; its last keys stay in use");
             }
             last_error = error;
+            if is_demanded {
+                self.demand.modify(|demand| *demand = Demand::Paused);
+                sleep_until(Instant::now() + Duration::from_millis(KEY_FETCH_PAUSE_MS)).await;
+                self.demand.modify(|demand| *demand = Demand::Idle);
+            }
+            _ = timeout(interval, self.demand.wait_for(|demand| (*demand == Demand::Waiting).then_some(()))).await;
         }
     }
 
-    fn reload(&self) -> Result<(), String> {
-        let new = read(&self.path, &self.rules)?;
+    async fn reload(&self) -> Result<(), String> {
+        let path = self.path.clone();
+        let text = match &self.url {
+            Some(url) => url.fetch().await?,
+            None => run_blocking(move || read(&path)).await?,
+        };
+        self.replace(text)
+    }
+
+    fn replace(&self, text: String) -> Result<(), String> {
+        let issuer = JwtIssuer::new(text.as_bytes(), self.rules.clone()).map_err(|error| error.to_string())?;
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        if current.0 != new.0 {
-            warn_of_unusable_keys(&self.path, &new.1);
-            *current = new;
+        if current.as_ref().is_some_and(|(old, _)| *old == text) {
+            return Ok(());
+        }
+        for key in issuer.unusable_keys() {
+            tracing::warn!(path = %self.path.display(), key, "a key of --jwt-keys cannot be used, and is skipped");
+        }
+        if current.replace((text, issuer)).is_some() {
             tracing::info!(path = %self.path.display(), "read new keys for JWTs");
         }
         Ok(())
@@ -98,7 +138,11 @@ impl JwtKeys {
 
 impl JwtVerifier for JwtKeys {
     fn verify(&self, jwt: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
-        let identity = self.current.read().unwrap_or_else(PoisonError::into_inner).1.verify(jwt, now)?;
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let Some((_, issuer)) = &*current else {
+            return Err(LoginError::InvalidJwt("the broker has not got the issuer's keys yet; its log says why".to_owned()));
+        };
+        let identity = issuer.verify(jwt, now)?;
         if identity.lacks_groups
             && self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(identity.principal.clone())
         {
@@ -106,26 +150,25 @@ impl JwtVerifier for JwtKeys {
         }
         Ok(identity)
     }
-}
 
-fn warn_of_unusable_keys(path: &std::path::Path, issuer: &JwtIssuer) {
-    for key in issuer.unusable_keys() {
-        tracing::warn!(path = %path.display(), key, "a key of --jwt-keys cannot be used, and is skipped");
+    fn fetch_key_of(&self, jwt: &str) -> Option<KeyFetch<'_>> {
+        self.url.as_ref()?;
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        if current.as_ref().is_some_and(|(_, issuer)| !issuer.lacks_key_of(jwt)) {
+            return None;
+        }
+        self.demand.modify(|demand| {
+            if *demand == Demand::Idle {
+                *demand = Demand::Waiting;
+            }
+        });
+        Some(Box::pin(self.demand.wait_for(|demand| (*demand != Demand::Waiting).then_some(()))))
     }
 }
 
-fn read(path: &std::path::Path, rules: &JwtRules) -> Result<(String, JwtIssuer), String> {
-    let file = File::open(path).map_err(|error| {
-        let is_url = path.starts_with("https:") || path.starts_with("http:");
-        if is_url {
-            "expected a file; save what this URL returns, such as with curl".to_owned()
-        } else {
-            error.to_string()
-        }
-    })?;
-    let text = levada_input_formats::read_document(file).map_err(|error| error.to_string())?;
-    let issuer = JwtIssuer::new(text.as_bytes(), rules.clone()).map_err(|error| error.to_string())?;
-    Ok((text, issuer))
+fn read(path: &Path) -> Result<String, String> {
+    let file = File::open(path).map_err(|error| error.to_string())?;
+    levada_input_formats::read_document(file).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -147,7 +190,7 @@ mod tests {
     ];
 
     #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
-    fn save(path: &std::path::Path, text: &str) {
+    fn save(path: &Path, text: &str) {
         std::fs::write(path, text).expect("a temporary file");
     }
 

@@ -43,6 +43,8 @@ pub struct NodeOptions {
     pub auth: Auth,
     /// Which JWTs log a client in; none: no JWT does.
     pub jwt: Option<JwtSettings>,
+    /// How long after a company login its groups count for the work that its principal owns; none: they do not count.
+    pub owner_groups_ms: Option<u64>,
     /// What webhooks may call; without entries, nothing.
     pub webhook_allow: Vec<String>,
     /// The same for webhooks that store replies.
@@ -128,6 +130,7 @@ impl NodeOptions {
             shutdown_timeout: Duration::from_secs(30),
             auth: Auth::default(),
             jwt: None,
+owner_groups_ms: None,
             webhook_allow: Vec::new(),
             webhook_reply_allow: Vec::new(),
             tls: TlsSettings::default(),
@@ -159,6 +162,18 @@ impl NodeOptions {
             Auth::Auto | Auth::On => LoginMode::On,
             Auth::Off => LoginMode::Off,
         }
+    }
+
+    fn check_owner_groups(&self) -> Result<(), OptionError> {
+        let Some(ms) = self.owner_groups_ms else { return Ok(()) };
+        let rule = if self.jwt.is_none() && self.server.oidc.is_none() {
+            "it needs a company login; set --jwt-keys or --oidc-issuer"
+        } else if !(1_000..=31_536_000_000).contains(&ms) {
+            "expected 1000 to 31536000000, which is one year"
+        } else {
+            return Ok(());
+        };
+        Err(OptionError::new("--owner-groups-ms", ms, rule))
     }
 
     /// An option that has an effect only with a login.
@@ -206,6 +221,7 @@ impl NodeOptions {
             return Err(OptionError::new("--auth", "off", format!("{flag} needs a login; leave out one of the two")));
         }
         self.jwt.iter().try_for_each(|jwt| jwt.rules().map(drop))?;
+self.check_owner_groups()?;
         self.tls.check()?;
         self.kafka_options()?;
         self.webhook_entries()?;

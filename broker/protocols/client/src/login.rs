@@ -21,7 +21,7 @@ impl Client {
         self.send_for_json(self.request(Method::GET, &["v1", "whoami"])?).await
     }
 
-    /// Creates the code of a link that logs a browser in once, as this client and at this node.
+    /// Creates the code of a link that logs a browser in once, as this client.
     pub async fn create_login_code(&self) -> Result<LoginCode, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "login-codes"])?).await
     }

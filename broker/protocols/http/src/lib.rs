@@ -36,5 +36,6 @@ mod server;
 mod state;
 
 pub use backend::Backend;
+pub use login::KeysUrl;
 pub use options::{ClusterSecret, OidcOptions, OptionError, ServerOptions, WebFiles};
 pub use server::{Server, StartError};

@@ -5,10 +5,12 @@
 mod cookie;
 mod credentials;
 mod oidc;
+mod provider;
 
 pub(crate) use cookie::Cookie;
 pub(crate) use credentials::Sent;
 pub(crate) use oidc::{Oidc, OidcAttempt, encode as url_encode};
+pub use provider::KeysUrl;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

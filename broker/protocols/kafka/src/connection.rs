@@ -304,7 +304,7 @@ impl Connection<'_> {
             caught_up: Default::default(),
         };
         let response = if is_raw {
-            PendingResponse::Raw(session.login.respond(engine, &body)?.message)
+            PendingResponse::Raw(session.login.respond(engine, &body).await?.message)
         } else if !api.versions.contains(&version) {
             // Only ApiVersions comes here. Every client can read version 0 of its response.
             call.version = 0;

@@ -155,7 +155,15 @@ impl ClientLogin {
     }
 
     /// Continues the exchange with a message of the client.
-    pub(crate) fn respond(&self, engine: &Engine, message: &[u8]) -> Result<Reply, LoginFailure> {
+    pub(crate) async fn respond(&self, engine: &Engine, message: &[u8]) -> Result<Reply, LoginFailure> {
+        let bearer = match *self.step.lock() {
+            Step::Selected { mechanism: Mechanism::Plain, .. } => sasl::plain_password(message).ok(),
+            Step::Selected { mechanism: Mechanism::OAuthBearer, .. } => sasl::bearer_token(message).ok(),
+            _ => None,
+        };
+        if let Some(bearer) = bearer {
+            engine.prepare_login(Presented::Bearer(bearer)).await;
+        }
         self.advance(|step| {
             let (who, reply, password) = match step {
                 Step::Selected { mechanism: Mechanism::Plain, .. } => {

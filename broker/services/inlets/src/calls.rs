@@ -48,12 +48,12 @@ impl InletService {
             if let Some(old) = old
                 && old.document == new.document
                 && old.login == new.login
-                && self.permitted_owner(old).is_ok()
+                && self.why_waiting(old).is_none()
             {
                 return Ok((Inlet { changed: Some(false), ..self.describe(name, old)? }, false));
             }
-            // The stored owner lacks the groups of the caller's login.
-            self.permitted_owner(&new)?;
+            // The stored owner may lack the groups of the caller's login.
+            self.check_owner(&new)?;
             check_count(&image, who, name)?;
             check_partition(&image, &topic, &document)?;
             let mut modules = Vec::new();
@@ -135,6 +135,7 @@ impl InletService {
             name: name.to_string(),
             url: format!("/in/{name}"),
             owner: inlet.owner.to_string(),
+waiting: self.why_waiting(inlet),
             document: document_of(inlet)?,
             has_secret: matches!(inlet.login, InletLogin::Secret { .. }),
             needs_secret: inlet.login == InletLogin::MissingSecret,

@@ -67,11 +67,10 @@ impl InletService {
     /// # Errors
     /// If that principal lacks a permission now.
     pub fn owner(&self, inlet: &OpenInlet) -> Result<Principal, InletError> {
-        self.permitted_owner(&inlet.image).map_err(|denied| {
-            InletError::Unavailable(format!(
-                "the inlet's owner cannot write: {denied}; change that, or store the inlet as another user"
-            ))
-        })
+        match self.why_waiting(&inlet.image) {
+            Some(reason) => Err(InletError::Unavailable(reason)),
+            None => Ok(self.engine.owner(&inlet.image.owner)),
+        }
     }
 
     /// The last deliveries at this node. It checks no permission.
@@ -83,12 +82,21 @@ impl InletService {
         }
     }
 
-    pub(crate) fn permitted_owner(&self, image: &InletImage) -> Result<Principal, Denied> {
+    /// Why the owner of an inlet may not write now, if it may not.
+    pub(crate) fn why_waiting(&self, image: &InletImage) -> Option<String> {
+        let reason = match self.check_owner(image) {
+            Err(denied) => denied.to_string(),
+            Ok(()) => format!("{} {}", image.owner, self.engine.image().access.owner(&image.owner).err()?),
+        };
+        Some(format!("the inlet's owner cannot write: {reason}; change that, or store the inlet as another user"))
+    }
+
+    pub(crate) fn check_owner(&self, image: &InletImage) -> Result<(), Denied> {
         let owner = self.engine.owner(&image.owner);
         for (operation, resource) in permissions(image) {
             self.engine.check_access(&owner, operation, resource)?;
         }
-        Ok(owner)
+        Ok(())
     }
 }
 

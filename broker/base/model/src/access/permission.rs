@@ -81,8 +81,12 @@ pub struct Denied {
 pub enum DenialCause {
     /// No grant allows it.
     NoGrant,
-    /// Only a group of its JWT allows it, and the operation outlives the JWT.
+    /// No grant allows it to an owner with a company login, and the broker remembers no groups of owners.
     GroupOfJwt,
+    /// The same if the broker remembers groups, but has none of this owner.
+    GroupsExpired,
+    /// The same if the broker has the groups of this owner's last login.
+    GroupsOfLastLogin,
     /// No grant allows a processor to write the default topic of dead letters. Such a grant would also let its owner write to the
     /// source, through the next redrive, so the message does not recommend it. Only the node that checks a document has this cause.
     DeadLettersOfProcessor,
@@ -183,6 +187,14 @@ impl ResourceKind {
     }
 }
 
+impl DenialCause {
+    /// Whether the login is valid, and only a grant is missing.
+    #[must_use]
+    pub fn lacks_grant(self) -> bool {
+        matches!(self, Self::NoGrant | Self::GroupOfJwt | Self::GroupsExpired | Self::GroupsOfLastLogin)
+    }
+}
+
 impl Denied {
     /// The rejection of an operation.
     #[must_use]
@@ -207,7 +219,16 @@ impl fmt::Display for Denied {
                 return write!(f, "the credential of {principal} was revoked, or the principal is disabled");
             }
             DenialCause::NoGrant => "an operator can allow it with `levada grant`",
-            DenialCause::GroupOfJwt => "the groups of a JWT do not count for a processor, so grant it to the principal",
+            DenialCause::GroupOfJwt => {
+                "the groups of a JWT do not count for an owner, so grant it to the principal, or start all nodes with \
+                 --owner-groups-ms"
+            }
+            DenialCause::GroupsExpired => {
+                "its remembered groups have expired, or it had none; it must log in again with a group that allows this"
+            }
+            DenialCause::GroupsOfLastLogin => {
+                "no group of its last login allows this; it needs a grant, or must log in again with such a group"
+            }
             DenialCause::DeadLettersOfProcessor => {
                 r#"name a topic of your own in on_error.topic, or set on_error.then to "skip" or "pause""#
             }

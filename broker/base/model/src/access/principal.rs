@@ -79,6 +79,12 @@ enum SerializedPrincipal {
 }
 
 impl Login {
+    /// Whether it adds nothing to the name, as for the owner of stored work.
+    #[must_use]
+    pub fn is_name_alone(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// The login of a ticket's maker: all permissions of its credential, until the ticket ends.
     fn of_maker(&self) -> Self {
         Self { ticket_topics: None, ticket_rights: None, ..self.clone() }
@@ -238,7 +244,7 @@ impl From<Principal> for SerializedPrincipal {
     fn from(principal: Principal) -> Self {
         let name = principal.as_str().to_owned();
         let login = Login { ticket_rights: None, ..principal.read_login(Login::clone) };
-        if login == Login::default() { Self::Name(name) } else { Self::LoggedIn { name, login } }
+        if login.is_name_alone() { Self::Name(name) } else { Self::LoggedIn { name, login } }
     }
 }
 

@@ -130,6 +130,8 @@ features! {
     PageTimes = 16, "the limit on the event times that pages write";
     ProcessorLimit = 16, "another limit of processors than 200";
     Inlets = 16, "inlets";
+    OwnerGroups = 16, "the remembered groups of owners";
+    SharedLoginCodes = 16, "login links that work at every node";
     HeldUpgrades = 16, "upgrades that wait for the operator";
     Rebuilds = 16, "rebuilds of persistent queries";
     OmittedKeys = 16, "the keys of the records that a result lacks";

@@ -16,6 +16,7 @@ use super::tables::{Table, later_rows_of};
 
 const SUBJECTS: Table = TableDefinition::new("subjects");
 const CREDENTIALS: Table = TableDefinition::new("credentials");
+const LAST_LOGINS: Table = TableDefinition::new("last_logins");
 /// It has one row for each of the keys below.
 const ACCESS: Table = TableDefinition::new("access");
 const SETTINGS_KEY: &[u8] = b"settings";
@@ -27,6 +28,7 @@ pub(super) fn load_access(read: &ReadTransaction) -> Result<AccessImage, String>
         subjects: Arc::new(load_map(read, SUBJECTS)?),
         credentials: Arc::new(load_map(read, CREDENTIALS)?),
         settings: load_row(read, SETTINGS_KEY)?,
+        last_logins: Arc::new(load_map(read, LAST_LOGINS)?),
     })
 }
 
@@ -34,6 +36,7 @@ pub(super) fn load_access(read: &ReadTransaction) -> Result<AccessImage, String>
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
     persist_map(write, SUBJECTS, &old.access.subjects, &new.access.subjects)?;
     persist_map(write, CREDENTIALS, &old.access.credentials, &new.access.credentials)?;
+        persist_map(write, LAST_LOGINS, &old.access.last_logins, &new.access.last_logins)?;
     persist_row(write, SETTINGS_KEY, &old.access.settings, &new.access.settings)?;
     persist_row(write, TRUST_KEY, &old.trust, &new.trust)?;
     persist_row(write, AUDIT_KEY, &old.audit, &new.audit)

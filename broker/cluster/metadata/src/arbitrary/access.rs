@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use levada_access::{
-    AccessChange, AuditEntry, Credential, Fingerprint, Grant, Pattern, Quota, Subject, TicketKey, TrustChange, Verifier,
+    AccessChange, AuditEntry, Credential, Fingerprint, Grant, LastLogin, Pattern, Quota, Subject, TicketKey, TrustChange, Verifier,
 };
 use levada_model::{CredentialId, Operation, Principal, ResourceKind};
 
@@ -28,6 +28,8 @@ impl Draw<'_> {
             1 => ExpireCredential(id, self.time()),
             1 => RevokeCredential(id),
             1 => InitTicketKey(TicketKey::new([self.below(2); 32])),
+            1 => RememberLogin(self.subject(), self.last_login()),
+            1 => ForgetLogins(self.time()),
         })
     }
 
@@ -52,6 +54,10 @@ impl Draw<'_> {
 
     fn subject(&mut self) -> Subject {
         Subject::new(self.pick(&["a", "b", "group:g"])).expect("within the rule")
+    }
+
+    fn last_login(&mut self) -> Arc<LastLogin> {
+        Arc::new(LastLogin { groups: [self.subject()].into(), issued_at: self.time(), seen_at: self.time() })
     }
 
     fn grant(&mut self) -> Grant {

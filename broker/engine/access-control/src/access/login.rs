@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_access::{
-    Credential, ExternalIdentity, LoginError, ScramKeys, ScramMechanism, Secret, SecretKind, Ticket, Verifier,
+    Credential, ExternalIdentity, KeyFetch, LoginError, ScramKeys, ScramMechanism, Secret, SecretKind, Ticket, Verifier,
 };
 use levada_model::limits::{CREDENTIAL_BYTES_MAX, LOGIN_CODE_LIFETIME_MS, LOGIN_CODES_MAX};
 use levada_model::{CredentialId, Login, Principal, RequestSource, TicketSubject, Timestamp};
@@ -25,8 +25,12 @@ pub enum Presented<'a> {
     External(&'a ExternalIdentity),
 }
 
-/// The name of a principal with its login.
-type Found = (String, Login);
+/// Whose a credential is.
+enum Found {
+    /// The name and the login of a credential that the broker has made.
+    Own(String, Login),
+    External(ExternalIdentity),
+}
 
 impl Access {
     /// The principal of a valid credential.
@@ -50,7 +54,7 @@ impl Access {
         let found = proven.and_then(|keys| {
             let (id, credential) = self.scram_credential(user, mechanism)?;
             let is_unchanged = credential.scram_keys(mechanism) == Some(keys);
-            is_unchanged.then(|| (credential.principal.clone(), self.login_of(id, &credential)))
+            is_unchanged.then(|| Found::Own(credential.principal.clone(), self.login_of(id, &credential)))
         });
         self.log_in(found.ok_or_else(|| self.wrong_password(user, mechanism)), source)
     }
@@ -76,7 +80,7 @@ impl Access {
         Ok(())
     }
 
-    /// A code that logs in once as `who`, at this node, and its end.
+    /// A code that logs in once as `who`, and its end. Only the memory of this node has it.
     pub fn create_login_code(&self, who: &Principal) -> (Secret, Timestamp) {
         let code = new_token(SecretKind::LoginCode);
         let login = who.read_login(Login::clone);
@@ -91,6 +95,34 @@ impl Access {
         let credential = Credential { principal: who.to_string(), created_at: now, expires: login.expires, verifier };
         codes.insert(code.id, Arc::new(credential));
         (code.secret, self.after(LOGIN_CODE_LIFETIME_MS))
+    }
+
+    /// Whether this node has the login code with this id.
+    pub fn has_login_code(&self, id: CredentialId) -> bool {
+        self.login_codes.lock().contains_key(&id)
+    }
+
+    /// Removes a login code, for a login at this node or another one.
+    pub fn remove_login_code(&self, text: &str) -> Option<Arc<Credential>> {
+        let mut codes = self.login_codes.lock();
+        let id = SecretKind::LoginCode.id_in(text).filter(|id| codes.get(id).is_some_and(|code| code.matches(text)));
+        codes.remove(&id?)
+    }
+
+    /// Adds a login code that another node has removed.
+    pub fn add_login_code(&self, id: CredentialId, code: Arc<Credential>) {
+        self.login_codes.lock().insert(id, code);
+    }
+
+    /// Whether this node has an issuer of JWTs.
+    pub fn accepts_jwts(&self) -> bool {
+        self.jwt.is_some()
+    }
+
+    /// Asks the issuer for its keys, if the credential is a JWT with an unknown key.
+    pub fn fetch_key_of(&self, bearer: &str) -> Option<KeyFetch<'_>> {
+        let verifier = self.jwt.as_ref()?;
+        if bearer.len() <= CREDENTIAL_BYTES_MAX && is_jwt(bearer) { verifier.fetch_key_of(bearer) } else { None }
     }
 
     /// The id of the operator token, if `who` has logged in with it.
@@ -109,14 +141,15 @@ impl Access {
             Presented::Ticket(text) => self.find_ticket(text),
             Presented::Session(text) => self.find_secret(SecretKind::Session, text),
             Presented::LoginCode(text) => self.take_login_code(text),
-            Presented::External(identity) => Ok(external(identity)),
+            Presented::External(identity) => Ok(Found::External(identity.clone())),
         }
     }
 
     /// Checks that the login of a found credential has not ended, and notes the attempt for the audit topic.
     fn log_in(&self, found: Result<Found, LoginError>, source: RequestSource) -> Result<Principal, LoginError> {
-        let who = match found {
-            Ok((name, login)) => Principal::new(&name, login, source),
+        let (who, identity) = match found {
+            Ok(Found::Own(name, login)) => (Principal::new(&name, login, source), None),
+            Ok(Found::External(identity)) => (external(&identity, source), Some(identity)),
             Err(error) => return Err(self.note_failed_login(source, error)),
         };
         let image = &self.metadata.image().access;
@@ -124,7 +157,12 @@ impl Access {
         // Only a ticket is anonymous. A developer can try one on a broker without a login.
         let is_trial = who.is_anonymous() && !self.needs_login_in(image);
         match if is_trial { image.check_without_login(&who, now) } else { image.check_login(&who, now) } {
-            Ok(()) => Ok(self.note_login(who)),
+            Ok(()) => {
+                if let Some(identity) = &identity {
+                    self.remember_groups(identity);
+                }
+                Ok(self.note_login(who, &identity.and_then(|it| it.display_name).unwrap_or_default()))
+            }
             Err(cause) => Err(self.note_failed_login(who.source().clone(), cause.into())),
         }
     }
@@ -150,20 +188,18 @@ impl Access {
         if text.starts_with("lvd_") {
             return self.find_secret(SecretKind::Token, text);
         }
-        // A JWT has three parts, and nearly each begins with the Base64 of `{"`. A password may have a dot too.
-        let is_jwt = text.starts_with("eyJ") || text.split('.').count() == 3;
-        if is_jwt { self.find_jwt(text) } else { Err(LoginError::NoToken) }
+        if is_jwt(text) { self.find_jwt(text) } else { Err(LoginError::NoToken) }
     }
 
     fn find_secret(&self, kind: SecretKind, text: &str) -> Result<Found, LoginError> {
         let found = kind.id_in(text).and_then(|id| Some((id, self.credential(id)?)));
         let (id, credential) = found.filter(|(_, found)| found.matches(text)).ok_or_else(|| kind.error_for(text))?;
-        Ok((credential.principal.clone(), self.login_of(id, &credential)))
+        Ok(Found::Own(credential.principal.clone(), self.login_of(id, &credential)))
     }
 
     fn find_jwt(&self, text: &str) -> Result<Found, LoginError> {
         let unset = || LoginError::InvalidJwt("this broker accepts none; its operator can set --jwt-keys".to_owned());
-        Ok(external(&self.jwt.as_ref().ok_or_else(unset)?.verify(text, self.now())?))
+        Ok(Found::External(self.jwt.as_ref().ok_or_else(unset)?.verify(text, self.now())?))
     }
 
     fn find_ticket(&self, text: &str) -> Result<Found, LoginError> {
@@ -171,20 +207,18 @@ impl Access {
         let ticket = image.settings.ticket_key.as_ref().and_then(|key| key.verify(text));
         match ticket.ok_or(LoginError::InvalidTicket)? {
             Ticket { operator_token: Some(id), .. } if !self.is_operator_token(id) => Err(LoginError::Revoked),
-            Ticket { principal, login, .. } => Ok((principal, login)),
+            Ticket { principal, login, .. } => Ok(Found::Own(principal, login)),
         }
     }
 
     fn take_login_code(&self, text: &str) -> Result<Found, LoginError> {
-        let mut codes = self.login_codes.lock();
-        let id = SecretKind::LoginCode.id_in(text).filter(|id| codes.get(id).is_some_and(|code| code.matches(text)));
-        let code = id.and_then(|id| codes.remove(&id));
+        let code = self.remove_login_code(text);
         let code = code.filter(|code| code.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > self.now().0);
         match code.as_deref() {
             Some(Credential { principal, expires, verifier: Verifier::Session { parent, groups, .. }, .. }) => {
                 let login =
                     Login { credential: *parent, expires: *expires, groups: groups.clone(), ..Login::default() };
-                Ok((principal.clone(), login))
+                Ok(Found::Own(principal.clone(), login))
             }
             _ => Err(LoginError::UnknownCode),
         }
@@ -216,7 +250,12 @@ fn chosen_subject(who: &Principal) -> Option<&str> {
     who.subject().map(TicketSubject::name).map(|name| if TicketSubject::is_own_name(name) { "" } else { name })
 }
 
-fn external(identity: &ExternalIdentity) -> Found {
+/// A JWT has three parts, and nearly each begins with the Base64 of `{"`. A password may have a dot too.
+fn is_jwt(text: &str) -> bool {
+    text.starts_with("eyJ") || text.split('.').count() == 3
+}
+
+fn external(identity: &ExternalIdentity, source: RequestSource) -> Principal {
     let groups = identity.groups.iter().map(ToString::to_string).collect();
-    (identity.principal.to_string(), Login { expires: identity.expires, groups, ..Login::default() })
+    Principal::new(identity.principal.as_str(), Login { expires: identity.expires, groups, ..Login::default() }, source)
 }

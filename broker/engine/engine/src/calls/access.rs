@@ -35,6 +35,8 @@ pub struct OwnAccess {
     pub expires: Option<Timestamp>,
     /// Whether it may change principals, grants and quotas.
     pub may_manage: bool,
+    /// When the groups of its last company login stop counting for the work that it owns.
+    pub owner_groups_expiry: Option<Timestamp>,
 }
 
 /// Asks a node whether it runs with `--auth=off`.
@@ -71,6 +73,7 @@ impl Engine {
             quotas: image.quotas_of(who),
             expires: who.read_login(|login| image.expiry(login)),
             may_manage: self.may_manage(who),
+owner_groups_expiry: self.parts.context.access.owner_groups_expiry(who),
         })
     }
 

@@ -63,6 +63,9 @@ impl Engine {
             let rule = format!("at most {TOKEN_DESCRIPTION_CHARS_MAX} characters, none of them a control character");
             return Err(AccessError::invalid(format!("invalid description: expected {rule}")));
         }
+        if principal.as_str() == who.as_str() && Subject::is_of_jwt(who.as_str()) && groups.is_none() {
+            return self.create_company_token(who, lifetime_ms).await;
+        }
         let join = groups.map(|groups| AccessChange::PutPrincipal {
             name: principal.clone(),
             groups: Some(groups),
@@ -96,8 +99,10 @@ impl Engine {
     /// When the caller may not, or there is no such token.
     #[boxed]
     pub async fn revoke_token(&self, who: &Principal, id: CredentialId) -> Result<(), AccessError> {
-        if self.parts.context.access.image().credentials.get(&id).is_some_and(|credential| credential.is_session()) {
-            self.authorize_management(who)?;
+        let image = self.parts.context.access.image();
+        if let Some(session) = image.credentials.get(&id).filter(|credential| credential.is_session()) {
+            // The token of a company login is stored as a session.
+            self.authorize_tokens_of(who, Some(session.principal.as_str()).filter(|name| Subject::is_of_jwt(name)))?;
         } else {
             self.find_token(who, id).await?;
         }
@@ -161,7 +166,7 @@ impl Engine {
         }
     }
 
-    /// Creates the code of a one-time link, with which a browser logs in as the caller at this node.
+    /// Creates the code of a one-time link, with which a browser logs in as the caller.
     ///
     /// # Errors
     /// When the caller has no valid login.
@@ -189,6 +194,24 @@ impl Engine {
         let found = image.credentials.get(&id).and_then(|credential| token_info(id, credential));
         self.authorize_tokens_of(who, found.as_ref().map(|token| token.principal.as_str()))?;
         Ok(found.ok_or(AccessRefusal::NoCredential(id))?)
+    }
+
+    /// Only the provider knows whether a person is still in the company. So the token is stored as a session: it has the groups of the
+    /// caller's login, ends with that login, and cannot be rotated.
+    async fn create_company_token(
+        &self,
+        who: &Principal,
+        lifetime_ms: Option<u64>,
+    ) -> Result<(TokenInfo, Secret), AccessError> {
+        let login = who.read_login(Login::clone);
+        let token = new_token(SecretKind::Token);
+        let created_at = self.parts.context.access.now();
+        let expires = Some(self.end_within_login(&login, lifetime_ms.unwrap_or(u64::MAX).min(SESSION_LIFETIME_MS)));
+        let verifier = token.session_verifier(self.token_of(&login).or(login.credential), login.groups);
+        let credential = Credential { principal: who.to_string(), created_at, expires, verifier };
+        self.propose_access(who, vec![AccessChange::PutCredential(token.id, Arc::new(credential))]).await?;
+        let info = TokenInfo { id: token.id, principal: who.to_string(), description: String::new(), created_at, expires };
+        Ok((info, token.secret))
     }
 
     async fn store_token(

@@ -1,19 +1,56 @@
 //! What every interface needs to know its client: the login, its end, and the client's quotas.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use levada_access::{LoginError, ScramKeys, ScramMechanism};
+use levada_access::{Credential, LoginError, ScramKeys, ScramMechanism, Secret, SecretKind};
 use levada_access_control::{AccessCheck, Meter, Presented, RecentLogin};
-use levada_model::{Denied, Operation, Principal, RequestSource, Resource};
+use levada_model::{Denied, Feature, Operation, Principal, RequestSource, Resource};
+use levada_node_context::ANSWER_WAIT_MAX;
+use levada_peers::PeerCall;
+use serde::{Deserialize, Serialize};
 
 use crate::engine::Engine;
+
+/// Removes the code of a one-time link at the node that has it, and returns it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TakeLoginCode(pub(crate) Secret);
+
+impl PeerCall for TakeLoginCode {
+    const NAME: &'static str = "take-login-code";
+    type Response = Option<Arc<Credential>>;
+}
 
 impl Engine {
     /// Whether clients have to log in. It changes when the first principal is stored, and when the last one is deleted.
     #[must_use]
     pub fn needs_login(&self) -> bool {
         self.parts.context.access.needs_login()
+    }
+
+    /// Whether this node has an issuer of JWTs.
+    #[must_use]
+    pub fn accepts_jwts(&self) -> bool {
+        self.parts.context.access.accepts_jwts()
+    }
+
+    /// Fetches what this node lacks to check a credential: the new key of a JWT, or the login code of another node.
+    pub async fn prepare_login(&self, presented: Presented<'_>) {
+        match presented {
+            Presented::Bearer(text) => {
+                if let Some(fetch) = self.parts.context.access.fetch_key_of(text) {
+                    fetch.await;
+                }
+            }
+            Presented::LoginCode(text) => Box::pin(self.fetch_login_code(text)).await,
+            Presented::Ticket(_) | Presented::Session(_) | Presented::External(_) => {}
+        }
+    }
+
+    /// Waits briefly until the groups of a new company login count for the work that its principal owns.
+    pub async fn finish_login(&self, who: &Principal) {
+        self.parts.context.access.until_remembered(who).await;
     }
 
     /// The principal of a credential.
@@ -103,5 +140,17 @@ impl Engine {
     #[must_use]
     pub fn meter(&self, who: &Principal) -> Meter {
         self.parts.context.access.meter(who)
+    }
+
+    async fn fetch_login_code(&self, text: &str) {
+        let context = &self.parts.context;
+        let Some(id) = SecretKind::LoginCode.id_in(text) else { return };
+        if context.access.has_login_code(id) || !context.metadata.image().nodes.has(Feature::SharedLoginCodes) {
+            return;
+        }
+        let answers = context.ask_others(&TakeLoginCode(Secret::new(text.to_owned())), ANSWER_WAIT_MAX).await;
+        if let Some(code) = answers.into_iter().find_map(|(_, answer)| answer.ok().flatten()) {
+            context.access.add_login_code(id, code);
+        }
     }
 }

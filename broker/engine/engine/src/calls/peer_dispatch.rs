@@ -12,6 +12,7 @@ use levada_threads::boxed;
 use levada_topic_catalog::{PartitionCalls, WatchMarks};
 
 use super::access::IsLoginOff;
+use super::login::TakeLoginCode;
 use crate::background::compaction::{CompactReplicas, CompactionStates};
 use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTail, UploadTo};
 use crate::cluster::upgrade::ReadProgramLevel;
@@ -46,6 +47,10 @@ impl Engine {
             _ if !parts.context.is_ready() => Err(PeerRejection::NotReady),
             PartitionCalls::NAME => {
                 peers.serve_with_parts(message, |request| parts.context.catalog.serve_partitions(request)).await
+            }
+            TakeLoginCode::NAME => {
+                let access = &parts.context.access;
+                peers.serve(message, |TakeLoginCode(code)| async move { access.remove_login_code(code.expose()) }).await
             }
             CompactReplicas::NAME => peers.serve(message, |call| parts.compaction.serve_compact(call)).await,
             CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,

@@ -356,6 +356,8 @@ impl Parts {
         ));
         context.spawn(maintenance::follow_hangs(self.topics.clone()));
         context.spawn(self.audit.clone().run());
+        context.spawn(context.access.clone().store_logins());
+        context.spawn(context.access.clone().expire_logins());
         context.spawn(self.module_changes.clone().roll_back_trials());
         context.spawn(self.uploader.clone().run());
         context.spawn(self.dead_letters.clone().serve_queues(self.queues.clone()));

@@ -163,7 +163,15 @@ impl Queues {
         if !self.context.metadata.image().nodes.has(Feature::WorkOwners) {
             return Ok(None);
         }
-        Ok(Some(QueueOwner { name: who.as_str().into(), groups: who.read_login(|login| login.groups.clone()) }))
+        let access = &self.context.access;
+        let groups = if access.remembers_groups() {
+            access.until_remembered(who).await;
+            access.authorize(&who.without_login(), Operation::Write, Resource::Topic(topic))?;
+            Vec::new()
+        } else {
+            who.read_login(|login| login.groups.clone())
+        };
+        Ok(Some(QueueOwner { name: who.as_str().into(), groups }))
     }
 
     /// Notes a change, and describes its result.

@@ -145,7 +145,21 @@ impl Gate {
     ///
     /// # Errors
     /// Why it may not.
-    pub(super) fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
+    pub(super) async fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
+        let Some(engine) = self.state.engine().ok().filter(|engine| engine.accepts_jwts()) else {
+            return self.admit_now(parts, client, id);
+        };
+        if let Some(Sent::Bearer(text)) = Sent::find(&parts.headers, &parts.uri) {
+            engine.prepare_login(Presented::Bearer(&text)).await;
+        }
+        self.admit_now(parts, client, id)?;
+        if let Some(who) = parts.extensions.get::<Principal>() {
+            engine.finish_login(who).await;
+        }
+        Ok(())
+    }
+
+    fn admit_now(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
         if self.has_tls && !client.may_speak(parts.uri.path()) {
             return Err(Problem::new(ErrorCode::InvalidRequest, "this broker uses TLS; change http:// to https://"));
         }

@@ -170,7 +170,7 @@ impl HttpService {
 impl GatedRouter {
     /// Asks the gate and calls the router. Panics are caught, and every error becomes a problem. No handler outlives its login.
     async fn route(&self, mut parts: Parts, body: Body, client: &Client, id: &HeaderValue) -> Response {
-        if let Err(problem) = self.gate.admit(&mut parts, client, id) {
+        if let Err(problem) = self.gate.admit(&mut parts, client, id).await {
             return ProblemResponse(problem).into_response();
         }
         let method = parts.method.clone();

@@ -4,26 +4,21 @@
 //! and the state, the nonce and the verifier derive from it. Errors are sentences for the user, without any token.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header;
 use levada_access::{ExternalIdentity, Fingerprint, JwtAlgorithm, JwtIssuer, JwtRules};
 use levada_api::echo;
 use levada_model::Timestamp;
-use levada_model::limits::{OIDC_PROVIDER_TIMEOUT_MS, OIDC_RESPONSE_BYTES_MAX};
-use levada_tls::HandshakeError;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
+use super::provider::{PROVIDER_TIMEOUT, fetch_json, new_client};
 use crate::options::{OidcOptions, OptionError, is_safe_url};
 
-/// Longest time for one request to the provider, and longest wait for a turn to send one.
-const PROVIDER_TIMEOUT: Duration = Duration::from_millis(OIDC_PROVIDER_TIMEOUT_MS);
 /// Most codes that are exchanged at the same time.
 const EXCHANGES_MAX: usize = 8;
 /// How long the provider's description and keys are used.
@@ -54,6 +49,7 @@ struct Discovered {
 struct Provider {
     authorization_endpoint: Url,
     token_endpoint: Url,
+    userinfo_endpoint: Option<Url>,
     scope: String,
     accepts_basic: bool,
     issuer: JwtIssuer,
@@ -82,12 +78,7 @@ impl Oidc {
     /// # Errors
     /// When the system has no certificate authorities.
     pub(crate) fn new(options: OidcOptions) -> Result<Self, OptionError> {
-        let mut http = reqwest::Client::builder().redirect(Policy::none()).timeout(PROVIDER_TIMEOUT);
-        if options.issuer.starts_with("http:") {
-            // The provider is on this machine.
-            http = http.no_proxy().tls_certs_only([]);
-        }
-        let http = http.build().map_err(|error| OptionError::new("--oidc-issuer", &options.issuer, cause(&error)))?;
+        let http = new_client("--oidc-issuer", &options.issuer)?;
         Ok(Self { options, http, discovered: Mutex::default(), exchanges: Semaphore::new(EXCHANGES_MAX) })
     }
 
@@ -126,23 +117,45 @@ impl Oidc {
         callback: &str,
         now: Timestamp,
     ) -> Result<ExternalIdentity, String> {
-        let provider = self.provider(PROVIDER_AGE_MS_MAX, now).await?;
+        let mut provider = self.provider(PROVIDER_AGE_MS_MAX, now).await?;
         let turn = timeout(PROVIDER_TIMEOUT, self.exchanges.acquire()).await.map_err(|_| busy())?;
         let tokens = fetch_json(self.token_request(&provider, attempt, code, callback), "token endpoint").await?;
         drop(turn);
         let id_token = tokens["id_token"].as_str().ok_or("the provider has returned no ID token")?;
         let nonce = attempt.derive("nonce");
-        let identity = match provider.issuer.verify_id_token(id_token, &nonce, now) {
-            Ok(identity) => Ok(identity),
+        let mut identity = provider.issuer.verify_id_token(id_token, &nonce, now);
+        if identity.is_err() {
             // The provider may have a new key.
-            Err(_) => self.provider(PROVIDER_AGE_MS_MIN, now).await?.issuer.verify_id_token(id_token, &nonce, now),
-        };
+            provider = self.provider(PROVIDER_AGE_MS_MIN, now).await?;
+            identity = provider.issuer.verify_id_token(id_token, &nonce, now);
+        }
+        if identity.is_ok()
+            && !provider.issuer.has_groups_claim(id_token)
+            && let Some(info) = self.user_info(&provider, &tokens).await
+        {
+            identity = provider.issuer.add_user_info(id_token, &info, now);
+        }
         let identity = identity.map_err(|error| format!("the provider's ID token is rejected: {error}"))?;
         if identity.lacks_groups {
             tracing::warn!(principal = %identity.principal, "{}", ExternalIdentity::LACKS_GROUPS);
+        } else if identity.groups.is_empty() {
+            tracing::info!(
+                principal = %identity.principal,
+                claim = self.options.claims.groups,
+                scope = provider.scope,
+                "a company login has no groups; if it should, check --jwt-groups-claim and --oidc-scopes"
+            );
         }
         // An ID token lives for minutes, and its end does not limit the session (Core 1.0 §2).
         Ok(ExternalIdentity { expires: None, ..identity })
+    }
+
+    /// The provider's claims about the user of these tokens (Core 1.0 §5.3). A failure only costs the groups, because a person with
+    /// grants of their own needs none.
+    async fn user_info(&self, provider: &Provider, tokens: &Value) -> Option<Value> {
+        let request = self.http.get(provider.userinfo_endpoint.clone()?).bearer_auth(tokens["access_token"].as_str()?);
+        let info = fetch_json(request, "UserInfo endpoint").await;
+        info.inspect_err(|error| tracing::warn!(error, "the groups of a company login cannot be read")).ok()
     }
 
     /// RFC 6749 §2.3.1 and §4.1.3.
@@ -206,6 +219,7 @@ impl Oidc {
         Ok(Provider {
             authorization_endpoint: self.endpoint(&description, "authorization_endpoint")?,
             token_endpoint: self.endpoint(&description, "token_endpoint")?,
+userinfo_endpoint: self.endpoint(&description, "userinfo_endpoint").ok(),
             scope: self.scope(&description),
             accepts_basic: methods.is_null() || lists(methods, "client_secret_basic"),
             issuer,
@@ -234,39 +248,6 @@ impl Oidc {
 /// A text as a part of a form or of a URL.
 pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
-}
-
-async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Value, String> {
-    let broken = |error| format!("the provider's {what} cannot be read: {}", cause(&error));
-    let mut response = request.header(header::ACCEPT, "application/json").send().await.map_err(broken)?;
-    let mut body = Vec::new();
-    while let Some(piece) = response.chunk().await.map_err(broken)? {
-        if body.len() + piece.len() > OIDC_RESPONSE_BYTES_MAX {
-            return Err(format!("the provider's {what} has returned more than {OIDC_RESPONSE_BYTES_MAX} bytes"));
-        }
-        body.extend_from_slice(&piece);
-    }
-    let status = response.status();
-    let json = serde_json::from_slice::<Value>(&body).ok();
-    if !status.is_success() {
-        // RFC 6749 §5.2. The description beside it could repeat a secret.
-        let code = json.as_ref().and_then(|json| json["error"].as_str()).map(|code| format!(" ({:?})", echo(code)));
-        return Err(format!(
-            "the provider's {what} has returned status {}{}",
-            status.as_u16(),
-            code.unwrap_or_default()
-        ));
-    }
-    json.ok_or_else(|| format!("the provider's {what} has not returned JSON"))
-}
-
-/// What to repair: the error of TLS, or else the last error of the chain.
-fn cause(error: &reqwest::Error) -> String {
-    if let Some(cause) = HandshakeError::find(error).filter(|_| !error.is_builder()) {
-        return format!("{cause}; {}", cause.remedy("the broker's variable SSL_CERT_FILE", "--oidc-issuer"));
-    }
-    let chain = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
-    chain.last().expect("the chain begins with the error").to_string()
 }
 
 fn lists(list: &Value, item: &str) -> bool {

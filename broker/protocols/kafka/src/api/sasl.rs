@@ -17,7 +17,7 @@ pub(super) async fn sasl_authenticate(
     call: &Call<'_>,
     request: sasl_authenticate::Request,
 ) -> sasl_authenticate::Response {
-    let reply = call.session.login.respond(call.engine, &request.auth_bytes).map_err(Failure::from);
+    let reply = call.session.login.respond(call.engine, &request.auth_bytes).await.map_err(Failure::from);
     let (error_code, error_message) = code_and_message(&reply);
     let session_lifetime_ms = if reply.as_ref().is_ok_and(|reply| reply.is_last) { lifetime_ms(call) } else { 0 };
     let auth_bytes = reply.map(|reply| reply.message).unwrap_or_default();

@@ -38,12 +38,7 @@ pub(crate) fn authorize_put(
     if let Err(reason) = present_owner(engine, &owner) {
         return Err(ProcessorError::Document(vec![(String::new(), reason)]));
     }
-    let Err(denied) = check_all(spec, &|operation, resource| engine.check_access(&owner, operation, resource)) else {
-        return Ok(());
-    };
-    // The caller has the permission, and its name alone has not.
-    let cause = if owner == *who { DenialCause::GroupOfJwt } else { denied.cause };
-    Err(engine.access().reject(Denied { cause, ..denied }).into())
+    Ok(check_all(spec, &|operation, resource| engine.access().authorize(&owner, operation, resource))?)
 }
 
 /// Why a processor may not run now, if it may not.

@@ -23,6 +23,7 @@ pub(super) struct NaiveAccess {
     /// The principal and the expiry.
     tokens: BTreeMap<CredentialId, (String, Option<Timestamp>)>,
     storage_quotas: BTreeMap<String, u64>,
+    last_logins: BTreeMap<String, (Timestamp, Timestamp)>,
     ticket_key: Option<TicketKey>,
 }
 
@@ -62,6 +63,8 @@ impl NaiveAccess {
         let tokens = image.credentials.iter().map(|(id, token)| (*id, (token.principal.clone(), token.expires)));
         assert_eq!(tokens.collect::<BTreeMap<_, _>>(), self.tokens);
         assert_eq!(image.settings.storage_quotas, self.storage_quotas);
+        let logins = image.last_logins.iter().map(|(name, last)| (name.to_string(), (last.issued_at, last.seen_at)));
+        assert_eq!(logins.collect::<BTreeMap<_, _>>(), self.last_logins);
         assert_eq!(image.settings.ticket_key, self.ticket_key);
     }
 
@@ -76,7 +79,7 @@ impl NaiveAccess {
                 !is_group(&token.principal) && self.tokens.get(id).is_none_or(|(owner, _)| *owner == token.principal)
             }
             AccessChange::ExpireCredential(id, _) | AccessChange::RevokeCredential(id) => self.tokens.contains_key(id),
-            AccessChange::SetQuota(..) | AccessChange::SetStorageQuota(..) | AccessChange::InitTicketKey(_) => true,
+            AccessChange::SetQuota(..) | AccessChange::SetStorageQuota(..) | AccessChange::InitTicketKey(_) | AccessChange::RememberLogin(..) | AccessChange::ForgetLogins(_) => true,
         }
     }
 
@@ -91,6 +94,7 @@ impl NaiveAccess {
             }
             AccessChange::DeleteSubject(name) => {
                 self.subjects.remove(name.as_str());
+                self.last_logins.remove(name.as_str());
                 self.tokens.retain(|_, (owner, _)| owner != name.as_str());
             }
             AccessChange::Grant(name, grant) => {
@@ -115,6 +119,13 @@ impl NaiveAccess {
                 *expires = Some(expires.map_or(*at, |end| end.min(*at)));
             }
             AccessChange::RevokeCredential(id) => drop(self.tokens.remove(id)),
+            AccessChange::RememberLogin(name, new) => {
+                let last = self.last_logins.entry(name.to_string()).or_insert((new.issued_at, new.seen_at));
+                if last.0 <= new.issued_at {
+                    *last = (new.issued_at, new.seen_at);
+                }
+            }
+            AccessChange::ForgetLogins(until) => self.last_logins.retain(|_, (_, seen_at)| *seen_at > *until),
             AccessChange::InitTicketKey(key) => self.ticket_key = self.ticket_key.take().or(Some(key.clone())),
         }
     }

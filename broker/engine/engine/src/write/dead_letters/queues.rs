@@ -184,6 +184,7 @@ impl DeadLetters {
     /// belong to the operator, and all others to the queue's creator.
     fn owner_of(&self, dead: &DeadRecords, source: &TopicName) -> Result<Owner, Failure> {
         let stored = match &dead.owner {
+            Some(owner) if self.context.access.remembers_groups() => Principal::named(&owner.name),
             Some(owner) => {
                 let login = Login { groups: owner.groups.clone(), ..Login::default() };
                 Principal::new(&owner.name, login, RequestSource::default())

@@ -256,7 +256,7 @@ fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_ticke
         let first = new_operator_token();
         let start = |bench: &Bench, mode, token| {
             Node::open(EngineOptions {
-                access: AccessOptions { mode, operator_token: Some(token), jwt: None },
+                access: AccessOptions { mode, operator_token: Some(token), ..AccessOptions::default() },
                 ..options(bench)
             })
         };

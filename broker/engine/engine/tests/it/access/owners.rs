@@ -100,7 +100,7 @@ fn the_owner_keeps_the_groups_of_its_jwt_with_their_present_grants() {
         let (node, _) = open(&["t", "out"]).await;
         grant(&node, "group:dev", &format!("{QUEUE}, write topic out")).await;
         let groups = vec![subject("group:dev")];
-        let identity = ExternalIdentity { principal: subject("jwt:u"), lacks_groups: false, groups, expires: None };
+        let identity = ExternalIdentity { groups, ..ExternalIdentity::new(subject("jwt:u"), None) };
         token(&node, "first", None).await;
         let who = node.authenticate(Presented::External(&identity), RequestSource::default()).expect("a login");
         let worker = put_queue(&node, who, "out").await;

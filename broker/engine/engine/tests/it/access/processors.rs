@@ -102,7 +102,7 @@ fn a_put_needs_the_permissions_of_the_owner_and_the_groups_of_a_jwt_do_not_count
         grant(&node, "group:dev", &format!("{NEEDS}, create processor p")).await;
         let identity = ExternalIdentity {
             principal: subject("jwt:u"),
-            lacks_groups: false,
+            lacks_groups: false, issued_at: None, display_name: None,
             groups: vec![subject("group:dev")],
             expires: None,
         };

@@ -42,7 +42,7 @@ pub(super) async fn begin(
 /// Finish the company login
 ///
 /// The provider redirects the browser to this path; register it there. It ends in a session of `jwt:SUB`, with the groups of the ID
-/// token. Unknown query parameters are ignored, since providers add their own.
+/// token or of `UserInfo`. Unknown query parameters are ignored, since providers add their own.
 #[utoipa::path(get, path = "/v1/session/oidc/callback", operation_id = "finish_oidc_login", tag = "Access",
     params(
         ("code" = Option<String>, Query, description = "The provider's code"),

@@ -66,6 +66,7 @@ pub(super) async fn open_session(
     visitor: &Visitor,
     presented: Presented<'_>,
 ) -> Result<(Secret, HeaderValue), ProblemResponse> {
+    engine.prepare_login(presented).await;
     let who = engine.authenticate(presented, visitor.source.clone()).map_err(|error| {
         state.metrics().login_failed();
         login_failed(&error)
@@ -73,6 +74,7 @@ pub(super) async fn open_session(
     // The gate has not counted the request, since it did not know the principal.
     let meter = engine.meter(&who);
     meter.admit_request().map_err(|error| quota_exceeded(&error))?;
+    engine.finish_login(&who).await;
     let session = match engine.create_session(&who).await {
         Err(AccessError::Refused(AccessRefusal::NoCredential(_))) => {
             return Err(login_failed(&LoginError::Revoked).into());
@@ -105,16 +107,17 @@ pub(super) async fn delete(
 
 /// Create a one-time link to the dashboard
 ///
-/// The link is `URL/#login=CODE`, with the URL of this node. A browser that opens it logs in as the caller.
+/// The link is `URL/#login=CODE`, with the URL of any node. A browser that opens it logs in as the caller.
 #[utoipa::path(post, path = "/v1/login-codes", operation_id = "create_login_code", tag = "Access",
     responses((status = 200, description = "The code of the link", body = LoginCode)))]
 pub(super) async fn create_code(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
+    visitor: Visitor,
     _: NoParams,
 ) -> Result<Json<LoginCode>, ProblemResponse> {
     let code = engine.create_login_code(&who)?;
-    Ok(Json(LoginCode { code: SecretText(code.secret.expose().to_owned()), expires_at: code.expires.0 }))
+    Ok(Json(LoginCode { code: SecretText(code.secret.expose().to_owned()), expires_at: code.expires.0, public_url: visitor.site.public_origin.clone() }))
 }
 
 /// Describe the caller and what it may do
@@ -129,7 +132,7 @@ pub(super) async fn whoami(
 }
 
 fn describe(engine: &Engine, who: &Principal) -> Result<Whoami, Denied> {
-    let OwnAccess { groups, grants, quotas: limits, expires, may_manage } = engine.describe_own_access(who)?;
+    let OwnAccess { groups, grants, quotas: limits, expires, may_manage, owner_groups_expiry } = engine.describe_own_access(who)?;
     Ok(Whoami {
         principal: who.to_string(),
         groups: group_names(&groups),
@@ -138,5 +141,6 @@ fn describe(engine: &Engine, who: &Principal) -> Result<Whoami, Denied> {
         expires_at: expires.map(|end| end.0),
         credential_id: who.read_login(|login| login.credential).map(String::from),
         may_manage,
+owner_groups_expire_at: owner_groups_expiry.map(|end| end.0),
     })
 }

@@ -56,7 +56,8 @@ impl LoginWatch {
     ///
     /// # Errors
     /// When the credential is not valid, or belongs to another principal or subject. The login stays as it is.
-    pub(super) fn renew(&mut self, credential: &str) -> Result<Option<Duration>, LoginError> {
+    pub(super) async fn renew(&mut self, credential: &str) -> Result<Option<Duration>, LoginError> {
+        self.engine.prepare_login(Presented::Bearer(credential)).await;
         let new = self.engine.authenticate(Presented::Bearer(credential), self.who.source().clone())?;
         self.engine.renew_login(&self.who, &new)?;
         self.next = first_event(&self.engine, &self.who);

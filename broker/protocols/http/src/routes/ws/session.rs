@@ -362,7 +362,7 @@ impl Session {
                     () = until_gone(&mut self.socket) => self.is_gone = true,
                 }
             }
-            ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate),
+            ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate).await,
             ClientFrame::Subscribe(subscribe) => return self.subscribe(*subscribe),
             ClientFrame::Query { id, request, versions } => {
                 return self.query(id, QueryRequest::Own(*request), versions);
@@ -385,8 +385,8 @@ impl Session {
         Ok(())
     }
 
-    fn authenticate(&mut self, Authenticate { id, token }: Authenticate) -> Result<(), Box<BadFrame>> {
-        match self.login.renew(&token) {
+    async fn authenticate(&mut self, Authenticate { id, token }: Authenticate) -> Result<(), Box<BadFrame>> {
+        match self.login.renew(&token).await {
             Ok(left) => self.respond(&ServerFrame::Authenticated { id, expires_in_ms: left.map(whole_ms) }),
             Err(error) => {
                 self.state.metrics().login_failed();
