@@ -2,18 +2,31 @@
 <script lang="ts">
   import OwnGrants from '../access/OwnGrants.svelte';
   import OwnQuotas from '../access/OwnQuotas.svelte';
-  import type { Schemas } from '../api/client';
+  import { api, unwrap, type Schemas } from '../api/client';
+  import CodeSheet from '../components/CodeSheet.svelte';
   import Dialog from '../components/Dialog.svelte';
   import Icon from '../components/Icon.svelte';
   import Problem from '../components/Problem.svelte';
   import Time from '../components/Time.svelte';
+  import { formatDateTime } from '../format';
   import { Action } from '../state/resource.svelte';
   import { session } from '../state/session.svelte';
 
   let { user }: { user: Schemas['Whoami'] } = $props();
 
   const logout = new Action();
+  const creation = new Action();
   let open = $state(false);
+  let token = $state<string>();
+
+  async function createToken() {
+    ({ token } = await unwrap(api.POST('/v1/tokens', { body: { principal: user.principal } })));
+  }
+
+  function close() {
+    open = false;
+    token = undefined;
+  }
 </script>
 
 <button
@@ -26,17 +39,35 @@
 </button>
 
 {#if open}
-  <Dialog title="You are logged in as {user.principal}" onclose={() => (open = false)}>
+  <Dialog title="You are logged in as {user.principal}" onclose={close}>
     <div class="facts">
       {#if user.groups.length > 0}<span>groups <b>{user.groups.join(', ')}</b></span>{/if}
       {#if user.expires_at}<span>the session ends at <b><Time ms={user.expires_at} /></b></span>{/if}
+      {#if user.owner_groups_expire_at}
+        <span>
+          your groups count for the work that you own until <b>
+            {formatDateTime(user.owner_groups_expire_at)}
+          </b>
+        </span>
+      {/if}
       {#if !user.credential_id}<span>the browser sends your credential with each request</span>{/if}
     </div>
     <OwnGrants />
     <OwnQuotas />
-    <Problem error={logout.error} />
+    {#if token}
+      <CodeSheet
+        title="This token ends with your session"
+        text={`export LEVADA_URL=${location.origin}\nexport LEVADA_TOKEN=${token}`}
+      />
+    {/if}
+    <Problem error={logout.error ?? creation.error} />
     <div class="actions">
-      <button class="btn" onclick={() => (open = false)}>Close</button>
+      <button class="btn" onclick={close}>Close</button>
+      {#if user.principal.startsWith('jwt:') && !token}
+        <button class="btn" onclick={() => creation.run(createToken)}>
+          Create a token for the command line
+        </button>
+      {/if}
       {#if user.credential_id}
         <button class="btn" onclick={() => logout.run(() => session.logOut())}>Log out</button>
       {/if}

@@ -22,9 +22,9 @@ impl AccessImage {
             check_ticket(login, operation, resource)?;
             match resource {
                 _ if who.has_all_permissions() => Ok(()),
-                Resource::Topic(topic) if topic.is_internal() => {
-                    self.check_grants(who, own, login, Operation::Alter, Resource::Cluster).or(Err(DenialCause::Reserved))
-                }
+                Resource::Topic(topic) if topic.is_internal() => self
+                    .check_grants(who, own, login, Operation::Alter, Resource::Cluster)
+                    .or(Err(DenialCause::Reserved)),
                 _ => self.check_grants(who, own, login, operation, resource),
             }
         });

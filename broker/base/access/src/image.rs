@@ -52,7 +52,10 @@ impl AccessImage {
     /// Whether nothing is stored.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        !self.has_principals() && self.credentials.is_empty() && self.last_logins.is_empty() && *self.settings == AccessSettings::default()
+        !self.has_principals()
+            && self.credentials.is_empty()
+            && self.last_logins.is_empty()
+            && *self.settings == AccessSettings::default()
     }
 
     /// The keys of the password that Kafka's tools have given to a principal.

@@ -10,8 +10,8 @@ use levada_converter::{InvalidSchema, Schema};
 use levada_engine_errors::{RegistryError, TopicError};
 use levada_metadata::{Applied, Command, Image, RegistryChange, RegistryImage, RegistryRefusal, SchemaImage};
 use levada_model::{
-     Denied, Feature, OlderNode, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference,
-    SchemaType, ShareUse, Subject, check_share, leaves_reserve, limits, share_of,
+    Denied, Feature, OlderNode, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType,
+    ShareUse, Subject, check_share, leaves_reserve, limits, share_of,
 };
 use levada_node_context::{CatchUp, Context};
 use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
@@ -224,9 +224,7 @@ impl<'a> Subjects<'a> {
         is_wanted: &dyn Fn(&SchemaReference) -> bool,
     ) -> Result<(), Denied> {
         match self.context.access.check(who, Operation::Describe, Resource::Topic(&subject.topic())) {
-            Err(denied) if denied.cause.lacks_grant() && self.sees_reference(who, registry, is_wanted) => {
-                Ok(())
-            }
+            Err(denied) if denied.cause.lacks_grant() && self.sees_reference(who, registry, is_wanted) => Ok(()),
             checked => checked,
         }
     }

@@ -601,7 +601,7 @@ impl From<NodeOptions> for ServeConfig {
             jwt_algorithms: ["RS256", "ES256", "EdDSA"].map(str::to_owned).into(),
             jwt_subject_claim: UserClaims::default().subject,
             jwt_groups_claim: UserClaims::default().groups,
-owner_groups_ms: None,
+            owner_groups_ms: None,
             oidc_issuer: None,
             oidc_client_id: None,
             oidc_client_secret_file: None,

@@ -154,7 +154,10 @@ fn describe(inlet: &Inlet) -> String {
     let fields = document.as_object().into_iter().flatten().map(|(field, value)| (field.as_str(), plain(value)));
     let rows = [("address", inlet.url.clone()), ("owner", inlet.owner.clone()), ("login", login(inlet))];
     let waiting = inlet.waiting.clone().map(|reason| ("waiting", reason));
-    table(["FIELD", "VALUE"], rows.into_iter().chain(waiting).chain(fields).map(|(field, value)| [field.to_owned(), value]))
+    table(
+        ["FIELD", "VALUE"],
+        rows.into_iter().chain(waiting).chain(fields).map(|(field, value)| [field.to_owned(), value]),
+    )
 }
 
 fn login(inlet: &Inlet) -> String {

@@ -205,7 +205,7 @@ impl ServeConfig {
                 Auth::Off => levada_node::Auth::Off,
             },
             jwt: None,
-owner_groups_ms: self.owner_groups_ms,
+            owner_groups_ms: self.owner_groups_ms,
             webhook_allow: self.webhook_allow.clone(),
             webhook_reply_allow: self.webhook_reply_allow.clone(),
             store: StoreSettings::default(),

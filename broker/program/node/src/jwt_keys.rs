@@ -93,7 +93,8 @@ impl JwtKeys {
 
     /// Follows the changes of the keys for ever. It logs each fault once.
     pub(crate) async fn follow(self: Arc<Self>) {
-        let interval = Duration::from_millis(if self.url.is_some() { KEY_FETCH_INTERVAL_MS } else { KEY_RELOAD_INTERVAL_MS });
+        let interval =
+            Duration::from_millis(if self.url.is_some() { KEY_FETCH_INTERVAL_MS } else { KEY_RELOAD_INTERVAL_MS });
         let mut last_error = None;
         loop {
             let is_demanded = self.demand.read(|demand| *demand == Demand::Waiting);
@@ -140,7 +141,9 @@ impl JwtVerifier for JwtKeys {
     fn verify(&self, jwt: &str, now: Timestamp) -> Result<ExternalIdentity, LoginError> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let Some((_, issuer)) = &*current else {
-            return Err(LoginError::InvalidJwt("the broker has not got the issuer's keys yet; its log says why".to_owned()));
+            return Err(LoginError::InvalidJwt(
+                "the broker has not got the issuer's keys yet; its log says why".to_owned(),
+            ));
         };
         let identity = issuer.verify(jwt, now)?;
         if identity.lacks_groups

@@ -207,7 +207,12 @@ pub async fn start_with(
     }
     let _reload = jwt_keys.iter().map(|keys| Arc::clone(keys).follow()).collect();
     let jwt = jwt_keys.map(|keys| keys as Arc<dyn JwtVerifier>);
-    let access = AccessOptions { mode: options.login_mode(), operator_token: Some(token), jwt, owner_groups_ms: options.owner_groups_ms };
+    let access = AccessOptions {
+        mode: options.login_mode(),
+        operator_token: Some(token),
+        jwt,
+        owner_groups_ms: options.owner_groups_ms,
+    };
     let engine_options = engine_options(&options, cluster, access, store, &lock, logs_max)?;
     let engine = server.engine_for_peers();
     let (waits, gives_up) = oneshot::channel();

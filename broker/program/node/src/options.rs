@@ -130,7 +130,7 @@ impl NodeOptions {
             shutdown_timeout: Duration::from_secs(30),
             auth: Auth::default(),
             jwt: None,
-owner_groups_ms: None,
+            owner_groups_ms: None,
             webhook_allow: Vec::new(),
             webhook_reply_allow: Vec::new(),
             tls: TlsSettings::default(),
@@ -221,7 +221,7 @@ owner_groups_ms: None,
             return Err(OptionError::new("--auth", "off", format!("{flag} needs a login; leave out one of the two")));
         }
         self.jwt.iter().try_for_each(|jwt| jwt.rules().map(drop))?;
-self.check_owner_groups()?;
+        self.check_owner_groups()?;
         self.tls.check()?;
         self.kafka_options()?;
         self.webhook_entries()?;

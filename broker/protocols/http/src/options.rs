@@ -302,7 +302,7 @@ fn is_plain_url(url: &Url) -> bool {
 }
 
 /// A URL for an error, without a password.
-fn without_user(url: &str) -> String {
+pub(crate) fn without_user(url: &str) -> String {
     url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, rest)| format!("…@{rest}"))
 }
 

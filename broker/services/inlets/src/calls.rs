@@ -135,7 +135,7 @@ impl InletService {
             name: name.to_string(),
             url: format!("/in/{name}"),
             owner: inlet.owner.to_string(),
-waiting: self.why_waiting(inlet),
+            waiting: self.why_waiting(inlet),
             document: document_of(inlet)?,
             has_secret: matches!(inlet.login, InletLogin::Secret { .. }),
             needs_secret: inlet.login == InletLogin::MissingSecret,

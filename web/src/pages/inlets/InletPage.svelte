@@ -25,6 +25,7 @@
 
   const title = $derived.by(() => {
     if (resource.value?.needs_secret) return `${name} needs its secret again`;
+    if (resource.value?.waiting) return `${name} waits for its owner`;
     if (!last.value) return name;
     const [newest] = last.value.deliveries;
     if (!newest) return `${name} waits for a delivery`;
@@ -72,6 +73,7 @@
           Edit the inlet, and paste its secret. Until then, senders get 503.
         </Notice>
       {/if}
+      {#if inlet.waiting}<Notice title="Senders get 503">{inlet.waiting}</Notice>{/if}
       <CodeSheet title="Give this address to {senderOf(inlet) ?? 'the sender'}" text={inlet.url} />
     </section>
     <Loaded resource={last} what="the deliveries">

@@ -51,9 +51,13 @@
                 </td>
                 <td class="mid">{inlet.document.topic}</td>
                 <td class="mid">
-                  {#if inlet.needs_secret}<Status kind="failed" text="needs its secret" />{:else}{loginOf(
-                      inlet,
-                    )}{/if}
+                  {#if inlet.needs_secret}<Status
+                      kind="failed"
+                      text="needs its secret"
+                    />{:else if inlet.waiting}<Status
+                      kind="failed"
+                      text="waits for its owner"
+                    />{:else}{loginOf(inlet)}{/if}
                 </td>
                 <td class="mono mid opt">{inlet.url}</td>
               </tr>

@@ -41,12 +41,15 @@
     {const { document, failure, tasks } = $derived(processor)}
     {const lag = $derived(sum(tasks, (task) => task.lag))}
     {const waiting = $derived(tasks.find((task) => task.waiting)?.waiting?.reason)}
+    {const waitsForOwner = $derived(failure?.reason.startsWith('its owner '))}
     {const results = $derived(document.window ? 'Windows' : document.aggregate ? 'Values' : 'Output')}
     {const next = $derived(nextStage(processor))}
     {#if router.query('edit') && !processor.query}
       <Editor existing={processor} onchange={() => resource.refresh()} />
     {:else}
-      <PageTitle title={failure ? `${name} has failed` : name}>
+      <PageTitle
+        title={waitsForOwner ? `${name} waits for its owner` : failure ? `${name} has failed` : name}
+      >
         <div class="facts">
           <b><Status {...statusOf(processor)} /></b>
           <span>{lag > 0 ? `lag ${formatCount(lag)}` : 'no lag'}</span>
@@ -68,7 +71,7 @@
         <div class="stack part">
           <p role="alert">
             <b class="fail">{failure.reason}</b><br />
-            {#if failure.reason.startsWith('its owner ')}
+            {#if waitsForOwner}
               It continues by itself when its owner has the permissions again, or with another owner.
               {#if session.seesCluster}<a
                   class="link"

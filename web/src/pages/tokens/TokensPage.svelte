@@ -14,7 +14,7 @@
   let created = $state.raw<Schemas['CreatedToken']>();
 
   const showsPrincipals = $derived(session.seesCluster && router.query('tab') === 'principals');
-  /** A principal of a JWT or a certificate cannot have tokens. */
+  /** A principal of a JWT or a certificate cannot have lasting tokens. */
   const mayCreate = $derived(
     !session.isAnonymous && (session.mayManage || !session.user?.principal.includes(':')),
   );

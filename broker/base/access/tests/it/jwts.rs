@@ -66,7 +66,9 @@ fn each_algorithm_accepts_the_jwt_of_another_library_if_it_is_allowed() {
     let expected = ExternalIdentity {
         principal: subject("jwt:ada"),
         groups: Vec::new(),
-        lacks_groups: false, issued_at: None, display_name: None,
+        lacks_groups: false,
+        issued_at: None,
+        display_name: None,
         expires: Some(Timestamp(2_000_000)),
     };
     for allowed in JwtAlgorithm::ALL {

@@ -36,7 +36,7 @@ pub(super) fn load_access(read: &ReadTransaction) -> Result<AccessImage, String>
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
     persist_map(write, SUBJECTS, &old.access.subjects, &new.access.subjects)?;
     persist_map(write, CREDENTIALS, &old.access.credentials, &new.access.credentials)?;
-        persist_map(write, LAST_LOGINS, &old.access.last_logins, &new.access.last_logins)?;
+    persist_map(write, LAST_LOGINS, &old.access.last_logins, &new.access.last_logins)?;
     persist_row(write, SETTINGS_KEY, &old.access.settings, &new.access.settings)?;
     persist_row(write, TRUST_KEY, &old.trust, &new.trust)?;
     persist_row(write, AUDIT_KEY, &old.audit, &new.audit)

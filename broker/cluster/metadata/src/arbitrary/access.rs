@@ -4,7 +4,8 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use levada_access::{
-    AccessChange, AuditEntry, Credential, Fingerprint, Grant, LastLogin, Pattern, Quota, Subject, TicketKey, TrustChange, Verifier,
+    AccessChange, AuditEntry, Credential, Fingerprint, Grant, LastLogin, Pattern, Quota, Subject, TicketKey,
+    TrustChange, Verifier,
 };
 use levada_model::{CredentialId, Operation, Principal, ResourceKind};
 

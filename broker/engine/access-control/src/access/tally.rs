@@ -139,7 +139,9 @@ impl Access {
 
     /// Notes a login, and returns its principal.
     pub(super) fn note_login(&self, who: Principal, display_name: &str) -> Principal {
-        self.note(TallyKind::Login, &who, display_name, &|| AuditEntry::new(&who, LOG_IN, display_name.to_owned(), self.now()));
+        self.note(TallyKind::Login, &who, display_name, &|| {
+            AuditEntry::new(&who, LOG_IN, display_name.to_owned(), self.now())
+        });
         who
     }
 

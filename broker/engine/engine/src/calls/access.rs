@@ -73,7 +73,7 @@ impl Engine {
             quotas: image.quotas_of(who),
             expires: who.read_login(|login| image.expiry(login)),
             may_manage: self.may_manage(who),
-owner_groups_expiry: self.parts.context.access.owner_groups_expiry(who),
+            owner_groups_expiry: self.parts.context.access.owner_groups_expiry(who),
         })
     }
 

@@ -210,7 +210,8 @@ impl Engine {
         let verifier = token.session_verifier(self.token_of(&login).or(login.credential), login.groups);
         let credential = Credential { principal: who.to_string(), created_at, expires, verifier };
         self.propose_access(who, vec![AccessChange::PutCredential(token.id, Arc::new(credential))]).await?;
-        let info = TokenInfo { id: token.id, principal: who.to_string(), description: String::new(), created_at, expires };
+        let info =
+            TokenInfo { id: token.id, principal: who.to_string(), description: String::new(), created_at, expires };
         Ok((info, token.secret))
     }
 

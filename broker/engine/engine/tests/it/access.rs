@@ -5,6 +5,7 @@ mod cases;
 mod cluster;
 mod credentials;
 mod node_keys;
+mod owner_groups;
 mod owners;
 mod processor_quotas;
 mod processors;

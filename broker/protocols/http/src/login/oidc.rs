@@ -219,7 +219,7 @@ impl Oidc {
         Ok(Provider {
             authorization_endpoint: self.endpoint(&description, "authorization_endpoint")?,
             token_endpoint: self.endpoint(&description, "token_endpoint")?,
-userinfo_endpoint: self.endpoint(&description, "userinfo_endpoint").ok(),
+            userinfo_endpoint: self.endpoint(&description, "userinfo_endpoint").ok(),
             scope: self.scope(&description),
             accepts_basic: methods.is_null() || lists(methods, "client_secret_basic"),
             issuer,

@@ -10,7 +10,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::Value;
 
-use crate::options::{OptionError, is_safe_url};
+use crate::options::{OptionError, is_safe_url, without_user};
 
 /// Longest time for one request to the provider, and longest wait for a turn to send one.
 pub(super) const PROVIDER_TIMEOUT: Duration = Duration::from_millis(OIDC_PROVIDER_TIMEOUT_MS);
@@ -28,8 +28,10 @@ impl KeysUrl {
     /// # Errors
     /// When others on the network could change the keys, or the system has no certificate authorities.
     pub fn new(text: &str) -> Result<Self, OptionError> {
-        let Some(url) = Url::parse(text).ok().filter(is_safe_url) else {
-            return Err(OptionError::new("--jwt-keys", text, "expected a file, or a URL with https; http only on loopback"));
+        // The log names the URL, so it must have no password.
+        let Some(url) = Url::parse(text).ok().filter(|url| is_safe_url(url) && !url.authority().contains('@')) else {
+            let rule = "expected a file, or a URL with https and without a user; http only on loopback";
+            return Err(OptionError::new("--jwt-keys", without_user(text), rule));
         };
         Ok(Self { http: new_client("--jwt-keys", url.as_str())?, url })
     }
@@ -81,9 +83,11 @@ pub(super) async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Va
 /// What to repair: the error of TLS, or else the last error of the chain.
 fn cause(error: &reqwest::Error) -> String {
     if let Some(cause) = HandshakeError::find(error).filter(|_| !error.is_builder()) {
-        return format!("{cause}; {}", cause.remedy("the broker's variable SSL_CERT_FILE", "--oidc-issuer or --jwt-keys"));
+        return format!(
+            "{cause}; {}",
+            cause.remedy("the broker's variable SSL_CERT_FILE", "--oidc-issuer or --jwt-keys")
+        );
     }
     let chain = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     chain.last().expect("the chain begins with the error").to_string()
 }
-

@@ -30,8 +30,7 @@ struct OneJwt;
 impl JwtVerifier for OneJwt {
     fn verify(&self, jwt: &str, _: Timestamp) -> Result<ExternalIdentity, LoginError> {
         let expires = Some(Timestamp(START.0 + 60_000));
-        let identity =
-            ExternalIdentity::new(subject("jwt:ada"), expires);
+        let identity = ExternalIdentity::new(subject("jwt:ada"), expires);
         (jwt == "a.b.c").then_some(identity).ok_or_else(|| LoginError::InvalidJwt("its signature is wrong".into()))
     }
 }

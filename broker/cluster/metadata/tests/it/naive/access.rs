@@ -79,7 +79,11 @@ impl NaiveAccess {
                 !is_group(&token.principal) && self.tokens.get(id).is_none_or(|(owner, _)| *owner == token.principal)
             }
             AccessChange::ExpireCredential(id, _) | AccessChange::RevokeCredential(id) => self.tokens.contains_key(id),
-            AccessChange::SetQuota(..) | AccessChange::SetStorageQuota(..) | AccessChange::InitTicketKey(_) | AccessChange::RememberLogin(..) | AccessChange::ForgetLogins(_) => true,
+            AccessChange::SetQuota(..)
+            | AccessChange::SetStorageQuota(..)
+            | AccessChange::InitTicketKey(_)
+            | AccessChange::RememberLogin(..)
+            | AccessChange::ForgetLogins(_) => true,
         }
     }
 

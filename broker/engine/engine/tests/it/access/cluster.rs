@@ -49,6 +49,23 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
 }
 
 #[test]
+fn a_login_code_works_once_at_any_node() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        token(&cluster.node(1), "first", None).await;
+        for order in [[1, 2, 3], [2, 1, 3], [3, 3, 2]] {
+            let code = cluster.node(1).create_login_code(&operator()).expect("a code").secret;
+            let presented = Presented::LoginCode(code.expose());
+            for (node, is_valid) in order.into_iter().zip([true, false, false]) {
+                let node = cluster.node(node);
+                node.prepare_login(presented).await;
+                assert_eq!(node.authenticate(presented, RequestSource::default()).is_ok(), is_valid, "{order:?}");
+            }
+        }
+    });
+}
+
+#[test]
 fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
     simulate(1, async {
         let level = Arc::new(AtomicU32::new(Feature::Logins.level() - 1));

@@ -16,26 +16,26 @@ use super::*;
 use crate::groups::joining;
 use crate::queues::LETTERS_TOPIC;
 
-const QUEUE: &str = "create group q, alter group q, read group q, read topic t";
+pub(super) const QUEUE: &str = "create group q, alter group q, read group q, read topic t";
 const ORDER: &str = r#"{"k":"a","n":1}"#;
 /// Longer than the longest wait before a retry.
 const RETRY: Duration = Duration::from_secs(15);
 
 /// Creates the queue `q` on `t` as `who`. Returns it as the operator's.
-async fn put_queue(node: &Node, who: Principal, letters: &str) -> Worker {
+pub(super) async fn put_queue(node: &Node, who: Principal, letters: &str) -> Worker {
     let worker = Worker { who, ..Worker::new(node, "q") };
     worker.put("t", &[(LETTERS_TOPIC, letters)]).await.expect("it is stored");
     Worker { who: operator(), ..worker }
 }
 
-async fn reject(worker: &Worker, values: &[&str]) {
+pub(super) async fn reject(worker: &Worker, values: &[&str]) {
     let records = values.iter().map(|value| record("k", value)).collect();
     worker.engine.produce(&operator(), &name("t"), request(records)).await.expect("they are stored");
     worker.reject(&worker.receive(values.len()).await).await;
 }
 
 /// Checks that the queue has stored so many letters, and that others wait for this reason.
-async fn assert_letters(worker: &Worker, count: u64, reason: Option<&str>) {
+pub(super) async fn assert_letters(worker: &Worker, count: u64, reason: Option<&str>) {
     pass(RETRY).await;
     let queue = worker.describe().await;
     assert_eq!((queue.dead_letters, queue.waiting.is_some()), (count, reason.is_some()), "{queue:?}");

@@ -20,7 +20,7 @@ pub(super) async fn info(node: &Node, who: &Principal) -> ProcessorInfo {
 }
 
 /// Checks that the processor has stopped within a second, and does not process a new record.
-async fn assert_stopped(node: &Node, text: &str) {
+pub(super) async fn assert_stopped(node: &Node, text: &str) {
     pass(MOMENT).await;
     let state = info(node, &operator()).await.state;
     let before = stored(node, "out").await;
@@ -31,7 +31,7 @@ async fn assert_stopped(node: &Node, text: &str) {
 }
 
 /// Checks that the processor has processed each record once.
-async fn assert_running(node: &Node) {
+pub(super) async fn assert_running(node: &Node) {
     pass(MOMENT).await;
     assert_eq!(info(node, &operator()).await.state, ProcessorState::Running);
     assert_eq!(stored(node, "out").await, stored(node, "in").await);
@@ -102,7 +102,9 @@ fn a_put_needs_the_permissions_of_the_owner_and_the_groups_of_a_jwt_do_not_count
         grant(&node, "group:dev", &format!("{NEEDS}, create processor p")).await;
         let identity = ExternalIdentity {
             principal: subject("jwt:u"),
-            lacks_groups: false, issued_at: None, display_name: None,
+            lacks_groups: false,
+            issued_at: None,
+            display_name: None,
             groups: vec![subject("group:dev")],
             expires: None,
         };

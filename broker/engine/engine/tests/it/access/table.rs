@@ -39,7 +39,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "it is a part of the login, or the check itself",
         "needs_login is_cluster_secured authenticate authenticate_again scram_keys authenticate_scram renew_login check_login \
-         login_time_left authorize \
+         login_time_left accepts_jwts prepare_login finish_login authorize \
          allows until_denied meter",
     ),
     (

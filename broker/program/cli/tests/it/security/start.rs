@@ -36,6 +36,7 @@ async fn a_network_address_needs_a_login_and_the_broker_creates_the_first_creden
     assert_eq!(broker.status("/v1/topics", Some(token.trim())).await, 401);
     assert_eq!(broker.status("/v1/topics", Some(home.read(TOKEN_FILE).trim())).await, 200);
     assert!(broker.ready["login_link"].as_str().is_some_and(|link| link.starts_with("https://levada.example/#login=")));
+    assert!(broker.secret("login-link").starts_with("https://levada.example/#login="));
 }
 
 #[tokio::test]
@@ -109,7 +110,9 @@ async fn the_keys_of_jwts_turn_the_login_on_and_wrong_settings_stop_the_start() 
         ("--jwt-keys=jwks.json".to_owned(), "need all of --jwt-keys, --jwt-issuer and --jwt-audience"),
         (JWT_FLAGS.replace("jwks.json", "missing"), "\"missing\" for --jwt-keys: No such file"),
         (JWT_FLAGS.replace("jwks.json", "page.html"), "for --jwt-keys: it is not JSON"),
-        (JWT_FLAGS.replace("jwks.json", "https://login.example/keys"), "expected a file"),
+        (JWT_FLAGS.replace("jwks.json", "ftp://127.0.0.1/keys"), "expected a file, or a URL with https"),
+        (format!("{JWT_FLAGS} --owner-groups-ms=30"), "for --owner-groups-ms: expected 1000 to"),
+        ("--owner-groups-ms=60000".to_owned(), "it needs a company login"),
         (JWT_FLAGS.replace("=levada", "="), "for --jwt-audience"),
         (format!("{JWT_FLAGS} --jwt-algorithms=none"), "for --jwt-algorithms: expected one of RS256"),
         (format!("{JWT_FLAGS} --jwt-algorithms=RS256"), "no public key for signatures with RS256"),

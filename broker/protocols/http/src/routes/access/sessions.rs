@@ -117,7 +117,11 @@ pub(super) async fn create_code(
     _: NoParams,
 ) -> Result<Json<LoginCode>, ProblemResponse> {
     let code = engine.create_login_code(&who)?;
-    Ok(Json(LoginCode { code: SecretText(code.secret.expose().to_owned()), expires_at: code.expires.0, public_url: visitor.site.public_origin.clone() }))
+    Ok(Json(LoginCode {
+        code: SecretText(code.secret.expose().to_owned()),
+        expires_at: code.expires.0,
+        public_url: visitor.site.public_origin.clone(),
+    }))
 }
 
 /// Describe the caller and what it may do
@@ -132,7 +136,8 @@ pub(super) async fn whoami(
 }
 
 fn describe(engine: &Engine, who: &Principal) -> Result<Whoami, Denied> {
-    let OwnAccess { groups, grants, quotas: limits, expires, may_manage, owner_groups_expiry } = engine.describe_own_access(who)?;
+    let OwnAccess { groups, grants, quotas: limits, expires, may_manage, owner_groups_expiry } =
+        engine.describe_own_access(who)?;
     Ok(Whoami {
         principal: who.to_string(),
         groups: group_names(&groups),
@@ -141,6 +146,6 @@ fn describe(engine: &Engine, who: &Principal) -> Result<Whoami, Denied> {
         expires_at: expires.map(|end| end.0),
         credential_id: who.read_login(|login| login.credential).map(String::from),
         may_manage,
-owner_groups_expire_at: owner_groups_expiry.map(|end| end.0),
+        owner_groups_expire_at: owner_groups_expiry.map(|end| end.0),
     })
 }

@@ -1,14 +1,19 @@
 //! Company logins: JWTs, and OpenID Connect with a small provider.
 
+mod owners;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use http::Method;
 use levada_access::{JwtAlgorithm, JwtIssuer, JwtRules, Secret, UserClaims};
+use levada_engine::Presented;
+use levada_harness::patiently;
 use levada_http::OidcOptions;
-use levada_model::Clock;
-use levada_node::ServerOptions;
+use levada_model::{Clock, RequestSource};
+use levada_node::{JwtSettings, ServerOptions};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
@@ -21,7 +26,7 @@ use tokio::task::JoinSet;
 use super::{bearer, cookie_of, get_with, whoami};
 use crate::contract::Contract;
 use crate::harness::Answer;
-use crate::secured::Secured;
+use crate::secured::{Secured, Token};
 
 const CALLBACK: &str = "/v1/session/oidc/callback";
 
@@ -99,6 +104,10 @@ struct ProviderState {
     /// For each unused code, the query with which the login began and the ID token.
     codes: BTreeMap<String, (BTreeMap<String, String>, String)>,
     discoveries: usize,
+    key_requests: usize,
+    is_down: bool,
+    /// The response of `UserInfo`; none: it fails.
+    user_info: Option<Value>,
 }
 
 /// A login that a browser has begun.
@@ -114,6 +123,7 @@ impl Provider {
         let discovery = json!({
             "issuer": issuer, "authorization_endpoint": format!("{issuer}/login?tenant=1"),
             "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
+            "userinfo_endpoint": format!("{issuer}/me"),
         });
         let state = Arc::new(Mutex::new(ProviderState { discovery, ..ProviderState::default() }));
         let mut serving = JoinSet::new();
@@ -124,6 +134,20 @@ impl Provider {
     async fn start_broker(&self, contract: Arc<Contract>) -> Secured {
         let oidc = Some(options(&self.issuer));
         Secured::start_under(contract, |options| options.server.oidc = oidc, |_| {}).await
+    }
+
+    fn jwt_settings(&self) -> JwtSettings {
+        JwtSettings {
+            keys: format!("{}/keys", self.issuer).into(),
+            issuer: self.issuer.clone(),
+            audience: "levada".to_owned(),
+            algorithms: JwtAlgorithm::ALL.into(),
+            claims: UserClaims::default(),
+        }
+    }
+
+    fn jwt(&self, broker: &Secured, seed: u8) -> String {
+        sign(seed, "EdDSA", &claims(broker, &self.issuer, &json!({})))
     }
 
     /// Lets the user log in, and returns the path to which the provider redirects.
@@ -151,7 +175,12 @@ impl ProviderState {
             return (200, self.discovery.clone());
         }
         if head.starts_with("GET /keys ") {
-            return (200, jwks(self.seed));
+            self.key_requests += 1;
+            return if self.is_down { (503, Value::Null) } else { (200, jwks(self.seed)) };
+        }
+        if head.starts_with("GET /me ") {
+            assert!(head.contains("Bearer access"), "{head}");
+            return self.user_info.clone().map_or((500, Value::Null), |info| (200, info));
         }
         let form = query_of(&format!("http://form.test/?{body}"));
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(&form["code_verifier"]));
@@ -162,7 +191,7 @@ impl ProviderState {
                     && query["code_challenge"] == challenge
                     && query["redirect_uri"] == form["redirect_uri"] =>
             {
-                (200, json!({ "id_token": id_token }))
+                (200, json!({ "id_token": id_token, "access_token": "access" }))
             }
             _ => (400, json!({ "error": "invalid_grant" })),
         }
@@ -256,7 +285,7 @@ async fn only_the_browser_that_has_begun_a_login_finishes_it_and_only_once() {
     ] {
         assert_shows(&provider.log_in(&broker, &more).await, words);
     }
-    broker.json(http::Method::PATCH, "/v1/principals/jwt:ada", &json!({ "disabled": true })).await.expect(200);
+    broker.json(Method::PATCH, "/v1/principals/jwt:ada", &json!({ "disabled": true })).await.expect(200);
     assert_shows(&provider.log_in(&broker, &json!({})).await, "is disabled");
     assert_eq!(provider.state.lock().discoveries, 1, "failures do not make the broker ask again at once");
 
@@ -305,6 +334,73 @@ async fn the_options_name_the_scopes_and_the_claim_of_the_principal() {
         let cookie = cookie_of(&provider.log_in(&broker, &json!({ "oid": "7" })).await);
         assert_eq!(whoami(&broker, &[("cookie", &cookie)]).await, "jwt:7");
     }
+}
+
+#[tokio::test]
+async fn user_info_adds_the_groups_and_the_name_that_the_id_token_lacks() {
+    let provider = Provider::start().await;
+    let broker = provider.start_broker(Arc::new(Contract::load())).await;
+    let info = json!({ "sub": "ada", "groups": ["devs"], "email": "ada@example.org" });
+    for (in_token, info, expected) in [
+        (Value::Null, Some(&info), json!(["devs"])),
+        (json!([]), Some(&info), json!([])),
+        (Value::Null, None, json!([])),
+    ] {
+        provider.state.lock().user_info = info.cloned();
+        let cookie = cookie_of(&provider.log_in(&broker, &json!({ "groups": in_token })).await);
+        assert_eq!(get_with(&broker, "/v1/whoami", &[("cookie", &cookie)]).await.json()["groups"], expected);
+    }
+    for other in [json!({ "sub": "bob", "groups": ["devs"] }), json!({ "groups": ["devs"] }), json!([])] {
+        provider.state.lock().user_info = Some(other);
+        assert_shows(&provider.log_in(&broker, &json!({ "groups": null })).await, "its sub is not that of");
+    }
+    broker.advance(0).await;
+    patiently("the audit topic names the person", async || {
+        let entries = broker.get("/v1/topics/__audit/records?from=earliest").await.body;
+        String::from_utf8_lossy(&entries).contains("ada@example.org")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_unknown_key_is_fetched_at_a_limited_rate_and_the_old_keys_stay_while_the_provider_is_down() {
+    for (is_down, new_status, old_status) in [(false, 200, 401), (true, 401, 200)] {
+        let provider = Provider::start().await;
+        let broker = Secured::start(|options| options.jwt = Some(provider.jwt_settings())).await;
+        let [old, new] = [0, 1].map(|seed| provider.jwt(&broker, seed));
+        patiently("the broker has the keys", async || {
+            broker.engine().authenticate(Presented::Bearer(&old), RequestSource::default()).is_ok()
+        })
+        .await;
+        provider.state.lock().seed = 1;
+        provider.state.lock().is_down = is_down;
+        broker.get_as(&new, "/v1/whoami").await.expect(new_status);
+        broker.get_as(&old, "/v1/whoami").await.expect(old_status);
+        for seed in 2..22 {
+            broker.get_as(&provider.jwt(&broker, seed), "/v1/whoami").await.expect(401);
+        }
+        assert!(provider.state.lock().key_requests < 10);
+    }
+}
+
+#[tokio::test]
+async fn the_token_of_a_company_login_has_its_groups_and_never_outlives_it() {
+    let broker = start_with_jwts().await;
+    let mut secret = sign(1, "EdDSA", &claims(&broker, "issuer", &json!({})));
+    let own = json!({ "principal": "jwt:ada", "never_expires": true });
+    for other in [json!({ "principal": "jwt:bob" }), json!({ "principal": "jwt:ada", "groups": ["admins"] })] {
+        broker.json_as(&secret, Method::POST, "/v1/tokens", &other).await.expect(403);
+    }
+    broker.json(Method::POST, "/v1/tokens", &own).await.expect(422);
+    let revoked = Token::of(&broker.json_as(&secret, Method::POST, "/v1/tokens", &own).await.expect(201));
+    broker.send(broker.request_as(&secret, Method::DELETE, &format!("/v1/tokens/{}", revoked.id))).await.expect(204);
+    broker.get_as(&revoked.secret, "/v1/whoami").await.expect(401);
+    for _ in 0..2 {
+        secret = Token::of(&broker.json_as(&secret, Method::POST, "/v1/tokens", &own).await.expect(201)).secret;
+        assert_eq!(broker.get_as(&secret, "/v1/whoami").await.json()["groups"], json!(["readers"]));
+        broker.advance(150_000).await;
+    }
+    broker.get_as(&secret, "/v1/whoami").await.expect(401);
 }
 
 #[tokio::test]
