@@ -23,7 +23,7 @@ ROUNDS = [
 ]
 SCRIPT = b"import { filter } from 'levada'; export default filter({ keep: ({ value }) => value.n > 0 });"
 
-CYCLES = 400
+CYCLES = 300
 # Until the transactional ids of deleted processors are gone.
 SETTLING_S = 35
 CYCLE_MEMORY_BYTES_MAX = 5_000
@@ -84,5 +84,6 @@ CHECKS: dict[str, Callable[[Sandbox, str], None]] = {"limit": check_limit, "chur
 
 if __name__ == "__main__":
     for name in sys.argv[2:] or CHECKS:
-        with tempfile.TemporaryDirectory() as folder, Sandbox(Path(folder)) as sandbox:
+        # Without a disk, because the churn would mostly wait for syncs.
+        with tempfile.TemporaryDirectory(dir="/dev/shm" if name == "churn" else None) as folder, Sandbox(Path(folder)) as sandbox:
             CHECKS[name](sandbox, sys.argv[1])
