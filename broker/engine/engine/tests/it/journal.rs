@@ -86,7 +86,7 @@ fn a_trickle_is_synced_by_every_thirtieth_maintenance_and_when_it_ends() {
             let before = disk.file_syncs();
             bench.clock.advance(2_000);
             pass(INTERVAL).await;
-            if disk.file_syncs() - before >= PARTITIONS.into() {
+            if disk.file_syncs() - before >= u64::from(PARTITIONS) {
                 syncing_runs.push(run);
             }
             if run == 29 {
