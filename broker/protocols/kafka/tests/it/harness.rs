@@ -113,6 +113,7 @@ fn options(storage: Arc<dyn levada_log::Storage>, clock: Arc<ManualClock>, clust
         access: Default::default(),
         auto_create_topics: false,
         num_partitions: 1,
+        default_retention_ms: None,
         transaction_timeout_max: Duration::from_mins(15),
         producer_expiration: Duration::from_hours(24),
         maintenance_interval: Duration::from_hours(1),
