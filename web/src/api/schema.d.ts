@@ -596,6 +596,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cluster/finalize": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Finalize an upgrade
+         * @description Nodes with `--hold-upgrade` keep the feature level of the cluster until this call. Afterwards no node can return to the older
+         *     version. While a node is down or not upgraded, the call fails with `upgrade-pending`.
+         */
+        post: operations["finish_upgrade"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/cluster/invitations": {
         parameters: {
             query?: never;
@@ -1074,7 +1095,7 @@ export interface paths {
         put?: never;
         /**
          * Create a one-time link to the dashboard
-         * @description The link is `URL/#login=CODE`, with the URL of this node. A browser that opens it logs in as the caller.
+         * @description The link is `URL/#login=CODE`, with the URL of any node. A browser that opens it logs in as the caller.
          */
         post: operations["create_login_code"];
         delete?: never;
@@ -1864,7 +1885,7 @@ export interface paths {
         /**
          * Finish the company login
          * @description The provider redirects the browser to this path; register it there. It ends in a session of `jwt:SUB`, with the groups of the ID
-         *     token. Unknown query parameters are ignored, since providers add their own.
+         *     token or of `UserInfo`. Unknown query parameters are ignored, since providers add their own.
          */
         get: operations["finish_oidc_login"];
         put?: never;
@@ -2138,6 +2159,9 @@ export interface paths {
          * Create a token
          * @description It has all permissions of its principal. A principal may create its own tokens. Those of others, and `groups`, need the permission
          *     to alter the cluster. The first principal turns the login on at all nodes.
+         *
+         *     A caller with a company login can name its own principal, `jwt:SUB`. That token has the groups of the login, and ends with the
+         *     login, after 12 hours at most. It has no description, is in no list, and does not work with SCRAM.
          */
         post: operations["create_token"];
         delete?: never;
@@ -2195,6 +2219,26 @@ export interface paths {
         };
         /** List the settings that topics have */
         get: operations["list_topic_settings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/topic-summary": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Sum up topics, and describe the first ones
+         * @description Only topics that the caller may describe count. Rates are those of the newest sample, and need `describe` on the cluster.
+         */
+        get: operations["summarize_topics"];
         put?: never;
         post?: never;
         delete?: never;
@@ -4575,6 +4619,8 @@ export interface components {
             owner: string;
             /** @description The address for its sender: at `--public-url`, or else at the host of this request. */
             url: string;
+            /** @description Why the owner may not write now. The inlet responds with 503 meanwhile. */
+            waiting?: string;
         };
         /** @description A request that is not stored, and gets a part of itself as the response. */
         InletChallenge: {
@@ -4875,13 +4921,15 @@ export interface components {
         };
         /** @description The code of a one-time link to the dashboard: `URL/#login=CODE`. */
         LoginCode: {
-            /** @description It works once, at the node that has created it. */
+            /** @description It works once, at any node, while the node that has created it runs. */
             code: string;
             /**
              * Format: int64
              * @description When it ends.
              */
             expires_at: number;
+            /** @description The broker's `--public-url`, if it has one. The link begins with it. */
+            public_url?: string;
         };
         /** @description How clients log in at this node. */
         LoginInfo: {
@@ -5369,7 +5417,8 @@ export interface components {
             draining: boolean;
             /**
              * Format: int32
-             * @description The feature level of the version that it has started last. Absent in the response of a version below level 15.
+             * @description The feature level of the version that it has started last, unless it holds an upgrade. Absent in the response of a version below
+             *     level 15.
              */
             feature_level?: number;
             /**
@@ -5382,6 +5431,11 @@ export interface components {
              * @description Number of partitions that it leads.
              */
             leaders: number;
+            /**
+             * Format: int32
+             * @description The higher level of its program, while it holds an upgrade. Absent if it does not respond, or the responding node is not upgraded.
+             */
+            pending_level?: number;
             /** @description Its rack; absent if it has none. */
             rack?: string;
             /**
@@ -5985,7 +6039,7 @@ export interface components {
             aggregate?: components["schemas"]["ProcessorAggregate"];
             /**
              * Format: int64
-             * @description Longest time between two commits of positions; 100 if it is absent.
+             * @description Time between two commits of output and state. If it is absent: 100, and less on a node that makes few commits.
              */
             commit_interval_ms?: number;
             /** @description When to write rows; `changes` if it is absent. */
@@ -9049,6 +9103,61 @@ export interface components {
              */
             "wire.format"?: "confluent" | "legacy";
         };
+        /** @description The topics that match a request. */
+        TopicSummary: {
+            /** @description The first topics in the requested order. */
+            topics: components["schemas"]["Topic"][];
+            /** @description The sums of all these topics, whatever the limit is. */
+            totals: components["schemas"]["TopicTotals"];
+        };
+        /** @description Sums over topics. */
+        TopicTotals: {
+            /**
+             * Format: int64
+             * @description Bytes on the disks, of one replica of each partition.
+             */
+            local_bytes: number;
+            /**
+             * Format: int64
+             * @description Stored offsets. Compacted records and transaction markers also count.
+             */
+            offsets: number;
+            /**
+             * Format: int64
+             * @description Active and retiring partitions.
+             */
+            partitions: number;
+            /**
+             * Format: int64
+             * @description Partitions with a replica that is not in sync.
+             */
+            partitions_not_in_sync: number;
+            /**
+             * Format: int64
+             * @description Bytes that wait for their upload.
+             */
+            pending_bytes: number;
+            /**
+             * Format: int64
+             * @description Bytes in the object store.
+             */
+            store_bytes: number;
+            /**
+             * Format: int64
+             * @description Topics with a tier.
+             */
+            tiered_topics: number;
+            /**
+             * Format: int64
+             * @description The number of topics.
+             */
+            topics: number;
+            /**
+             * Format: int64
+             * @description Topics with a partition that is unavailable or has no leader.
+             */
+            unavailable_topics: number;
+        };
         /** @description The volume of a topic over time. */
         TopicVolume: {
             /**
@@ -9306,6 +9415,11 @@ export interface components {
             groups: string[];
             /** @description Whether it may change principals, grants and quotas. */
             may_manage: boolean;
+            /**
+             * Format: int64
+             * @description Until when the groups of its last company login count for the work that it owns. Absent if none are remembered.
+             */
+            owner_groups_expire_at?: number;
             /** @description Its name; `anonymous` without a login. `operator` needs no grants. */
             principal: string;
             /** @description The limits that count for it. */
@@ -11655,7 +11769,10 @@ export interface operations {
     };
     check_ready: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Also fail with `starting` until the node has caught up once since its start, so that another node may stop */
+                in_sync?: boolean;
+            };
             header?: never;
             path?: never;
             cookie?: never;
@@ -13951,6 +14068,89 @@ export interface operations {
             };
             /** @description `invalid-field` */
             422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    finish_upgrade: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The cluster has the feature level of its programs */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -25904,6 +26104,113 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TopicSettingList"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    summarize_topics: {
+        parameters: {
+            query?: {
+                /** @description Only topics whose names begin with this */
+                prefix?: string;
+                /** @description Only topics with this in their names, in upper or lower case */
+                search?: string;
+                /** @description Only topics with an Iceberg table */
+                tables?: boolean;
+                /** @description Also the broker's own topics */
+                internal?: boolean;
+                /** @description `name` (the default); the highest `rate`, `records` or `size` first; or `attention`: unavailable topics, then stopped tables, then by rate */
+                sort?: string;
+                /** @description Most topics to describe; default 100, maximum 1000 */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sums and the first topics */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TopicSummary"];
                 };
             };
             /** @description A parameter, name, header or the body is malformed */
