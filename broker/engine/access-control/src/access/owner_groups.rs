@@ -10,6 +10,7 @@ use levada_access::{AccessChange, ExternalIdentity, LastLogin, Subject};
 use levada_metadata::Command;
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{DenialCause, Denied, Feature, Login, Principal, Timestamp};
+use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Access;
@@ -42,17 +43,19 @@ impl Access {
     }
 
     /// Waits until the metadata have the last login of a principal, so that its first request can create work.
+    #[boxed]
     pub async fn until_remembered(&self, who: &Principal) {
         let name = who.as_str();
         if self.owner_groups_ms.is_some()
             && let Some(end) = self.pending_logins.read(|all| all.get(name).map(|pending| pending.wait_end))
         {
             let stored = self.pending_logins.wait_for(|all| (!all.contains_key(name)).then_some(()));
-            _ = Box::pin(timeout_at(end, stored)).await;
+            _ = timeout_at(end, stored).await;
         }
     }
 
     /// Stores the logins of this node, until the future is dropped.
+    #[boxed]
     pub async fn store_logins(self: Arc<Self>) {
         loop {
             self.pending_logins.wait_for(|all| (!all.is_empty()).then_some(())).await;
@@ -74,6 +77,7 @@ impl Access {
     }
 
     /// Removes old logins while this node is the controller, until the future is dropped. Without the option, each login is old.
+    #[boxed]
     pub async fn expire_logins(self: Arc<Self>) {
         loop {
             let seen = self.version();

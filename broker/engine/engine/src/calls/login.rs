@@ -9,6 +9,7 @@ use levada_access_control::{AccessCheck, Meter, Presented, RecentLogin};
 use levada_model::{Denied, Feature, Operation, Principal, RequestSource, Resource};
 use levada_node_context::ANSWER_WAIT_MAX;
 use levada_peers::PeerCall;
+use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Engine;
@@ -36,6 +37,7 @@ impl Engine {
     }
 
     /// Fetches what this node lacks to check a credential: the new key of a JWT, or the login code of another node.
+    #[boxed]
     pub async fn prepare_login(&self, presented: Presented<'_>) {
         match presented {
             Presented::Bearer(text) => {
@@ -49,6 +51,7 @@ impl Engine {
     }
 
     /// Waits briefly until the groups of a new company login count for the work that its principal owns.
+    #[boxed]
     pub async fn finish_login(&self, who: &Principal) {
         self.parts.context.access.until_remembered(who).await;
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::header;
 use levada_api::echo;
 use levada_model::limits::{OIDC_PROVIDER_TIMEOUT_MS, OIDC_RESPONSE_BYTES_MAX};
+use levada_threads::boxed;
 use levada_tls::HandshakeError;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
@@ -40,6 +41,7 @@ impl KeysUrl {
     ///
     /// # Errors
     /// Why the provider has returned no JSON.
+    #[boxed]
     pub async fn fetch(&self) -> Result<String, String> {
         Ok(fetch_json(self.http.get(self.url.clone()), "URL of keys").await?.to_string())
     }
