@@ -131,7 +131,6 @@ impl Task {
                 output: "bytes of errors",
                 output_bytes_max: 16 * MODULE_REASON_BYTES_MAX,
                 is_background: false,
-                ..compilation
             },
         }
     }
