@@ -187,12 +187,15 @@ impl Socket {
         self.sending = None;
         let frame = CloseFrame { code: CloseCode::from(close.code), reason: Utf8Bytes::from_static(close.reason) };
         self.send_control(Message::Close(Some(frame)));
-        let flushed = timeout(patience, poll_fn(|cx| self.inner.get_mut().poll_send(cx))).await;
+        let mut transport = self.inner.get_mut().take();
+        // Frees an unfinished message now, so that those of other clients can finish.
+        drop(self);
+        let flushed = timeout(patience, poll_fn(|cx| transport.poll_send(cx))).await;
         if !matches!(flushed, Ok(Ok(()))) {
             return;
         }
         let (time, bytes) = LINGERING;
-        let _ = timeout(time, linger(self.inner.get_mut().connection(), bytes)).await;
+        let _ = timeout(time, linger(transport.connection(), bytes)).await;
     }
 
     /// Sends the next frame of the current message.
