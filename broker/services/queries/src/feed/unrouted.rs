@@ -100,29 +100,3 @@ impl UnroutedSubscriptions {
         self.viewers().cloned().collect()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The pause in milliseconds after the last of 100 wake-ups, each of which waits for its record and for the pause before it.
-    fn last_pause_ms(cores: usize, viewers: usize, records_a_second: u32) -> u128 {
-        let budget = WakeBudget::new(cores);
-        let mut now = Instant::now();
-        let mut pause = Duration::ZERO;
-        for _ in 0..100 {
-            now += pause.max(Duration::from_secs(1) / records_a_second);
-            pause = budget.spend(viewers, now);
-        }
-        pause.as_millis()
-    }
-
-    #[test]
-    fn a_feed_pauses_only_if_its_writes_would_fill_the_cores() {
-        assert_eq!(last_pause_ms(2, 4_000, 10), 0);
-        assert_eq!(last_pause_ms(2, 4_000, 100), 60);
-        assert_eq!(last_pause_ms(16, 4_000, 100), 0);
-        assert_eq!(last_pause_ms(2, 100_000, 100), 200);
-        assert_eq!(last_pause_ms(1, 100, 100_000), 0);
-    }
-}

@@ -314,11 +314,11 @@ async fn is_woken_within(woken: &Notify, ms: u64) -> bool {
 }
 
 #[test]
-fn only_many_viewers_of_all_records_wait_for_records_that_come_close_together() {
+fn viewers_of_all_records_wait_only_if_their_writes_would_fill_the_cores() {
     on_one_node(async |node| {
-        // 3,100 subscriptions have a pause of 150 ms.
-        for (count, has_pause) in [(100, false), (3_100, true)] {
-            let topic = format!("s{count}");
+        // On two cores, each wake-up of 6,000 subscriptions takes 90 ms of the budget.
+        for (count, gap_ms, has_pause) in [(100, 5, false), (6_000, 100, false), (6_000, 5, true)] {
+            let topic = format!("s{count}_{gap_ms}");
             node.create_stream(&topic, 1).await;
             let id = node.processors.engine().topic(&name(&topic)).expect("it exists").id();
             let mut routed = watch(&node, &format!("SELECT n FROM {topic} WHERE shop = 1 EMIT CHANGES")).await;
@@ -331,9 +331,11 @@ fn only_many_viewers_of_all_records_wait_for_records_that_come_close_together() 
             assert_eq!(changes(&mut routed).await.len(), 1);
             assert!(is_woken_within(&woken, 1).await);
 
-            node.write(&topic, &[("", "{}", 1)]).await;
-            pass(Duration::from_millis(10)).await;
-            assert!(is_woken_within(&woken, 1).await, "a record after a quiet time waits, with {count}");
+            for _ in 0..3 {
+                node.write(&topic, &[("", "{}", 1)]).await;
+                pass(Duration::from_millis(gap_ms)).await;
+                assert!(is_woken_within(&woken, 1).await, "a short burst waits, with {count}");
+            }
             node.write(&topic, &[("", r#"{"shop":1,"n":2}"#, 1)]).await;
             assert_eq!(rows_of(&routed.lines_within(20).await), [json!({ "n": 2 })], "a routed query never waits");
             assert_eq!(is_woken_within(&woken, 1).await, !has_pause, "with {count}");
