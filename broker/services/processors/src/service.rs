@@ -13,15 +13,17 @@ use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
 
 use crate::dry_runs::DryRunSlots;
+use crate::error::ProcessorError;
 use crate::node_reports::{NodeReports, ReadLog, ReadModuleStats};
 use crate::options::ProcessorOptions;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::NotifyRunner;
 use crate::stats::ProcessorStats;
-use crate::status::description::ReadTasks;
+use crate::status::description::{Deferred, ReadTasks};
 use crate::status::state_reads::ReadWindows;
 use crate::steps::slices::Slices;
 use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
+use crate::types::ProcessorInfo;
 
 /// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and stops
 /// with that engine.
@@ -71,6 +73,12 @@ impl ProcessorService {
         size: ReadSize,
     ) -> Result<StoredRecords, FetchError> {
         read_stored((&self.engine, &self.slices(who)), topic, partition, offsets, size).await
+    }
+
+    /// All processors as of their last commits, for the metric samples. It causes no commit, and checks no permission.
+    #[boxed]
+    pub async fn sample(&self) -> Result<Vec<ProcessorInfo>, ProcessorError> {
+        self.processors.list(None, usize::MAX, Deferred::Leave, |_| true).await.map(|(all, _)| all)
     }
 
     /// Numbers for the metrics page.

@@ -219,6 +219,10 @@ impl Partition {
             self.reader
                 .compaction_state(now.earliest, bound)
                 .map_err(|error| CompactError::Failed(error.to_string().into()))?;
+            // Planning syncs the log, which most intervals need not.
+            if !forced && self.log.lock().as_ref().is_some_and(|log| !log.may_need_compaction(now, bound)) {
+                return Ok(None);
+            }
             let plan = self.holding(|log| log.plan_compaction(now, bound, forced))?;
             let Some(plan) = plan else { return Ok(None) };
             let followers_need = self.replica.lock().leader().and_then(Leader::compaction_bound);

@@ -2,17 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use levada_engine::{Accepted, Engine, EngineOptions, FetchError, ProduceRequest};
+use levada_engine::{Accepted, Engine, EngineOptions, FetchError, ProduceRecord, ProduceRequest};
 use levada_harness::{
-    Bench, Cluster, all, create, eventually, me, name, offsets, pass, produce, request, simulate, to, try_all,
+    Bench, Cluster, all, create, eventually, me, name, offsets, p, pass, produce, record, request, simulate, to,
+    try_all,
 };
 use levada_log::{CrashPlan, SimStorage, Storage as _};
+use serde_json::json;
 
 const PARTITIONS: u32 = 20;
 const FILE: &str = "data/journal";
 
 async fn produce_to_all(engine: &Engine, value: &str) {
-    let produced = produce(engine, "t", (0..PARTITIONS).map(|partition| to(partition, value)).collect()).await;
+    let records = (0..PARTITIONS).map(|index| ProduceRecord { partition: Some(p(index)), ..record("k", value) });
+    let produced = produce(engine, "t", records.collect()).await;
     assert!(produced.records.iter().all(Result::is_ok));
 }
 
@@ -75,7 +78,7 @@ fn a_trickle_is_synced_by_every_thirtieth_maintenance_and_when_it_ends() {
         const INTERVAL: Duration = Duration::from_secs(2);
         let (bench, disk) = Bench::sim();
         let engine = Engine::open(EngineOptions { maintenance_interval: INTERVAL, ..bench.options() }).expect("opens");
-        create(&engine, "t", PARTITIONS, &[]).await;
+        create(&engine, "t", PARTITIONS, &[("cleanup.policy", json!("compact"))]).await;
         produce_to_all(&engine, "creates the files").await;
         pass(INTERVAL / 2).await;
         let mut syncing_runs = Vec::new();

@@ -45,9 +45,18 @@ pub(crate) type Reported = (Arc<Topic>, Arc<PartitionHandle>, Report);
 pub(crate) struct ReadTasks {
     name: ProcessorName,
     change_log: Option<TopicId>,
-    /// Whether deferred positions can stay uncommitted. A node that does not know this field defers none.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_for_state: bool,
+    /// A node that does not know this field defers no position.
+    #[serde(default)]
+    deferred: Deferred,
+}
+
+/// What the tasks do with their deferred positions before they report.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Deferred {
+    #[default]
+    Commit,
+    /// For the questions that the broker itself asks all the time.
+    Leave,
 }
 
 /// What a node reports about a processor.
@@ -62,12 +71,6 @@ pub(crate) struct RunnerReport {
     /// Why one of its tasks waits for mended rules. `state` does not show that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules_fault: Option<String>,
-}
-
-impl ReadTasks {
-    fn of(definition: &Definition) -> Self {
-        Self { name: definition.name.clone(), change_log: definition.change_log(), is_for_state: false }
-    }
 }
 
 impl PeerCall for ReadTasks {
@@ -90,6 +93,7 @@ impl Processors {
         &self,
         after: Option<&ProcessorName>,
         limit: usize,
+        deferred: Deferred,
         is_visible: impl Fn(&ProcessorName) -> bool,
     ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
         let image = self.engine.image();
@@ -101,7 +105,8 @@ impl Processors {
         let mut infos = Vec::new();
         page.truncate(limit);
         for definitions in page.chunks(DESCRIBED_AT_ONCE_MAX) {
-            infos.extend(try_join_all(definitions.iter().map(|definition| self.info(definition))).await?);
+            infos
+                .extend(try_join_all(definitions.iter().map(|definition| self.info_with(definition, deferred))).await?);
         }
         Ok((infos, has_more))
     }
@@ -113,13 +118,17 @@ impl Processors {
 
     /// Describes a processor; without tasks while its positions or the ends of its sources are not known.
     pub(crate) async fn info(&self, definition: &Definition) -> Result<ProcessorInfo, ProcessorError> {
+        self.info_with(definition, Deferred::Commit).await
+    }
+
+    async fn info_with(&self, definition: &Definition, deferred: Deferred) -> Result<ProcessorInfo, ProcessorError> {
         // Tasks may have moved while the caller waited for a change.
         let definition = &self
             .definition(&definition.name)
             .ok()
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
-        let ClusterReport { mut state, waiting, reports, .. } = self.gather(definition).await;
+        let ClusterReport { mut state, waiting, reports, .. } = self.gather_with(definition, deferred).await;
         let (reported, warning) = match self.committed_reports(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
@@ -180,15 +189,11 @@ impl Processors {
     /// Asks all live nodes, whose tasks first commit their deferred positions. The processor has failed if it has on one node, and is
     /// paused if it is on all.
     pub(crate) async fn gather(&self, definition: &Definition) -> ClusterReport {
-        self.ask_runners(definition, ReadTasks::of(definition)).await
+        self.gather_with(definition, Deferred::Commit).await
     }
 
-    /// The state that [`gather`](Self::gather) would return. It causes no commit.
-    pub(crate) async fn gather_state(&self, definition: &Definition) -> ProcessorState {
-        self.ask_runners(definition, ReadTasks { is_for_state: true, ..ReadTasks::of(definition) }).await.state
-    }
-
-    async fn ask_runners(&self, definition: &Definition, call: ReadTasks) -> ClusterReport {
+    pub(crate) async fn gather_with(&self, definition: &Definition, deferred: Deferred) -> ClusterReport {
+        let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log(), deferred };
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         answers.push((self.engine.node(), Ok(self.serve_tasks(&call).await)));
         let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
@@ -226,10 +231,10 @@ impl Processors {
 
     pub(crate) async fn serve_tasks(
         &self,
-        ReadTasks { name, change_log, is_for_state }: &ReadTasks,
+        ReadTasks { name, change_log, deferred }: &ReadTasks,
     ) -> Option<RunnerReport> {
         let control = self.control(name)?;
-        if !is_for_state {
+        if *deferred == Deferred::Commit {
             control.deferred_positions.commit().await;
         }
         // First, so that the tasks of a processor that has stopped are final.

@@ -14,7 +14,7 @@ use levada_streams::PendingRows;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::description::{ClusterReport, Reported};
+use super::description::{ClusterReport, Deferred, Reported};
 use crate::definition::Definition;
 use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
@@ -85,7 +85,7 @@ impl Processors {
     pub(crate) async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
         for name in WriterWait::new(&self.engine.image(), topics.iter()).writers.into_iter().rev() {
             if let Ok(writer) = self.definition(&name)
-                && self.gather_state(&writer).await != ProcessorState::Running
+                && self.gather_with(&writer, Deferred::Leave).await.state != ProcessorState::Running
                 && let Some(lag) = WriterWait::of(vec![name]).check(self).await
                 && lag.is_stopped
             {

@@ -9,7 +9,7 @@ use futures_util::future::join;
 use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, ProcessorState, Sample, TopicSample};
 use levada_engine::{Activity, Engine, GroupActivity};
 use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
-use levada_model::{Feature, Principal, ProcessorName, Vital};
+use levada_model::{Feature, ProcessorName, Vital};
 use levada_processors::ProcessorInfo;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
@@ -63,13 +63,12 @@ impl Snapshot {
     async fn take(Backend { engine, processors, .. }: &Backend, earlier: &ProcessorTotals) -> Self {
         let activity = engine.activity().await;
         let at = Instant::now();
-        let processors =
-            match timeout(INTERVAL / 2, processors.processors(&Principal::broker(), None, usize::MAX)).await {
-                Ok(Ok((all, _))) => {
-                    Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
-                }
-                Ok(Err(_)) | Err(_) => Arc::clone(earlier),
-            };
+        let processors = match timeout(INTERVAL / 2, processors.sample()).await {
+            Ok(Ok(all)) => {
+                Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
+            }
+            Ok(Err(_)) | Err(_) => Arc::clone(earlier),
+        };
         Self { at, activity, processors }
     }
 }

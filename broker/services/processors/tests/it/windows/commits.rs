@@ -228,7 +228,7 @@ fn filters_that_drop_all_records_commit_together_every_few_seconds() {
         let cluster = start(1, 12).await;
         let engine = &cluster.node(1);
         for processor in 0..6 {
-            put_as(engine, &format!("p{processor}"), spec(vec![exists("/other")])).await;
+            put_as(engine, &format!("p{processor}"), spec(vec![equals("/k", json!("other"))])).await;
         }
         let mut syncs = Vec::new();
         for round in 0..2 {
@@ -251,11 +251,12 @@ fn a_description_a_waiting_query_and_a_pause_get_deferred_positions_at_once_from
     simulate(1, async {
         let cluster = start(3, 3).await;
         let engine = &cluster.node(1);
-        put(engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![exists("/other")]) }).await;
+        put(engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![equals("/k", json!("other"))]) }).await;
         let sinks = [name("out")];
         defer_positions(engine).await;
         assert_eq!(engine.processors.find_stopped_writer(&sinks).await, None);
-        assert_eq!(stored_positions(engine).await, [0; 3], "a question about the state is no reason");
+        assert_eq!(engine.processors.sample().await.expect("all nodes answer").len(), 1);
+        assert_eq!(stored_positions(engine).await, [0; 3], "the broker's regular questions are no reason");
         assert_eq!(Vec::from_iter(info(engine).await.tasks.iter().map(|it| (it.lag, it.records_in))), [(0, 1); 3]);
         assert_eq!(stored_positions(engine).await, [1; 3]);
         defer_positions(engine).await;
@@ -272,7 +273,7 @@ fn a_backup_gets_deferred_positions_at_once() {
     simulate(1, async {
         let cluster = start(1, 3).await;
         let engine = &cluster.node(1);
-        put(engine, spec(vec![exists("/other")])).await;
+        put(engine, spec(vec![equals("/k", json!("other"))])).await;
         defer_positions(engine).await;
         let hold = BackupStep::Hold { id: uuid::Uuid::nil(), keep: BackupStep::HOLD_MAX, compacted: Vec::new() };
         engine.processors.follow_backup(hold).await.expect("the tasks are held");
@@ -282,7 +283,7 @@ fn a_backup_gets_deferred_positions_at_once() {
 
 #[test]
 fn stream_time_and_findings_are_not_deferred() {
-    let dropping = spec(vec![exists("/other")]);
+    let dropping = spec(vec![equals("/k", json!("other"))]);
     let with_time = ProcessorSpec { operator: Some(count()), ..dropping.clone() };
     let with_finding = failing(Then::Skip, parsed(&json!({"timestamp": {"json": "/k"}})));
     for (spec, wanted) in [(dropping, 0), (with_time, 1), (with_finding, 1)] {

@@ -28,6 +28,14 @@ impl PartitionLog {
         if self.active.is_empty() { Ok(()) } else { self.roll_and_settle(self.active.last_append) }
     }
 
+    /// False if [`plan_compaction`](Self::plan_compaction) would do nothing unless it is forced.
+    #[must_use]
+    pub fn may_need_compaction(&self, now: TimeRange, bound: Offset) -> bool {
+        let Some(options) = self.options.compaction else { return false };
+        self.is_active_older(now, options.max_compaction_lag_ms)
+            || Cleanable::now(&self.state, &options, now.earliest, bound).map_or(true, |it| it.is_planned(false))
+    }
+
     /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if nothing
     /// is due ([`LogReader::compaction_state`](crate::LogReader::compaction_state) returns why), if the log is not to be
     /// compacted, or while an earlier pass is still there. Rolls the active segment when its first record is older than
@@ -51,10 +59,8 @@ impl PartitionLog {
             self.ready_to_roll()?;
             self.unless_poisoned(Self::finish_settling)?;
         }
-        let is_roll_due = self
-            .active
-            .first_append
-            .is_some_and(|first| forced || now.earliest.0.saturating_sub(first.0) > options.max_compaction_lag_ms);
+        let is_roll_due =
+            (forced && self.active.first_append.is_some()) || self.is_active_older(now, options.max_compaction_lag_ms);
         if is_roll_due || (forced && !self.staged.is_empty()) {
             self.roll_and_settle(now.latest)?;
         }

@@ -20,7 +20,8 @@ impl PartitionLog {
     pub fn postpone_maintenance(&mut self, now: TimeRange) -> bool {
         let end = self.active.end.offset;
         let is_trickle = end != self.maintained_end && self.unsnapshotted_bytes < POSTPONED_BYTES_MAX;
-        let has_work = self.is_roll_due(now) || self.is_settling() || !self.staged.is_empty();
+        let has_work =
+            self.is_active_older(now, self.options.segment_ms) || self.is_settling() || !self.staged.is_empty();
         if !is_trickle || has_work || !self.is_durable() {
             return false;
         }
@@ -37,7 +38,7 @@ impl PartitionLog {
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
     /// ([`StorageError::is_out_of_files`]), the log continues and the next call does the rest.
     pub fn begin_maintenance(&mut self, now: TimeRange) -> Result<(), Arc<StorageError>> {
-        let is_roll_due = self.is_roll_due(now);
+        let is_roll_due = self.is_active_older(now, self.options.segment_ms);
         if is_roll_due || self.is_snapshot_due(now.latest) || !self.staged.is_empty() {
             self.ready_to_roll()?;
         }
@@ -54,8 +55,9 @@ impl PartitionLog {
         })
     }
 
-    fn is_roll_due(&self, now: TimeRange) -> bool {
-        self.active.first_append.is_some_and(|first| now.earliest.0.saturating_sub(first.0) > self.options.segment_ms)
+    /// Whether the first append of the active segment is certainly more than `age_ms` ago.
+    pub(super) fn is_active_older(&self, now: TimeRange, age_ms: i64) -> bool {
+        self.active.first_append.is_some_and(|first| now.earliest.0.saturating_sub(first.0) > age_ms)
     }
 
     /// Removes the settled segments that retention allows, never at or beyond `removable_end`. Needs no space on the disk.
