@@ -238,6 +238,12 @@ fn the_bytes_of_the_listeners_of_a_node_stay_as_they_are() {
 }
 
 #[test]
+fn the_bytes_of_a_raised_level_stay_as_they_are() {
+    let bytes = r#"{"format":17,"command":{"raise_level":{"level":16,"nodes":[[2,5]]}}}"#;
+    assert_eq!(Command::from_bytes(bytes.as_bytes()).expect("this version knows it").to_bytes(), bytes.as_bytes());
+}
+
+#[test]
 fn the_bytes_of_the_restore_of_a_topic_stay_as_they_are() {
     let id = "00000000-0000-0000-0000-000000000001";
     let tier = r#"{"version":0,"start":2,"end":5,"last_epoch":1,"bytes":70,"manifest":"m","has_dead_entries":false}"#;
