@@ -10,7 +10,9 @@ interface Levels {
 
 /** What an upgrade waits for. Undefined if there is none, or if the levels may be out of date. */
 export function describeUpgrade({ feature_level: level, warning, nodes }: Levels): string | undefined {
-  const older = nodes.filter((node) => (node.pending_level ?? node.feature_level) === level).map(({ id }) => id);
+  const older = nodes
+    .filter((node) => (node.pending_level ?? node.feature_level) === level)
+    .map(({ id }) => id);
   if (warning || older.length === nodes.length) return undefined;
   const awaited = older.length > 0 ? nameNodes(older) : 'the command “levada cluster finalize”';
   return `The upgrade waits for ${awaited}. Until then, each node can return to a version with feature level ${level}.`;
