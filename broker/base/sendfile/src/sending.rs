@@ -22,6 +22,8 @@ use crate::mapping::Mapping;
 
 /// Most bytes of one `sendfile`. A socket rarely takes more, and the page cache is asked for all of them.
 const SEND_BYTES_MAX: usize = 2 << 20;
+/// Slices with so many bytes in all are joined, because the copy and `send` cost less than `writev`.
+const JOINED_BYTES_MAX: usize = 1 << 10;
 
 /// The parts whose bytes exist, by their first address.
 static PARTS: RwLock<BTreeMap<usize, Arc<MappedPart>>> = RwLock::new(BTreeMap::new());
@@ -61,7 +63,7 @@ pub fn poll_write_vectored(
     cx: &mut Context<'_>,
     slices: &[IoSlice<'_>],
 ) -> Poll<io::Result<usize>> {
-    let Some((index, part)) = first_mapped(slices) else { return Pin::new(socket).poll_write_vectored(cx, slices) };
+    let Some((index, part)) = first_mapped(slices) else { return poll_write_memory(socket, cx, slices) };
     let (head, rest) = slices.split_at(index);
     if head.iter().any(|slice| !slice.is_empty()) {
         // So the head and the first bytes of the file share a packet.
@@ -69,6 +71,15 @@ pub fn poll_write_vectored(
         return poll_call(socket, cx, || SockRef::from(&*socket).send_vectored_with_flags(head, flags));
     }
     part.poll_send(socket, cx, part.range_of(rest))
+}
+
+fn poll_write_memory(socket: &mut TcpStream, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    if slices.iter().map(|slice| slice.len()).sum::<usize>() > JOINED_BYTES_MAX {
+        return Pin::new(socket).poll_write_vectored(cx, slices);
+    }
+    let mut joined = [0; JOINED_BYTES_MAX];
+    let length = io::Write::write_vectored(&mut &mut joined[..], slices)?;
+    Pin::new(socket).poll_write(cx, &joined[..length])
 }
 
 /// The index of the first slice that has mapped bytes, and their part.
