@@ -75,6 +75,7 @@ struct Scenario {
     programs: Vec<Program>,
     model: Model,
     count: usize,
+    is_page_cache: bool,
 }
 
 impl Scenario {
@@ -90,7 +91,7 @@ impl Scenario {
             programs.push(Program { producer, open: None });
         }
         let model = Model { partitions: vec![Vec::new(); PARTITIONS as usize], outcomes: Vec::new() };
-        Self { bench, disk, engine: Some(engine), programs, model, count: 0 }
+        Self { bench, disk, engine: Some(engine), programs, model, count: 0, is_page_cache: durability == "page-cache" }
     }
 
     fn engine(&self) -> &Engine {
@@ -127,6 +128,12 @@ impl Scenario {
                 self.disk = self.disk.restart();
                 self.bench = self.bench.with(self.disk.clone());
                 self.engine = Some(self.bench.open());
+                // That is an unclean election.
+                if self.is_page_cache && !clean {
+                    for producer in 0..PRODUCERS {
+                        self.end(producer, ABORT).await;
+                    }
+                }
             }
         }
         for partition in 0..PARTITIONS {

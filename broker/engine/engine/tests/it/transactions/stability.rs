@@ -15,7 +15,7 @@ use super::*;
 #[tokio::test]
 async fn committed_records_survive_a_power_cut_in_every_topic_and_no_others_become_visible() {
     for durability in ["fsync", "page-cache"] {
-        for (plan, is_kept) in [(CrashPlan::all_lost(), false), (CrashPlan::all_kept(), true)] {
+        for plan in [CrashPlan::all_lost(), CrashPlan::all_kept()] {
             let (bench, disk) = Bench::sim();
             let engine = bench.open();
             create(&engine, "t", 1, &[("durability", json!(durability))]).await;
@@ -27,15 +27,15 @@ async fn committed_records_survive_a_power_cut_in_every_topic_and_no_others_beco
             two.end(ABORT).await;
             one.send("t", vec![to(0, "open")]).await;
             let open = one.begin().await;
-            let is_there = is_kept || durability == "fsync";
             let bench = bench.with(disk.crash(&plan));
             drop((engine, one, two));
             let engine = bench.open();
-            assert_eq!(seen(&engine, "t", ReadCommitted).await, (owned(&["a"]), 4), "{durability}, {plan:?}");
-            assert_eq!(marks(&engine, "t"), (0, 4, if is_there { 5 } else { 4 }));
-            // The transaction can still end.
-            engine.end_transaction(&me(), open, COMMIT).await.expect("it ends");
-            let found = if is_there { owned(&["a", "open"]) } else { owned(&["a"]) };
+            assert_eq!(seen(&engine, "t", ReadCommitted).await.0, ["a"], "{durability}, {plan:?}");
+            assert_eq!(seen(&engine, "t", ReadUncommitted).await.0, ["a", "x", "open"]);
+            // The unclean election of a `page-cache` topic aborts the transaction.
+            let is_committed = engine.end_transaction(&me(), open, COMMIT).await.is_ok();
+            assert_eq!(is_committed, durability == "fsync");
+            let found = if is_committed { owned(&["a", "open"]) } else { owned(&["a"]) };
             assert_eq!(seen(&engine, "t", ReadCommitted).await.0, found);
         }
     }
