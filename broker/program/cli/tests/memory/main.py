@@ -51,8 +51,11 @@ def check_limit(sandbox: Sandbox, program: str) -> None:
 
 def measure_compiler(node: Node, upload: Future) -> int:
     peak = 0
-    while wait([upload], 0.05).not_done:
-        peak = max([peak, *(status_bytes(child, "RssAnon") for child in node.compilers())])
+    while wait([upload], 0.2).not_done:
+        for compiler in list(node.compilers()):
+            while size := status_bytes(compiler, "VmHWM"):
+                peak = max(peak, size)
+                time.sleep(0.02)
     return peak
 
 
