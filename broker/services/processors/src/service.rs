@@ -55,6 +55,12 @@ impl ProcessorService {
         &self.engine
     }
 
+    /// The most processors that this node lets the cluster have.
+    #[must_use]
+    pub fn processors_max(&self) -> usize {
+        self.processors.limit(&self.engine.image())
+    }
+
     /// The time slices of a principal on the cores that queries and dry runs share.
     #[must_use]
     pub fn slices(&self, who: &Principal) -> Slices {

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use levada_api::{SqlChange, SqlColumn, SqlDone};
 use levada_metadata::Image;
+use levada_model::limits::PROCESSORS_MAX;
 use levada_model::{Denied, Operation, Principal, Resource, ShareUse, check_share};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
@@ -144,11 +145,15 @@ impl Attempt<'_> {
             counts.all += 1;
             counts.own += usize::from(stored.starts_with(&start));
         }
-        let detail = if counts.all + counts.new > SQL_DECLARATIONS_MAX {
+        // Each persistent query declares its result, so the two limits keep the ratio of their defaults.
+        let of_processors =
+            self.service.processors.processors_max().saturating_mul(SQL_DECLARATIONS_MAX / PROCESSORS_MAX);
+        let limit = SQL_DECLARATIONS_MAX.max(of_processors);
+        let detail = if counts.all + counts.new > limit {
             format!(
-                "there are at most {SQL_DECLARATIONS_MAX} streams and tables, with the views, and as many functions: DROP one first"
+                "there are at most {limit} streams and tables, with the views, and as many functions: DROP one first"
             )
-        } else if let Err(used) = check_share(self.who, what, SQL_DECLARATIONS_MAX, counts) {
+        } else if let Err(used) = check_share(self.who, what, limit, counts) {
             format!("{used}: DROP one of its own first")
         } else if declaration.len() > SQL_DECLARATION_BYTES_MAX {
             format!("a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or a shorter text")
