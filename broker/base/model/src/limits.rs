@@ -397,7 +397,7 @@ pub const PROCESSOR_COMMITS_AT_ONCE_MAX: usize = 64;
 /// Most commits of a position alone that they make at once, beside those.
 pub const PROCESSOR_POSITION_COMMITS_AT_ONCE_MAX: usize = 2_048;
 /// Time between two commits of a task without output or changed state.
-pub const PROCESSOR_POSITION_INTERVAL_MS: u64 = 5_000;
+pub const PROCESSOR_POSITION_INTERVAL_MS: u64 = 10_000;
 /// Syncs a second up to which the processors of a node commit early. Each commit counts as three.
 pub const PROCESSOR_SYNCS_PER_SECOND: u32 = 1_000;
 /// A task commits at once when its old values and changes exceed this.

@@ -34,8 +34,10 @@ const ROUND_JOBS_MAX: usize = 128;
 const LONE_ROUNDS_MAX: usize = 2;
 /// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next).
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
+/// What each announced append adds to that wait: about the CPU time of a commit, because all tasks take turns.
+const WAIT_PER_APPEND: Duration = Duration::from_micros(250);
 /// The limit of that wait with all its extensions. It is long enough for some hundred tasks to reach their commits on two cores.
-const EXTENDED_WAIT_MAX: Duration = Duration::from_millis(50);
+const EXTENDED_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// What a log thread does for a partition.
 pub(crate) enum Job {
@@ -190,10 +192,11 @@ impl RunQueue {
         }
     }
 
-    /// Begins the wait of the next round again, if it waits.
-    pub(crate) fn extend_round_wait(&self) {
+    /// Begins the wait of the next round again, if it waits, for so many further appends.
+    pub(crate) fn extend_round_wait(&self, appends: u32) {
         if let Some(wait) = &mut self.state.lock().round_wait {
-            wait.end = (Instant::now() + ROUND_WAIT_MAX).min(wait.start + EXTENDED_WAIT_MAX);
+            wait.end =
+                (Instant::now() + ROUND_WAIT_MAX + WAIT_PER_APPEND * appends).min(wait.start + EXTENDED_WAIT_MAX);
         }
     }
 

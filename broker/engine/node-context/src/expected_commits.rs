@@ -55,8 +55,9 @@ impl ExpectedCommits {
             return false;
         }
         producers.waits_in = Arc::downgrade(partition);
+        let coming = u32::try_from(producers.coming.len()).unwrap_or(u32::MAX);
         drop(producers);
-        partition.extend_round_wait();
+        partition.extend_round_wait(coming);
         true
     }
 }

@@ -81,9 +81,9 @@ impl Partition {
         self.directory.run_queue().end_round_wait(self);
     }
 
-    /// Lets these appends wait a moment longer, because more are coming.
-    pub fn extend_round_wait(&self) {
-        self.directory.run_queue().extend_round_wait();
+    /// Lets these appends wait a moment longer, because so many more are coming.
+    pub fn extend_round_wait(&self, appends: u32) {
+        self.directory.run_queue().extend_round_wait(appends);
     }
 
     /// Waits for all accepted appends: its result comes after theirs. None if all have results.
