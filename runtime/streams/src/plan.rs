@@ -390,10 +390,12 @@ impl Plan {
     ) -> Result<PlanRows, ModuleCallError> {
         let mut rows = mem::take(&mut self.rows);
         let mut sources = mem::take(&mut self.row_sources);
-        let failed =
-            sources.iter().filter_map(|(row, source)| Some((*row as usize, self.failed_merges.get(source)?.clone())));
-        let mut errors: BTreeMap<_, _> = failed.collect();
-        sources.retain(|(row, _)| !errors.contains_key(&(*row as usize)));
+        let mut errors = BTreeMap::new();
+        sources.retain(|(row, source)| {
+            let Some(error) = self.failed_merges.get(source) else { return true };
+            errors.insert(*row as usize, error.clone());
+            false
+        });
         if let (Some(aggregator), 0) = (calls.aggregator.as_borrowed_calls(), failures_max) {
             self.compute_borrowed(aggregator, calls.moment, &sources, &mut rows)?;
             return Ok(PlanRows { rows, errors });

@@ -142,7 +142,7 @@ impl SqlAggregator {
         let input = &self.plan.input;
         faults.begin(offset);
         if input.json_key.is_some() || input.calls.iter().any(AggregateCall::reads_row) {
-            input.decoder.decode(text, row, faults);
+            input.decoder.decode_used(text, row, faults);
         }
         self.apply_values(change, state, (offset, row), tails, faults)
     }

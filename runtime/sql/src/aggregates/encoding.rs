@@ -73,6 +73,9 @@ pub(crate) fn put(out: &mut Vec<u8>, number: impl Into<u128>) {
 /// Writes 0, -1, 1, -2 as 0, 1, 2, 3.
 #[inline]
 pub(super) fn put_signed(out: &mut Vec<u8>, number: i128) {
+    if let Ok(short) = i64::try_from(number) {
+        return varint::put_signed(out, short);
+    }
     put(out, ((number << 1) ^ (number >> 127)).cast_unsigned());
 }
 
@@ -86,14 +89,17 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn number(&mut self) -> Result<u64, StateError> {
-        varint::take(&mut self.0).map_err(|_| StateError::Damaged)
+        let mut length = 0;
+        let number = varint::read(self.0, &mut length).map_err(|_| StateError::Damaged)?;
+        self.0 = &self.0[length..];
+        Ok(number)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn signed(&mut self) -> Result<i128, StateError> {
-        if let Ok(number) = varint::take(&mut self.0) {
+        if let Ok(number) = self.number() {
             return Ok(varint::signed(number).into());
         }
         let number = self.wide_number()?;

@@ -66,6 +66,7 @@ impl Fields {
         })
     }
 
+    #[inline]
     fn offer<'a>(&self, name: Cow<'a, str>, value: &'a str, found: &mut Found<'a>) {
         for (field, choice) in self.list.iter().zip(found) {
             if field.is_ascii && field.name.len() != name.len() {
@@ -81,6 +82,7 @@ impl Fields {
 }
 
 impl Field {
+    #[inline(never)]
     fn is_similar(&self, name: &str) -> bool {
         !self.is_exact
             && if self.is_ascii { self.name.eq_ignore_ascii_case(name) } else { differs_only_by_case(&self.name, name) }
@@ -110,6 +112,23 @@ impl RowDecoder {
 
     /// Replaces `row` by the values of the columns. One that is missing is NULL, and so is one that fails.
     pub(crate) fn decode<'a>(&self, json_row: &'a [u8], row: &mut Vec<Value<'a>>, faults: &mut Faults) {
+        self.decode_with(json_row, row, faults, |_| true);
+    }
+
+    /// The same, but a text that no expression uses is NULL. Such a column cannot fail, so the faults are the same.
+    pub(crate) fn decode_used<'a>(&self, json_row: &'a [u8], row: &mut Vec<Value<'a>>, faults: &mut Faults) {
+        self.decode_with(json_row, row, faults, |index| {
+            self.used[index] || !matches!(self.columns[index].1, Type::String)
+        });
+    }
+
+    fn decode_with<'a>(
+        &self,
+        json_row: &'a [u8],
+        row: &mut Vec<Value<'a>>,
+        faults: &mut Faults,
+        is_read: impl Fn(usize) -> bool,
+    ) {
         row.clear();
         row.resize_with(self.columns.len(), Value::default);
         if self.columns.is_empty() {
@@ -119,20 +138,28 @@ impl RowDecoder {
         let mut next = 0;
         let scanned = json::scan(json_row, &mut |member| {
             let wanted = member.name();
-            let Some(index) = (next..self.columns.len()).chain(0..next).find(|index| self.columns[*index].0 == wanted)
-            else {
-                return;
+            let index = match self.columns.get(next) {
+                Some(column) if column.0 == wanted => next,
+                _ if let Some(index) = self.find_from(next, &wanted) => index,
+                _ => return,
             };
+            next = index + 1;
+            if !is_read(index) {
+                return;
+            }
             let (name, ty) = &self.columns[index];
             row[index] = Value::read_json(member.value, ty, &mut Doubts::Settled)
                 .unwrap_or_else(|failure| rest_of_column(name, ty, member.value, failure, faults));
             warn_of_cut_time(name, ty, member.value, &[], faults);
-            next = index + 1;
         });
         if scanned.is_err() {
             row.fill(Value::Null);
             faults.fail("all columns", expected(&Type::Json), &Value::Null);
         }
+    }
+
+    fn find_from(&self, first: usize, name: &str) -> Option<usize> {
+        (first..self.columns.len()).chain(0..first).find(|index| self.columns[*index].0 == name)
     }
 }
 

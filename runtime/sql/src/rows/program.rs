@@ -192,11 +192,12 @@ impl RowProgram {
             }
             ValueEnd::Arguments(range, _) => slots[range.clone()].iter().map(Value::size_bytes).sum(),
         };
-        value + key.iter().chain(group).map(Value::size_bytes).sum::<usize>()
+        value + key.iter().map(Value::size_bytes).sum::<usize>() + group.iter().map(Value::size_bytes).sum::<usize>()
     }
 }
 
 impl ObjectPart {
+    #[inline]
     fn size_bytes(&self, slots: &[Value<'_>]) -> usize {
         match self {
             Self::Column(_, slot) => slots[*slot].size_bytes(),

@@ -36,8 +36,13 @@ impl SinkChanges {
         // Sessions that the plan has merged are not in the store any more.
         let mut sources = self.sources.into_iter();
         let mut merged = HashMap::new();
+        let has_tombstones = rows.iter().any(|row| row.value.is_none());
         rows.retain(|row| {
             let (slot, bounds, before_plan) = sources.next().expect("each row has a source");
+            // Only a tombstone takes the row of a running aggregate out of the sink.
+            if before_plan && !has_tombstones && bounds == Bounds::ENDLESS {
+                return true;
+            }
             let has_value = row.value.is_some();
             let was_in_sink = match store.group(slot).get(bounds).map(|part| part.is_in_sink) {
                 Some(is_in_sink) if is_in_sink == has_value => is_in_sink,
