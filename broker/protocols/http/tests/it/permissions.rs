@@ -149,7 +149,10 @@ async fn state(broker: &Secured) -> Vec<Value> {
         if let Some(entries) = list.get_mut(path).and_then(Value::as_array_mut) {
             entries.retain(|entry| entry["internal"] != true);
             for entry in entries.iter_mut().filter_map(Value::as_object_mut) {
-                entry.retain(|name, _| name != "tasks" && (path, name.as_str()) != ("groups", "state"));
+                // Whether an inlet waits follows from the grants of its owner, which the test changes.
+                entry.retain(|name, _| {
+                    !matches!((path, name.as_str()), (_, "tasks") | ("groups", "state") | ("inlets", "waiting"))
+                });
             }
         }
         state.push(list);
