@@ -34,6 +34,8 @@ struct Founding {
     listed: u32,
     on_disk: BTreeMap<u32, ClusterId>,
     ever_stored: BTreeSet<(u32, ClusterId)>,
+    /// A node that joins stores the id before it gets the image, in which a test can see that id.
+    joined_without_image: BTreeSet<u32>,
     served: BTreeSet<ClusterId>,
     violations: BTreeSet<Violation>,
 }
@@ -49,6 +51,7 @@ impl Founding {
             listed,
             on_disk: BTreeMap::new(),
             ever_stored: BTreeSet::new(),
+            joined_without_image: BTreeSet::new(),
             served: BTreeSet::new(),
             violations: BTreeSet::new(),
         }
@@ -94,7 +97,12 @@ impl Founding {
         for node in (1..=self.listed + 1).filter(|node| self.cluster.process(*node).is_some()) {
             let engine = self.cluster.node(node);
             let id = engine.cluster_id();
-            if engine.node_id() != NodeId(0) && !id.0.is_nil() {
+            if engine.node_id() == NodeId(0) {
+                continue;
+            }
+            if id.0.is_nil() {
+                self.joined_without_image.insert(node);
+            } else {
                 self.on_disk.insert(node, id);
                 self.ever_stored.insert((node, id));
                 if ready.contains(&node) || node > self.listed {
@@ -105,7 +113,8 @@ impl Founding {
         if self.on_disk.values().chain(&self.served).collect::<BTreeSet<_>>().len() > 1 {
             self.violations.insert(Violation::TwoClusters);
         }
-        if self.served.iter().any(|id| (1..=self.listed).any(|node| !self.ever_stored.contains(&(node, *id)))) {
+        let mut awaited = (1..=self.listed).filter(|node| !self.joined_without_image.contains(node));
+        if awaited.any(|node| self.served.iter().any(|id| !self.ever_stored.contains(&(node, *id)))) {
             self.violations.insert(Violation::EarlyService);
         }
     }
