@@ -89,7 +89,7 @@ impl Faults {
     pub fn begin(&mut self, offset: Offset) {
         (self.offset, self.work_bytes, self.too_large) = (offset, 0, None);
         // Even for an empty tree, `clear` is a long call.
-        if !self.stated_times.is_empty() {
+        if !self.stated_times.0.is_empty() {
             self.stated_times.clear();
         }
     }
