@@ -88,10 +88,7 @@ impl Faults {
     /// Begins the next record.
     pub fn begin(&mut self, offset: Offset) {
         (self.offset, self.work_bytes, self.too_large) = (offset, 0, None);
-        // Even for an empty tree, `clear` is a long call.
-        if !self.stated_times.0.is_empty() {
-            self.stated_times.clear();
-        }
+        self.stated_times.clear();
     }
 
     /// Counts a failure of the expression or column `subject`. The first `value` that is the cause is quoted.
