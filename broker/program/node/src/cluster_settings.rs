@@ -128,8 +128,12 @@ impl ClusterSettings {
             [self.node_timeout, self.replica_lag, self.replace_dead_node]
                 .map(|time| u64::try_from(time.as_millis()).expect("the settings were checked"));
         let mut first_admins = FirstAdmins::default();
-        if let Some(token) = &self.admin_token { first_admins.add_token(token, SystemClock.now()); }
-        if let Some(group) = &self.admin_group { first_admins.add(group, SystemClock.now()); }
+        if let Some(token) = &self.admin_token {
+            first_admins.add_token(token, SystemClock.now());
+        }
+        if let Some(group) = &self.admin_group {
+            first_admins.add(group, SystemClock.now());
+        }
         ClusterOptions {
             peers: Some(server.peers()),
             kafka_address: kafka.iter().find(|it| it.name.is_none()).map(|it| kafka_address(it, &advertise)),

@@ -67,7 +67,7 @@ impl Kind for TransactionKind {
             execute_response_ms: limits::EXECUTE_ANSWER_MS,
             marker_retry_ms: limits::MARKER_RETRY_MS,
         });
-        machine.watch_elections(Arc::new(ImageElections(self.context.clone())));
+        machine.watch_elections(Arc::new(ImageElections { context: self.context.clone(), coordinator: partition }));
         machine.watch_processors(Arc::new(ImageProcessors(self.context.clone())));
         machine
     }

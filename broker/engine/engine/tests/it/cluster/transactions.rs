@@ -7,7 +7,7 @@ use levada_engine::{
     TransactionHandle, TransactionOutcome,
 };
 use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, p, pass, produce, request, simulate, to};
-use levada_model::{Operation, Sequence};
+use levada_model::{NodeId, Operation, Sequence};
 use tokio::time::{Instant, timeout};
 
 use super::availability::create_on;
@@ -396,5 +396,45 @@ fn an_unclean_election_by_an_operator_aborts_at_a_running_coordinator() {
         engine.elect_leaders(&me(), Election::Unclean, None).await.expect("an election");
         assert_aborts_by_itself(&engine, transaction).await;
         assert_eq!(unclean_elections(&cluster), 1);
+    });
+}
+
+#[test]
+fn a_coordinator_that_has_lost_a_participant_in_an_unclean_election_aborts() {
+    simulate(1, async {
+        let cluster = cluster().await;
+        create(&cluster.node(1), "t", 1, &[]).await;
+        let engine = cluster.node(1);
+        let producer = engine.init_transactional_producer(&me(), &id("p"), 900_000).await.expect("it starts");
+        let transaction = begin(&engine, producer).await;
+        let topic = name("__transaction_state");
+        let replicas = [cluster.add_node().await, cluster.add_node().await, 3].map(NodeId);
+        engine.reassign_partition(&me(), &topic, transaction.coordinator, Some(&replicas)).await.expect("it exists");
+        let state = || cluster.replicas(1, topic.as_str(), transaction.coordinator.0);
+        eventually("it has moved", async || !state().row.is_reassigning()).await;
+        send(&engine, transaction, "t", &["a"]).await;
+        cluster.stop(3).await;
+        eventually("node 3 is behind", async || !state().row.isr.contains(&NodeId(3))).await;
+        send(&engine, transaction, "out", &["a"]).await;
+        cluster.kill(4);
+        cluster.kill(5);
+        cluster.restart(3).await;
+        eventually("it has no leader", async || state().leader.is_none()).await;
+        let partition = Some((&topic, Some(transaction.coordinator)));
+        engine.elect_leaders(&me(), Election::Unclean, partition).await.expect("an election");
+        cluster.restart(4).await;
+        cluster.restart(5).await;
+        cluster.in_sync().await;
+        assert_aborts_by_itself(&engine, transaction).await;
+
+        // The forgotten participant has got no marker. The manual's remedy gives it one.
+        let next = begin(&engine, start(&engine, "p").await).await;
+        let once = Idempotence::Transaction { transaction: next, sequence: None };
+        let produced = engine.produce(&me(), &name("out"), ProduceRequest { once, ..request(vec![to(0, "b")]) }).await;
+        assert!(!produced.is_ok_and(|it| it.records[0].is_ok()), "the old transaction is open there");
+        abort(&engine, next).await;
+        commit(&engine, open_in_both(&engine, "p").await).await;
+        assert_eq!(read(&engine, "t").await, ["a"]);
+        assert_eq!(read(&engine, "out").await, ["a"]);
     });
 }
