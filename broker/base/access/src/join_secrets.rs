@@ -25,20 +25,20 @@ pub enum Prover {
 }
 
 impl JoinSecrets {
-    /// Reads one secret from each line that is not blank.
+    /// Reads one secret from each line that is not blank. A line that begins with `#` is a comment, such as a withdrawn secret.
     ///
     /// # Errors
     /// The rule, when there is none, there are too many, or one is weak.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let lines: Vec<_> =
-            text.lines().map(|line| line.trim_matches(is_blank)).filter(|line| !line.is_empty()).collect();
-        // Without spaces, a comment or the first line of a PEM file cannot become a secret.
+        let lines = text.lines().map(|line| line.trim_matches(is_blank));
+        let lines: Vec<_> = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+        // Without spaces, a sentence or the first line of a PEM file cannot become a secret.
         let are_valid =
             lines.iter().all(|line| line.len() >= SECRET_CHARS_MIN && line.bytes().all(|c| c.is_ascii_graphic()));
         if !are_valid || !(1..=SECRETS_MAX).contains(&lines.len()) {
             return Err(format!(
-                "expected 1 to {SECRETS_MAX} lines, each a secret of {SECRET_CHARS_MIN} or more ASCII characters without spaces; \
-                 `openssl rand -hex 32` makes one"
+                "expected 1 to {SECRETS_MAX} lines, each a secret of {SECRET_CHARS_MIN} or more ASCII characters without spaces \
+                 and with no # at its start; `openssl rand -hex 32` makes one"
             ));
         }
         Ok(Self(lines.into_iter().map(|line| Secret::new(line.to_owned())).collect()))

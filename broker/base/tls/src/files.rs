@@ -6,7 +6,6 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use levada_access::JoinSecrets;
 use levada_model::is_blank;
 use levada_model::limits::PEM_FILE_BYTES_MAX;
 use rcgen::KeyPair;
@@ -83,17 +82,6 @@ impl PemFile {
     fn damaged(&self) -> TlsError {
         self.error("its PEM is incomplete or damaged; copy the whole file again")
     }
-}
-
-/// The join secrets in a file. Blocks.
-///
-/// # Errors
-/// When it cannot be read, or has no valid secrets.
-pub fn read_join_secrets(path: &Path) -> Result<JoinSecrets, TlsError> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(PEM_FILE_BYTES_MAX).read_to_end(&mut bytes));
-    read.map_err(|error| TlsError::new(path, error))?;
-    JoinSecrets::parse(&String::from_utf8_lossy(&bytes)).map_err(|rule| TlsError::new(path, rule))
 }
 
 /// The key in a file that the broker owns. If there is no file, this creates it.

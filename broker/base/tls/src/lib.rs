@@ -15,7 +15,7 @@ pub mod testing;
 
 pub use acceptor::{Acceptor, CertificateSource};
 pub use authority::AUTHORITY_FILE;
-pub use files::{TlsError, read_join_secrets, write_private_file};
+pub use files::{TlsError, write_private_file};
 pub use handshake_error::HandshakeError;
 pub use nodes::NodeTls;
 pub use stream::{Protocol, Stream};

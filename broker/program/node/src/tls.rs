@@ -1,14 +1,18 @@
 //! The TLS of a node: its settings, the names of a self-signed certificate, and the reload of the files.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_access::JoinSecrets;
 use levada_http::OptionError;
-use levada_model::limits::KEY_RELOAD_INTERVAL_MS;
+use levada_input_formats::decode_document;
+use levada_model::limits::{KEY_RELOAD_INTERVAL_MS, PEM_FILE_BYTES_MAX};
 use levada_model::{Clock, SystemClock, Vital};
 use levada_threads::run_blocking;
-use levada_tls::{AUTHORITY_FILE, Acceptor, CertificateSource, NodeTls, TlsError, read_join_secrets};
+use levada_tls::{AUTHORITY_FILE, Acceptor, CertificateSource, NodeTls, TlsError};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
@@ -126,6 +130,15 @@ async fn reload(acceptor: Acceptor, expiry: Gauge, has_failed: Gauge) {
         last_error = reloaded.err();
         has_failed.set(last_error.is_some().into());
     }
+}
+
+/// Blocks.
+fn read_join_secrets(path: &Path) -> Result<JoinSecrets, TlsError> {
+    let unusable = |reason| TlsError { path: path.to_owned(), reason };
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(PEM_FILE_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| unusable(error.to_string()))?;
+    JoinSecrets::parse(&decode_document(&bytes).unwrap_or_default()).map_err(unusable)
 }
 
 /// An invalid file ends all secrets, because the operator may have meant to withdraw one. That affects only new nodes.

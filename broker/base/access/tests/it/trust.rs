@@ -68,7 +68,13 @@ fn a_join_proof_needs_a_common_secret_and_counts_only_for_its_role_and_keys() {
 #[test]
 fn a_file_of_join_secrets_has_only_a_few_long_secrets() {
     let line = "a".repeat(32) + "\n";
-    for text in ["\n", &line[1..], &line.repeat(5), &format!("# the secret of our cluster, since May\n{line}")] {
+    for text in [
+        "\n",
+        &line[1..],
+        &line.repeat(5),
+        &format!("#{line}"),
+        &format!("the secret of our cluster, since May\n{line}"),
+    ] {
         assert!(JoinSecrets::parse(text).is_err(), "{text}");
     }
 }

@@ -82,10 +82,13 @@ async fn one_configuration_founds_a_secured_cluster_replaces_a_disk_and_grows() 
 async fn the_join_secret_is_rotated_without_a_restart_and_the_first_token_stays_revoked() {
     let mut nodes = configured_nodes();
     nodes.start(1);
-    set_secrets(&nodes, 1, NEXT_SECRET);
+    let rotated = format!("# since May\n{NEXT_SECRET}\n#{SECRET}\n");
+    set_secrets(&nodes, 1, &rotated);
+    set_secrets(&nodes, 2, &format!("{SECRET}\n#{SECRET}\n"));
     patiently("the file is read again", async || nodes.log(1).contains("the join secrets have changed")).await;
     drop(nodes.start_until_logged(2, "no join secret in common").await);
-    set_secrets(&nodes, 2, &format!("{SECRET}\n{NEXT_SECRET}\n"));
+    let from_powershell = format!("\u{feff}{SECRET}\r\n{NEXT_SECRET}\r\n");
+    write_file(&nodes.path("secret-2"), Vec::from_iter(from_powershell.encode_utf16().flat_map(u16::to_le_bytes)));
     nodes.start(2);
     until_members_are(&nodes, &[1, 2]).await;
 
