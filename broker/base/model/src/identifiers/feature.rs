@@ -129,6 +129,7 @@ features! {
     LiveTickets = 16, "LIVE and memberships in tickets";
     PageTimes = 16, "the limit on the event times that pages write";
     ProcessorLimit = 16, "another limit of processors than 200";
+    DeferredPositions = 16, "reports of tasks that leave their positions deferred";
     Inlets = 16, "inlets";
     OwnerGroups = 16, "the remembered groups of owners";
     SharedLoginCodes = 16, "login links that work at every node";

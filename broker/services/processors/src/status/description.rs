@@ -11,7 +11,7 @@ use levada_api::{ProcessorTask, TaskStandby, TaskWaiting};
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::ProcessorSpec;
-use levada_model::{ClusterError, GroupName, PartitionIndex, ProcessorName, TopicId, span_text};
+use levada_model::{ClusterError, Feature, GroupName, PartitionIndex, ProcessorName, TopicId, span_text};
 use levada_partition::{Isolation, PartitionKey};
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -45,15 +45,13 @@ pub(crate) type Reported = (Arc<Topic>, Arc<PartitionHandle>, Report);
 pub(crate) struct ReadTasks {
     name: ProcessorName,
     change_log: Option<TopicId>,
-    /// A node that does not know this field defers no position.
-    #[serde(default)]
-    deferred: Deferred,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    leaves_deferred: bool,
 }
 
 /// What the tasks do with their deferred positions before they report.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deferred {
-    #[default]
     Commit,
     /// For the questions that the broker itself asks all the time.
     Leave,
@@ -193,7 +191,8 @@ impl Processors {
     }
 
     pub(crate) async fn gather_with(&self, definition: &Definition, deferred: Deferred) -> ClusterReport {
-        let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log(), deferred };
+        let leaves_deferred = deferred == Deferred::Leave && self.engine.image().nodes.has(Feature::DeferredPositions);
+        let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log(), leaves_deferred };
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         answers.push((self.engine.node(), Ok(self.serve_tasks(&call).await)));
         let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
@@ -231,10 +230,10 @@ impl Processors {
 
     pub(crate) async fn serve_tasks(
         &self,
-        ReadTasks { name, change_log, deferred }: &ReadTasks,
+        ReadTasks { name, change_log, leaves_deferred }: &ReadTasks,
     ) -> Option<RunnerReport> {
         let control = self.control(name)?;
-        if *deferred == Deferred::Commit {
+        if !leaves_deferred {
             control.deferred_positions.commit().await;
         }
         // First, so that the tasks of a processor that has stopped are final.

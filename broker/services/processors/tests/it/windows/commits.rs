@@ -269,6 +269,25 @@ fn a_description_a_waiting_query_and_a_pause_get_deferred_positions_at_once_from
 }
 
 #[test]
+fn a_sample_asks_in_the_earlier_form_while_a_node_is_older() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(3, |node, options| {
+            options.cluster.feature_level = Feature::DeferredPositions.level() - u32::from(node == 2);
+        });
+        let cluster = cluster.await;
+        let engine = &cluster.node(1);
+        for topic in ["in", "out"] {
+            create(engine, topic, 3, &[("retention.ms", json!(-1))]).await;
+        }
+        cluster.in_sync().await;
+        put(engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![equals("/k", json!("other"))]) }).await;
+        defer_positions(engine).await;
+        let sample = engine.processors.sample().await.expect("all nodes answer");
+        assert_eq!(Vec::from_iter(sample[0].tasks.iter().map(|it| (it.lag, it.records_in))), [(0, 1); 3]);
+    });
+}
+
+#[test]
 fn a_backup_gets_deferred_positions_at_once() {
     simulate(1, async {
         let cluster = start(1, 3).await;
