@@ -79,4 +79,6 @@ pub use steps::routes::RouteReader;
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
 pub use stored_queries::{column_faults, has_wrong_rows, stored_meanings};
-pub use types::{FailedRecord, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};
+pub use types::{
+    FailedRecord, Omission, ProcessorInfo, ProcessorProgress, ProcessorReset, ProcessorState, ResetOutcome,
+};

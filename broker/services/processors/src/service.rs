@@ -19,11 +19,11 @@ use crate::options::ProcessorOptions;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::NotifyRunner;
 use crate::stats::ProcessorStats;
-use crate::status::description::{Deferred, ReadTasks};
+use crate::status::description::ReadTasks;
 use crate::status::state_reads::ReadWindows;
 use crate::steps::slices::Slices;
 use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
-use crate::types::ProcessorInfo;
+use crate::types::ProcessorProgress;
 
 /// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and stops
 /// with that engine.
@@ -83,8 +83,8 @@ impl ProcessorService {
 
     /// All processors as of their last commits, for the metric samples. It causes no commit, and checks no permission.
     #[boxed]
-    pub async fn sample(&self) -> Result<Vec<ProcessorInfo>, ProcessorError> {
-        self.processors.list(None, usize::MAX, Deferred::Leave, |_| true).await.map(|(all, _)| all)
+    pub async fn sample(&self) -> Result<Vec<ProcessorProgress>, ProcessorError> {
+        self.processors.sample().await
     }
 
     /// Numbers for the metrics page.

@@ -31,6 +31,17 @@ pub struct ProcessorInfo {
     pub tasks: Vec<ProcessorTask>,
 }
 
+/// The part of a [`ProcessorInfo`] that the metric samples need.
+#[derive(Debug)]
+pub struct ProcessorProgress {
+    /// Its name.
+    pub name: ProcessorName,
+    /// Its state.
+    pub state: ProcessorState,
+    /// As [`ProcessorInfo::tasks`].
+    pub tasks: Vec<ProcessorTask>,
+}
+
 /// The state of a processor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessorState {

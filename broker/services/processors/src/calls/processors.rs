@@ -22,7 +22,6 @@ use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, Span, dry_run_p
 use crate::error::ProcessorError;
 use crate::node_reports::LogName;
 use crate::service::ProcessorService;
-use crate::status::description::Deferred;
 use crate::status::double_counts::updates_warning;
 use crate::status::omissions::Freshness;
 use crate::status::writers::WriterLag;
@@ -184,7 +183,7 @@ impl ProcessorService {
         if engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
-        let page = self.processors.list(after, limit, Deferred::Commit, |name| {
+        let page = self.processors.list(after, limit, |name| {
             is_wanted(name) && engine.check_access(who, Operation::Describe, Resource::Processor(name)).is_ok()
         });
         let (page, has_more) = page.await?;

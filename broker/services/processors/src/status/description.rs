@@ -30,7 +30,7 @@ use crate::state::stores::RESTORING;
 use crate::steps::counts::Counts;
 use crate::steps::findings::join_warnings;
 use crate::steps::pipeline::steps_at;
-use crate::types::{ProcessorInfo, ProcessorState, ProcessorWaiting};
+use crate::types::{ProcessorInfo, ProcessorProgress, ProcessorState, ProcessorWaiting};
 
 /// Most processors of a list that are described at the same time.
 const DESCRIBED_AT_ONCE_MAX: usize = 32;
@@ -51,7 +51,7 @@ pub(crate) struct ReadTasks {
 
 /// What the tasks do with their deferred positions before they report.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Deferred {
+pub(super) enum Deferred {
     Commit,
     /// For the questions that the broker itself asks all the time.
     Leave,
@@ -91,7 +91,6 @@ impl Processors {
         &self,
         after: Option<&ProcessorName>,
         limit: usize,
-        deferred: Deferred,
         is_visible: impl Fn(&ProcessorName) -> bool,
     ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
         let image = self.engine.image();
@@ -103,10 +102,32 @@ impl Processors {
         let mut infos = Vec::new();
         page.truncate(limit);
         for definitions in page.chunks(DESCRIBED_AT_ONCE_MAX) {
-            infos
-                .extend(try_join_all(definitions.iter().map(|definition| self.info_with(definition, deferred))).await?);
+            infos.extend(try_join_all(definitions.iter().map(|definition| self.info(definition))).await?);
         }
         Ok((infos, has_more))
+    }
+
+    /// The progress of all processors. It has no warnings, because some of them search all other processors.
+    pub(crate) async fn sample(&self) -> Result<Vec<ProcessorProgress>, ProcessorError> {
+        let image = self.engine.image();
+        let names = image.processors.keys().filter(|name| !image.is_shadow(name));
+        let definitions: Vec<_> = names.filter_map(|name| Definition::find(&image, name)).collect();
+        let mut all = Vec::new();
+        for some in definitions.chunks(DESCRIBED_AT_ONCE_MAX) {
+            all.extend(try_join_all(some.iter().map(|definition| self.progress_of(definition))).await?);
+        }
+        Ok(all)
+    }
+
+    async fn progress_of(&self, definition: &Definition) -> Result<ProcessorProgress, ProcessorError> {
+        let ClusterReport { state, reports, .. } = self.gather_with(definition, Deferred::Leave).await;
+        let reported = match self.committed_reports(definition, reports).await {
+            Err(ProcessorError::Busy { .. } | ProcessorError::Cluster(_)) => Vec::new(),
+            reported => reported?,
+        };
+        let spec = &definition.image.spec;
+        let tasks = reported.into_iter().map(|(topic, partition, it)| describe_task(spec, &topic, &partition, it));
+        Ok(ProcessorProgress { name: definition.name.clone(), state, tasks: tasks.collect() })
     }
 
     /// A processor.
@@ -116,17 +137,13 @@ impl Processors {
 
     /// Describes a processor; without tasks while its positions or the ends of its sources are not known.
     pub(crate) async fn info(&self, definition: &Definition) -> Result<ProcessorInfo, ProcessorError> {
-        self.info_with(definition, Deferred::Commit).await
-    }
-
-    async fn info_with(&self, definition: &Definition, deferred: Deferred) -> Result<ProcessorInfo, ProcessorError> {
         // Tasks may have moved while the caller waited for a change.
         let definition = &self
             .definition(&definition.name)
             .ok()
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
-        let ClusterReport { mut state, waiting, reports, .. } = self.gather_with(definition, deferred).await;
+        let ClusterReport { mut state, waiting, reports, .. } = self.gather(definition).await;
         let (reported, warning) = match self.committed_reports(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
@@ -190,7 +207,7 @@ impl Processors {
         self.gather_with(definition, Deferred::Commit).await
     }
 
-    pub(crate) async fn gather_with(&self, definition: &Definition, deferred: Deferred) -> ClusterReport {
+    pub(super) async fn gather_with(&self, definition: &Definition, deferred: Deferred) -> ClusterReport {
         let leaves_deferred = deferred == Deferred::Leave && self.engine.image().nodes.has(Feature::DeferredPositions);
         let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log(), leaves_deferred };
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;

@@ -10,7 +10,7 @@ use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, Pro
 use levada_engine::{Activity, Engine, GroupActivity};
 use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
 use levada_model::{Feature, ProcessorName, Vital};
-use levada_processors::ProcessorInfo;
+use levada_processors::ProcessorProgress;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use super::cluster_sample::add_up;
@@ -64,9 +64,9 @@ impl Snapshot {
         let activity = engine.activity().await;
         let at = Instant::now();
         let processors = match timeout(INTERVAL / 2, processors.sample()).await {
-            Ok(Ok(all)) => {
-                Arc::new(all.iter().map(|info| (info.name.clone(), processor_totals(info, earlier))).collect())
-            }
+            Ok(Ok(all)) => Arc::new(
+                all.iter().map(|progress| (progress.name.clone(), processor_totals(progress, earlier))).collect(),
+            ),
             Ok(Err(_)) | Err(_) => Arc::clone(earlier),
         };
         Self { at, activity, processors }
@@ -151,23 +151,23 @@ fn processors(before: &Snapshot, now: &Snapshot) -> Vec<ProcessorSample> {
     samples.collect()
 }
 
-fn processor_totals(info: &ProcessorInfo, earlier: &ProcessorTotals) -> ProcessorSample {
-    let state = match info.state {
+fn processor_totals(progress: &ProcessorProgress, earlier: &ProcessorTotals) -> ProcessorSample {
+    let state = match progress.state {
         levada_processors::ProcessorState::Running => ProcessorState::Running,
         levada_processors::ProcessorState::Paused => ProcessorState::Paused,
         levada_processors::ProcessorState::Failed { .. } => ProcessorState::Failed,
     };
     // It has no tasks while its positions are loaded. Zeros would make the next sample count everything again.
-    if let Some(earlier) = earlier.get(&info.name).filter(|_| info.tasks.is_empty()) {
+    if let Some(earlier) = earlier.get(&progress.name).filter(|_| progress.tasks.is_empty()) {
         return ProcessorSample { state, ..earlier.clone() };
     }
     ProcessorSample {
-        processor: info.name.to_string(),
+        processor: progress.name.to_string(),
         state,
-        lag: info.tasks.iter().map(|task| task.lag).sum(),
-        records_in: info.tasks.iter().map(|task| task.records_in).sum(),
-        records_out: info.tasks.iter().map(|task| task.records_out).sum(),
-        errors: info.tasks.iter().map(|task| task.errors).sum(),
+        lag: progress.tasks.iter().map(|task| task.lag).sum(),
+        records_in: progress.tasks.iter().map(|task| task.records_in).sum(),
+        records_out: progress.tasks.iter().map(|task| task.records_out).sum(),
+        errors: progress.tasks.iter().map(|task| task.errors).sum(),
     }
 }
 
