@@ -93,6 +93,8 @@ def jars(release):
 def install_jars(release):
     other_loggers = "-DexcludeArtifactIds=log4j-slf4j-impl,slf4j-reload4j,logback-classic"
     options = [f"-Dkafka.version={KAFKA[release]}", f"-DoutputDirectory={jars(release)}", other_loggers]
+    if release == "broker":
+        options.append("--activate-profiles=broker")
     run_maven("copy-dependencies", *options)
 
 
