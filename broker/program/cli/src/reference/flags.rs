@@ -85,7 +85,9 @@ fn command_line() -> Command {
 
 /// Without `--help` and `--version`.
 fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_arguments().filter(|arg| !arg.is_hide_set() && !matches!(arg.get_long(), Some("help" | "version")))
+    command.get_arguments().filter(|arg| {
+        !arg.is_hide_set() && !matches!(arg.get_action(), clap::ArgAction::Help | clap::ArgAction::Version)
+    })
 }
 
 /// Whether the configuration file has it too.
