@@ -272,7 +272,7 @@ fn a_description_a_waiting_query_and_a_pause_get_deferred_positions_at_once_from
 fn a_sample_asks_in_the_earlier_form_while_a_node_is_older() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = Feature::DeferredPositions.level() - u32::from(node == 2);
+            options.cluster.feature_level = Feature::DeferredPositions.level() - u32::from(node == 1);
         });
         let cluster = cluster.await;
         let engine = &cluster.node(1);
