@@ -14,6 +14,9 @@ use crate::partition::walk::{BatchBoundary, Step, Walk};
 use crate::producers::{AppendTimes, Producers};
 use crate::{Batch, File, StorageError};
 
+/// With less free space, a recovery frees the zeros that were written ahead. The start itself may need that space.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+
 /// Where the scan ended, in the last segment that stays.
 pub(super) struct Tail {
     pub(super) end: BatchBoundary,
@@ -158,7 +161,7 @@ impl Opening<'_> {
             let stays_active = self.listing.segments.last() == Some(&segment.base_offset())
                 && end.offset >= recovery_point.max(self.log_start());
             // A quiet log is left as it is, so that it needs no sync.
-            if cut_bytes == 0 && end == from && stays_active {
+            if cut_bytes == 0 && end == from && stays_active && !self.is_disk_nearly_full() {
                 return Ok(Tail { end, is_stranded: false, is_changed: false, zero_bytes: len - end.position });
             }
             self.recovery.cut_bytes += cut_bytes;
@@ -169,6 +172,10 @@ impl Opening<'_> {
             file.sync_data().map_err(StorageError::at("recover", path))?;
         }
         Ok(Tail { end, is_stranded: false, is_changed, zero_bytes: 0 })
+    }
+
+    fn is_disk_nearly_full(&self) -> bool {
+        self.state.storage.space(&self.state.dir).is_ok_and(|space| space.free_bytes < FREE_BYTES_MIN)
     }
 
     /// The next batch beyond the recovery point; none at the end.
