@@ -27,7 +27,8 @@ const STORED_BYTES_MAX: usize = limits::EXECUTE_ANSWERS_BYTES_MAX / limits::TRAN
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
     options: TransactionOptions,
-    entries: BTreeMap<TransactionalId, Entry>,
+    /// In boxes, because the nodes of the map can be half empty.
+    entries: BTreeMap<TransactionalId, Box<Entry>>,
     /// The transactional id that has, or last had, each producer id.
     producers: BTreeMap<ProducerId, TransactionalId>,
     due: Timers<TransactionalId>,
@@ -91,7 +92,7 @@ impl TransactionCoordinator {
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
         let id = decode_key(key)?;
         match value.map(TransactionRecord::decode).transpose()? {
-            Some(record) => drop(self.entries.insert(id.clone(), Entry::replayed(id, record))),
+            Some(record) => drop(self.entries.insert(id.clone(), Box::new(Entry::replayed(id, record)))),
             None => drop(self.entries.remove(&id)),
         }
         Ok(())
@@ -354,11 +355,11 @@ impl TransactionCoordinator {
     /// An id with reserved participants can be ahead of its last record.
     #[must_use]
     pub fn records(&self) -> Vec<CoordinatorRecord> {
-        self.entries.values().filter_map(Entry::stored_record).collect()
+        self.entries.values().filter_map(|entry| entry.stored_record()).collect()
     }
 
     fn create(&mut self, id: &TransactionalId, producer_id: ProducerId, timeout_ms: u64) {
-        self.entries.insert(id.clone(), Entry::new(id.clone(), producer_id, timeout_ms));
+        self.entries.insert(id.clone(), Box::new(Entry::new(id.clone(), producer_id, timeout_ms)));
         self.producers.insert(producer_id, id.clone());
     }
 
