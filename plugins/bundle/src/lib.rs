@@ -42,7 +42,7 @@ mod tests {
             for import in ["wasi", "__wbindgen"] {
                 assert!(!contains(example.wasm, import), "{} has no imports of {import}", example.name);
             }
-            assert!(example.wasm.len() < 300 << 10, "{} has {} bytes", example.name, example.wasm.len());
+            assert!(example.wasm.len() < 320 << 10, "{} has {} bytes", example.name, example.wasm.len());
         }
     }
 

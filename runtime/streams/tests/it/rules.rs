@@ -248,8 +248,13 @@ fn a_small_state_has_a_small_log_with_the_default_slack() {
 #[test]
 fn a_missing_or_cut_block_fails_the_restore() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
-    for note_bytes in [0, 2 * STATE_BLOCK_BYTES_MAX, 0, STATE_BLOCK_BYTES_MAX] {
-        task.rows("a@1");
+    // The state fills a block, so the log is not yet long enough for a sweep.
+    let large: Vec<_> = (0..256).map(|key| format!("k{key}@1={}", "x".repeat(STATE_BLOCK_BYTES_MAX / 256))).collect();
+    let large = large.join(" ");
+    for (records, note_bytes) in
+        [("a@1", 0), (&large, STATE_BLOCK_BYTES_MAX), ("a@1", 0), ("a@1", STATE_BLOCK_BYTES_MAX)]
+    {
+        task.rows(records);
         task.commit(&vec![0; note_bytes]);
     }
     let log = task.log.clone();

@@ -173,7 +173,7 @@ async fn late_skipped_and_dead_records_show_wherever_a_result_is_read_also_after
             "CREATE STREAM {source} (k STRING, t BIGINT) WITH (TIMESTAMP='t');
              INSERT INTO {source} VALUES ('a', 1767300000000);
              CREATE TABLE {result} AS SELECT k, COUNT(*) AS n FROM {source}
-               WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS) GROUP BY k;
+               WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS, RETENTION 36500 DAYS) GROUP BY k;
              CREATE STREAM {result}_rows (k STRING, n BIGINT) WITH (KAFKA_TOPIC='{result}');
              CREATE TABLE {result}_next AS SELECT k, MAX(n) AS n FROM {result}_rows GROUP BY k"
         );
