@@ -260,7 +260,7 @@ impl EngineSettings {
             return Err(OptionError::new(
                 "--retention-ms",
                 ms,
-                "expected -1 (for ever) or a number from 0 to 2^53 - 1",
+                "expected a number from 0 to 2^53 - 1, or -1 (for ever)",
             ));
         }
         let timeouts = Duration::from_millis(*TRANSACTION_TIMEOUT_MS.start())
