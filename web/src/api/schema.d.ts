@@ -2238,7 +2238,7 @@ export interface paths {
          * Sum up topics, and describe the first ones
          * @description Only topics that the caller may describe count. Rates are those of the newest sample, and need `describe` on the cluster.
          */
-        get: operations["get_topic_summary"];
+        get: operations["describe_all_topics"];
         put?: never;
         post?: never;
         delete?: never;
@@ -26182,7 +26182,7 @@ export interface operations {
             };
         };
     };
-    get_topic_summary: {
+    describe_all_topics: {
         parameters: {
             query?: {
                 /** @description Only topics whose names begin with this */

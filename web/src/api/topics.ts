@@ -18,7 +18,7 @@ export const SUMMARY_TOPICS_MAX = 1000;
 
 /** The sums of the matching topics, and the first of them. A page that polls uses this, and not the whole list. */
 export function summarizeTopics(
-  query: operations['get_topic_summary']['parameters']['query'],
+  query: operations['describe_all_topics']['parameters']['query'],
 ): Promise<Schemas['TopicSummary']> {
   return unwrap(api.GET('/v1/topic-summary', { params: { query } }));
 }
