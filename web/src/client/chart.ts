@@ -83,7 +83,10 @@ export class Chart implements Api.Chart {
   #describeTrouble(): string | undefined {
     const { error, ageMs } = this.#query.state;
     if (error) return `The query has failed: ${error.detail}`;
-    if (this.#isDisconnected) return 'There is no connection to the broker. Trying again.';
+    if (this.#isDisconnected) {
+      const orTicket = typeof this.#options.ticket === 'function' ? ', or the page has got no ticket' : '';
+      return `There is no connection to the broker${orTicket}. Trying again.`;
+    }
     return ageMs > 0 ? `The broker is busy, so this chart is ${formatSpan(ageMs)} behind.` : undefined;
   }
 

@@ -95,13 +95,14 @@ test('lines are in the order of time, and say what they leave out', () => {
   });
 });
 
-test('a number keeps all digits of its whole part', () => {
-  expect(['9007199254740993', '9007199254740993.126', '0.000123456', 'null'].map(formatValue)).toEqual([
-    '9,007,199,254,740,993',
-    '9,007,199,254,740,993.13',
-    '0.0001235',
-    'null',
-  ]);
+test.each([
+  ['9007199254740993', '9,007,199,254,740,993'],
+  ['9007199254740993.126', '9,007,199,254,740,993.13'],
+  ['1234.5', '1,234.50'],
+  ['0.000123456', '0.0001235'],
+  ['null', '–'],
+])('the value %s reads %s', (json, text) => {
+  expect(formatValue(json)).toBe(text);
 });
 
 test.each([

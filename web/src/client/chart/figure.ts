@@ -50,12 +50,15 @@ export function buildFigure(data: Data, choice: Choice): Figure | undefined {
   return choice.time && buildLines(data, choice, choice.time);
 }
 
-/** With separators. The whole part keeps all digits, and a long fraction is rounded. */
+/** With separators. The whole part keeps all digits. From 10 on, a fraction has two digits, like an amount. */
 export function formatValue(json: string): string {
+  if (json === 'null') return '–';
   if (/^-?\d+$/.test(json)) return BigInt(json).toLocaleString('en-US');
   if (!/^-?\d+\.\d+$/.test(json)) return json;
   const isSmall = Math.abs(Number(json)) < 10;
-  const format = isSmall ? { maximumSignificantDigits: 4 } : { maximumFractionDigits: 2 };
+  const format = isSmall
+    ? { maximumSignificantDigits: 4 }
+    : { minimumFractionDigits: 2, maximumFractionDigits: 2 };
   // Browsers format a text without a loss of digits.
   return new Intl.NumberFormat('en-US', format).format(json as `${number}`);
 }

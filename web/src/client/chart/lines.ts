@@ -138,7 +138,7 @@ export class LinesView {
     this.#cursor = cursor;
     const readings = this.#lines.map((line) => {
       const point = line.points.findLast(({ time }) => cursor === undefined || time === cursor);
-      return { line, point, text: point ? formatValue(point.json) : '–' };
+      return { line, point, text: formatValue(point?.json ?? 'null') };
     });
     this.#legend.show(readings, ({ element, label, mark, value }, { line, point, text }) => {
       setText(label, line.label);

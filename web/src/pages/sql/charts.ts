@@ -63,7 +63,7 @@ export function ticketRoute(embedding: Embedding): string {
     '  });',
     '  const { ticket, detail, warnings } = await answer.json();',
     '  if (detail || warnings) console.warn(detail ?? warnings);',
-    '  response.status(answer.status).json({ ticket });',
+    '  response.status(answer.ok ? 200 : 502).json({ ticket });',
     '});',
   ].join('\n');
 }
