@@ -9,8 +9,11 @@ import java.util.Set;
 import java.util.UUID;
 import levada.ApiClient;
 import levada.api.ConsumerGroupsApi;
+import levada.api.ConsumerGroupsApi.APIReadGroupRequest;
 import levada.api.ProduceApi;
+import levada.api.ProduceApi.APIProduceRecordsRequest;
 import levada.api.ReadApi;
+import levada.api.ReadApi.APIReadTopicRequest;
 import levada.api.TopicsApi;
 import levada.model.AlterTopic;
 import levada.model.CommitGroup;
@@ -44,10 +47,10 @@ public class Example {
         new ProduceRecord().key("user-8").valueText("plain words"),
         new ProduceRecord().key("user-9").value(null));
     ProduceBody body = new ProduceBody().records(records);
-    new ProduceApi(client).produceRecords(name, body, null, null, null, null, null, null, null, null, null, null, null, null, null);
+    new ProduceApi(client).produceRecords(APIProduceRecordsRequest.newBuilder().topic(name).produceBody(body).build());
 
     List<ReadRecord> read =
-        new ReadApi(client).readTopic(name, "earliest", null, null, null, null, null, null, null, null).getRecords();
+        new ReadApi(client).readTopic(APIReadTopicRequest.newBuilder().topic(name).from("earliest").build()).getRecords();
     check(List.of(0L, 1L, 2L), read.stream().map(ReadRecord::getOffset).toList());
     check(Map.of("n", 1), read.get(0).getValue());
     check("plain words", read.get(1).getValueText());
@@ -57,7 +60,8 @@ public class Example {
     List<Long> seen = new ArrayList<>();
     String cursor = "";
     while (seen.size() < 3) {
-      GroupRecords page = groups.readGroup("billing", member, cursor, null, null, 5_000L, null);
+      GroupRecords page = groups.readGroup(
+          APIReadGroupRequest.newBuilder().group("billing").member(member).cursor(cursor).waitMs(5_000L).build());
       page.getRecords().forEach(record -> seen.add(record.getOffset()));
       cursor = page.getCursor();
     }
