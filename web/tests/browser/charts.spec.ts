@@ -94,7 +94,7 @@ testWithLogin(
   'with a login, the copied lines of the page and of its server show the chart',
   async ({ page, broker, site }) => {
     await broker.produce('sales', [sale('a', 1)]);
-    const { token } = await createToken(broker, 'website', 'consume', 'sales');
+    const { id, token } = await createToken(broker, 'website', 'consume', 'sales');
     await page.goto('/ui/sql');
     await logIn(page, token, 'website');
     const [html, route = ''] = await readEmbedding(page, `LIVE ${TOTALS} HAVING shop = NULL OR SUM(n) > 0`);
@@ -105,12 +105,20 @@ testWithLogin(
       post: (path: string, _: unknown, handle: (request: object, response: object) => void) =>
         site.server.on('request', (request, response) => {
           if (request.url !== path) return response.setHeader('Content-Type', 'text/html').end(html);
-          const json = (body: unknown) => response.end(JSON.stringify(body));
-          handle({ user: { id: 7 } }, { status: () => ({ json }) });
+          const status = (code: number) => ({
+            json: (body: unknown) => response.writeHead(code).end(JSON.stringify(body)),
+          });
+          handle({ user: { id: 7 } }, { status });
         }),
     };
     runInNewContext(route, { app, fetch, requireUser: null, process: { env: { LEVADA_TOKEN: token } } });
     await page.goto(site.url);
     await expect(page.getByRole('listitem')).toHaveText(['a 1']);
+
+    // A 401 would tell the page that its user has logged out.
+    await broker.request('DELETE', `/v1/tokens/${id}`);
+    expect((await page.request.post(`${site.url}/ticket`)).status()).toBe(502);
+    await page.reload();
+    await expect(page.getByRole('figure')).toContainText('the page has got no ticket');
   },
 );
