@@ -10,7 +10,7 @@ use thiserror::Error;
 use crate::NodeId;
 
 /// The level of this version. All features until the next release share it.
-pub const FEATURE_LEVEL: u32 = 16;
+pub const FEATURE_LEVEL: u32 = 17;
 
 macro_rules! features {
     ($($name:ident = $level:literal, $wording:literal;)*) => {
@@ -136,6 +136,14 @@ features! {
     HeldUpgrades = 16, "upgrades that wait for the operator";
     Rebuilds = 16, "rebuilds of persistent queries";
     OmittedKeys = 16, "the keys of the records that a result lacks";
+
+    JudgedRebuilds = 17, "rebuilds that judge their rows, and treat each reader";
+    ProjectNames = 17, "projects with a name";
+    RedriveMarks = 17, "marks of results that count a redriven record twice";
+    QueueRedrives = 17, "the return of a dead letter to its queue alone";
+    InletLetters = 17, "dead letters that name their inlet";
+    ChosenRetention = 17, "the retention that a user has chosen for a table";
+    SqlQualifiedTimes = 17, "a qualified column as the time of a window";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.
