@@ -24,7 +24,7 @@ const GUIDE_WORDS_MAX: usize = 65_000;
 /// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
 /// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an entry.
-const RELEASED_SECTIONS: [&str; 28] = [
+const RELEASED_SECTIONS: [&str; 29] = [
     "a-certificate-ends",
     "a-disk-fills-up",
     "a-disk-is-slow",
@@ -39,6 +39,7 @@ const RELEASED_SECTIONS: [&str; 28] = [
     "a-table-lacks-values",
     "a-webhook-fails",
     "a-wrong-clock",
+    "an-election-was-unclean",
     "an-upgrade-is-not-finished",
     "connections-run-out",
     "damaged-files",
