@@ -22,6 +22,7 @@ mod kill;
 mod kill_group;
 mod kill_transactions;
 mod known_types;
+mod lifetime;
 mod log;
 mod messages;
 mod module_proofs;

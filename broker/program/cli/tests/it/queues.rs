@@ -35,6 +35,11 @@ impl Endpoint {
     pub(crate) async fn next(&mut self) -> (HeaderMap, String) {
         tokio::time::timeout(PATIENCE, self.requests.recv()).await.expect("in time").expect("a request")
     }
+
+    /// The same, if a request has arrived.
+    pub(crate) fn try_next(&mut self) -> Option<(HeaderMap, String)> {
+        self.requests.try_recv().ok()
+    }
 }
 
 /// A broker with the queue `q` for the topic `t`, which has these values. No lock expires during a test.

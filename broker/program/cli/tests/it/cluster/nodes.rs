@@ -19,12 +19,12 @@ const NODES_MAX: usize = 4;
 const LOG_LINES_SHOWN: usize = 60;
 
 /// Nodes with their ports, directories and logs.
-pub(super) struct Nodes {
+pub(crate) struct Nodes {
     running: BTreeMap<u32, Broker>,
     /// Further flags for each start of a node.
-    pub(super) flags: BTreeMap<u32, String>,
+    pub(crate) flags: BTreeMap<u32, String>,
     /// The `--join` of all nodes. Without it, a node gets the running ones.
-    pub(super) listed: Vec<u32>,
+    pub(crate) listed: Vec<u32>,
     is_patient: bool,
     ports: [ReservedPort; NODES_MAX],
     root: TempDir,
@@ -39,7 +39,7 @@ impl Nodes {
     }
 
     /// The same, but the nodes treat a slow node or disk as failed only after [`PATIENCE`]. They still notice a stop or a kill at once.
-    pub(super) fn patient() -> Self {
+    pub(crate) fn patient() -> Self {
         let mut nodes = Self::new();
         nodes.is_patient = true;
         nodes
@@ -52,16 +52,16 @@ impl Nodes {
         self
     }
 
-    pub(super) fn address(&self, node: u32) -> SocketAddr {
+    pub(crate) fn address(&self, node: u32) -> SocketAddr {
         self.ports[node as usize - 1].address()
     }
 
     /// A path in the test's directory. The number of a node is the name of its data directory.
-    pub(super) fn path(&self, name: impl ToString) -> PathBuf {
+    pub(crate) fn path(&self, name: impl ToString) -> PathBuf {
         self.root.path().join(name.to_string())
     }
 
-    pub(super) fn at(&self, node: u32) -> &Broker {
+    pub(crate) fn at(&self, node: u32) -> &Broker {
         &self.running[&node]
     }
 
@@ -91,13 +91,13 @@ impl Nodes {
     }
 
     /// Starts a node, and waits until it is ready.
-    pub(super) fn start(&mut self, node: u32) {
+    pub(crate) fn start(&mut self, node: u32) {
         let server = Server::when_ready(Running::start(&mut self.command(node)), &self.path(node));
         self.running.insert(node, Broker::of(server));
     }
 
     /// Starts members of a cluster that need each other for a quorum, and waits until they are ready.
-    pub(super) fn start_together(&mut self, nodes: &[u32]) {
+    pub(crate) fn start_together(&mut self, nodes: &[u32]) {
         let unlisted = nodes.iter().filter(|node| !self.listed.contains(node));
         let joins: Vec<_> = unlisted.map(|node| format!("--join={}", self.address(*node))).collect();
         let started: Vec<_> = nodes.iter().map(|node| Running::start(self.command(*node).args(&joins))).collect();
@@ -119,7 +119,7 @@ impl Nodes {
         self.running.remove(&node).expect("it runs").server
     }
 
-    pub(super) fn kill(&mut self, node: u32) {
+    pub(crate) fn kill(&mut self, node: u32) {
         self.take(node).running.signal(Signal::KILL);
     }
 
@@ -130,7 +130,7 @@ impl Nodes {
         self.until("the node is dead", |cluster| !cluster.nodes[node as usize - 1].alive).await;
     }
 
-    pub(super) fn stop(&mut self, node: u32) {
+    pub(crate) fn stop(&mut self, node: u32) {
         assert!(self.take(node).terminate().0.success(), "node {node} shuts down cleanly");
     }
 

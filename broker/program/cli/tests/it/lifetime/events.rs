@@ -1,0 +1,262 @@
+//! The list of events. Each one acts as a user or an operator does, and gives the model what that user has chosen or
+//! confirmed.
+
+use std::collections::BTreeSet;
+
+use levada_model::MemoryBudget;
+use serde_json::{Map, Value, json};
+
+use super::consumers::{place_of, read_topic, receive};
+use super::deployment::apply;
+use super::project::{ORDERS, PAID, Project, QUEUE, RETURNS, VISITS, WEBHOOK};
+use super::shop::Shop;
+use super::site::{INLET_SECRET, Login, MEMORY_BYTES, NODES, Site, list, text};
+use super::writers::{check_out, track};
+use crate::program::slowly;
+
+pub(super) const EVENTS: &[Event] = &[
+    short("days pass: compaction, the expiry of tombstones and the tier", pass_days),
+    short("weeks pass: retention", pass_weeks),
+    long("all nodes restart", |shop| shop.site.restart()),
+    long("a node fails", fail_over),
+    long("partitions are added", |shop| edit(shop, |project| project.partitions += 1)),
+    long("partitions are retired", |shop| edit(shop, |project| project.partitions = (project.partitions - 1).max(1))),
+    long("a topic is created again", recreate_topic),
+    short("apply changes a filter", |shop| edit(shop, |project| project.drops_tests ^= true)),
+    short("apply changes the columns of results", |shop| edit(shop, |project| project.has_more_columns ^= true)),
+    long("apply changes an unused column", |shop| edit(shop, |project| project.has_unused_column ^= true)),
+    long("apply changes a processor", |shop| edit(shop, |project| project.least_large = 9 - project.least_large)),
+    long("apply removes results, and adds them again", remove_and_add_results),
+    long("apply reverts the last edit", revert),
+    long("apply has a broken function", break_function),
+    short("a worker rejects a record, and the user redrives it", reject_and_redrive),
+    long("a worker rejects a record, and the user returns it to that queue", reject_and_return),
+    short("a decoder rejects a request, and the user redrives it", break_decoder_and_redrive),
+    long("a backup and a restore", back_up_and_restore),
+    long("the other team fills the memory for ids", fill_memory_for_ids),
+];
+
+/// The most that the weeks of a lifetime last: more than the default retention.
+const WEEKS_MS: i64 = 30 * 86_400_000;
+/// What one id takes of the memory for ids.
+const ID_BYTES: usize = 128;
+/// A partition keeps so many ids also when the memory is full.
+const IDS_ALWAYS_KEPT: usize = 128;
+const IDS_IN_REQUEST: usize = 1_000;
+
+pub(super) struct Event {
+    pub(super) name: &'static str,
+    pub(super) is_in_short_form: bool,
+    pub(super) happen: fn(&mut Shop),
+}
+
+const fn short(name: &'static str, happen: fn(&mut Shop)) -> Event {
+    Event { name, is_in_short_form: true, happen }
+}
+
+const fn long(name: &'static str, happen: fn(&mut Shop)) -> Event {
+    Event { name, is_in_short_form: false, happen }
+}
+
+fn pass_days(shop: &mut Shop) {
+    let site = &shop.site;
+    let compacted = topics(site, |config| config["cleanup.policy"] == "compact");
+    with_settings(site, &compacted, json!({ "min.compaction.lag.ms": 0, "delete.retention.ms": 0 }), |name| {
+        site.call(Login::Shop, &format!("POST /v1/topics/{name}/compact?wait_ms=60000"), Value::Null);
+        let (records, _) = read_topic(site, name, "earliest").expect("it is readable");
+        let values = records.iter().filter(|record| !record["value"].is_null());
+        values.map(place_of).collect::<BTreeSet<_>>().len() == records.len()
+    });
+    let endless = topics(site, |config| config["cleanup.policy"] == "delete" && config["retention.ms"] == -1);
+    with_settings(site, &endless, json!({ "segment.ms": 1, "local.retention.ms": 1 }), |name| {
+        partitions(site, name)
+            .iter()
+            .all(|partition| partition["tier"]["local_start_offset"] == partition["high_watermark"])
+    });
+    shop.model.compact();
+}
+
+/// The broker's own settings decide which topics lose their records.
+fn pass_weeks(shop: &mut Shop) {
+    let site = &shop.site;
+    let expiring = topics(site, |config| {
+        config["cleanup.policy"] == "delete"
+            && config["retention.ms"].as_i64().is_some_and(|ms| (0..WEEKS_MS).contains(&ms))
+    });
+    with_settings(site, &expiring, json!({ "retention.ms": 1 }), |name| {
+        partitions(site, name).iter().all(|partition| partition["log_start_offset"] == partition["high_watermark"])
+    });
+    shop.model.expire();
+    // No id lasts so long.
+    shop.repeatable.clear();
+}
+
+/// The shop's topics whose effective settings meet a condition.
+fn topics(site: &Site, is_meant: impl Fn(&Value) -> bool) -> Vec<Value> {
+    let listed = site.get("/v1/topics").expect("a list");
+    list(&listed["topics"]).iter().filter(|topic| is_meant(&topic["effective_config"])).cloned().collect()
+}
+
+fn partitions(site: &Site, topic: &str) -> Vec<Value> {
+    list(&site.get(&format!("/v1/topics/{topic}")).expect("it is there")["partitions"]).to_vec()
+}
+
+/// Gives topics short settings, which stand for the passing of time, until they have had their effect.
+fn with_settings(site: &Site, topics: &[Value], settings: Value, has_aged: impl Fn(&str) -> bool) {
+    let names = topics.iter().map(|topic| text(&topic["name"]));
+    for name in names.clone() {
+        site.call(Login::Shop, &format!("PATCH /v1/topics/{name}"), json!({ "config": settings }));
+    }
+    for (name, topic) in names.zip(topics) {
+        slowly().block_until(&format!("{name} has aged"), || has_aged(&name));
+        let keys = settings.as_object().expect("an object").keys();
+        let (own, reset): (Vec<_>, Vec<_>) = keys.partition(|key| !topic["config"][key].is_null());
+        let config: Map<_, _> = own.into_iter().map(|key| (key.clone(), topic["config"][key].clone())).collect();
+        site.call(Login::Shop, &format!("PATCH /v1/topics/{name}"), json!({ "config": config, "reset": reset }));
+    }
+}
+
+/// The node stays dead until the next event.
+fn fail_over(shop: &mut Shop) {
+    let node = *shop.dice.pick(&NODES);
+    shop.note(&format!("node {node} is killed"));
+    shop.site.kill(node);
+}
+
+fn recreate_topic(shop: &mut Shop) {
+    let stream = *shop.dice.pick(&[VISITS, RETURNS]);
+    shop.note(&format!("{stream} is deleted"));
+    shop.site.call(Login::Shop, &format!("DELETE /v1/topics/{stream}"), Value::Null);
+    shop.model.recreate(stream);
+    shop.repeatable.retain(|(written, _)| *written != stream);
+    apply(shop, shop.model.project);
+    shop.resume_processors();
+}
+
+fn edit(shop: &mut Shop, change: fn(&mut Project)) {
+    let mut project = shop.model.project;
+    shop.earlier_project = project;
+    change(&mut project);
+    apply(shop, project);
+}
+
+fn revert(shop: &mut Shop) {
+    let project = std::mem::replace(&mut shop.earlier_project, shop.model.project);
+    apply(shop, project);
+}
+
+fn remove_and_add_results(shop: &mut Shop) {
+    let project = shop.model.project;
+    apply(shop, Project { has_reports: false, ..project });
+    apply(shop, project);
+}
+
+/// The user accepts no error. So the readers keep their rows, also before the function is mended.
+fn break_function(shop: &mut Shop) {
+    let project = shop.model.project;
+    apply(shop, Project { has_broken_function: true, ..project });
+    shop.check_followers();
+    apply(shop, project);
+}
+
+/// The redrive appends the record. The user accepts that the results count it twice, or leaves their warnings.
+fn reject_and_redrive(shop: &mut Shop) {
+    let record = reject_job(shop);
+    let told = redrive(shop, PAID, json!({}));
+    shop.consumers.expect_repeat(&told["readers"].to_string(), QUEUE, &record);
+    let marked = shop.model.append_again(PAID, &record["id"].to_string());
+    if list(&told["warnings"]).is_empty() {
+        shop.violate("a redrive stores a record twice, and does not say so");
+    } else if shop.dice.falls(50) {
+        shop.check_followers();
+        shop.note("the user accepts the repeat");
+        for result in marked {
+            shop.site.call(Login::Shop, &format!("POST /v1/topics/{result}/accept-repeats"), Value::Null);
+            shop.model.accept_repeats(result);
+        }
+    }
+}
+
+fn reject_and_return(shop: &mut Shop) {
+    reject_job(shop);
+    redrive_harmlessly(shop, PAID, json!({ "to_queue": true }));
+}
+
+/// Returns the value of the rejected record.
+fn reject_job(shop: &mut Shop) -> Value {
+    let mut jobs = Vec::new();
+    slowly().block_until("the queue has a job", || {
+        jobs = receive(&shop.site, 1).expect("a response");
+        !jobs.is_empty()
+    });
+    let rejection = json!({ "reject": [jobs[0]["receipt"]], "reason": "no such address" });
+    shop.site.call(Login::Shop, &format!("POST /v1/queues/{QUEUE}/acknowledge"), rejection);
+    jobs[0]["value"].take()
+}
+
+/// The sender has got 200, so the letter is the only copy of its order.
+fn break_decoder_and_redrive(shop: &mut Shop) {
+    let project = shop.model.project;
+    apply(shop, Project { has_broken_decoder: true, ..project });
+    check_out(shop).expect("the inlet takes the request");
+    apply(shop, project);
+    redrive_harmlessly(shop, ORDERS, json!({}));
+}
+
+fn redrive_harmlessly(shop: &mut Shop, topic: &str, request: Value) {
+    let told = redrive(shop, topic, request);
+    if !list(&told["readers"]).is_empty() || !list(&told["warnings"]).is_empty() {
+        shop.violate(&format!("a redrive that repeats nothing warns: {told}"));
+    }
+}
+
+/// Sends the new letter of a topic back. Returns the response to the dry run, which the user reads first.
+fn redrive(shop: &mut Shop, topic: &str, mut request: Value) -> Value {
+    let line = format!("POST /v1/topics/{topic}.dead-letter/redrive");
+    slowly().block_until("the letter is stored", || {
+        let pending = shop.site.try_call(Login::Shop, &line, json!({ "dry_run": true }));
+        pending.is_ok_and(|pending| !list(&pending["results"]).is_empty())
+    });
+    let [told, report] = [true, false].map(|is_dry_run| {
+        request["dry_run"] = is_dry_run.into();
+        shop.site.try_call(Login::Shop, &line, request.clone())
+    });
+    match report {
+        Ok(report) => shop.note(&format!("redrive: {}", report["results"])),
+        Err(problem) => shop.violate(&format!("a redrive is refused: {problem}")),
+    }
+    told.unwrap_or_default()
+}
+
+/// The steps are those of the manual.
+fn back_up_and_restore(shop: &mut Shop) {
+    shop.site.back_up_and_restore();
+    // A restore forgets all ids, as its guide says.
+    shop.repeatable.clear();
+    shop.resume_processors();
+    apply(shop, shop.model.project);
+    for queue in [QUEUE, WEBHOOK] {
+        shop.site.call(Login::Shop, &format!("POST /v1/queues/{queue}/resume"), Value::Null);
+    }
+}
+
+/// The other team sends more ids than a node remembers.
+fn fill_memory_for_ids(shop: &mut Shop) {
+    track(shop, IDS_ALWAYS_KEPT + 20).expect("they are stored");
+    let site = &shop.site;
+    let config = json!({ "durability": "page-cache",  "remote.storage.enable": false });
+    site.call(
+        Login::Ads,
+        "POST /v1/topics",
+        json!({ "name": "ads_clicks", "partitions": NODES.len(), "config": config }),
+    );
+    let inlet = json!({ "topic": "ads_clicks", "secret": INLET_SECRET, "id": "value:/id" });
+    site.call(Login::Ads, "PUT /v1/inlets/ads_clicks", inlet);
+    let count = MemoryBudget::Producers.of(MEMORY_BYTES) / ID_BYTES * 9 / 8;
+    for first in (0..count).step_by(IDS_IN_REQUEST) {
+        let clicks = (first..first + IDS_IN_REQUEST).map(|id| json!({ "id": id })).collect();
+        site.call(Login::Outsider, &format!("POST /in/ads_clicks/{INLET_SECRET}"), clicks);
+    }
+    site.call(Login::Ads, "DELETE /v1/inlets/ads_clicks", Value::Null);
+    site.call(Login::Ads, "DELETE /v1/topics/ads_clicks", Value::Null);
+}
