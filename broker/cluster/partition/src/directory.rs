@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use levada_log::{
-    CompactionOptions, Journal, LogIdentity, LogOptions, OpenError, PartitionLog, Recovery, Storage, StorageError,
+    CompactionOptions, Journal, LogIdentity, LogOptions, OpenError, PartitionLog, ProducerMemory, Recovery, Storage,
+    StorageError,
 };
 use levada_model::{
     ByteBudget, Clock, Durability, MemoryBudget, PartitionIndex, Tick, TimeRange, Timestamp, TopicConfig, TopicId,
@@ -72,7 +73,7 @@ pub struct LogDirectory {
     file_bytes_max: u64,
     unsynced_bytes_max: u64,
     journal: OnceLock<Arc<Journal>>,
-    producer_memory: ByteBudget,
+    producer_memory: ProducerMemory,
     #[cfg(feature = "sim")]
     faults: levada_log::PlantedFaults,
     is_fenced: AtomicBool,
@@ -144,7 +145,7 @@ impl LogDirectory {
             file_bytes_max: options.file_bytes_max.unwrap_or(u64::MAX),
             unsynced_bytes_max: UNSYNCED_BYTES_MAX,
             journal: OnceLock::new(),
-            producer_memory: ByteBudget::new(MemoryBudget::Producers.bytes(), 0),
+            producer_memory: ProducerMemory::new(MemoryBudget::Producers.bytes()),
             #[cfg(feature = "sim")]
             faults: levada_log::PlantedFaults::default(),
             is_fenced: AtomicBool::new(false),

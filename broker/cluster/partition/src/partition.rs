@@ -27,7 +27,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use levada_log::{
-    LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, StorageError,
+    EvictionCause, LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState,
+    StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, Timestamp, TimestampType, TopicConfig, TopicId};
 use levada_replication::Stage;
@@ -191,6 +192,11 @@ impl Partition {
     /// Whether all its records are decided, and this process has written none at or after this time.
     pub fn is_silent_since(&self, time: Timestamp) -> bool {
         self.last_stable_offset() == self.log_end() && self.reader.last_append() < Some(time)
+    }
+
+    /// As [`LogReader::forgotten_ids`].
+    pub fn forgotten_ids(&self, now: Timestamp) -> Option<EvictionCause> {
+        self.reader.forgotten_ids(now)
     }
 
     /// What it has stored since the start.

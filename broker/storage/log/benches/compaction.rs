@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 
 use levada_log::{
     Append, BatchBuf, BatchBuilder, CompactionOptions, DiskStorage, LogIdentity, LogOptions, NewBatch, PartitionLog,
-    SequenceCheck,
+    ProducerMemory, SequenceCheck,
 };
-use levada_model::{ByteBudget, LeaderEpoch, PartitionIndex, Record, Timestamp, TopicId};
+use levada_model::{LeaderEpoch, PartitionIndex, Record, Timestamp, TopicId};
 use uuid::Uuid;
 
 const IDENTITY: LogIdentity = LogIdentity { topic: TopicId(Uuid::from_u128(7)), partition: PartitionIndex(0) };
@@ -92,7 +92,7 @@ fn written(path: &Path, bytes: u64, keys: u64, memory_bytes: usize) -> Partition
         retention_ms: None,
         producer_expiration_ms: i64::MAX,
         idempotency_keys_max: usize::MAX,
-        producer_memory: ByteBudget::default(),
+        producer_memory: ProducerMemory::default(),
         write_ahead_zeros: false,
         compaction: Some(CompactionOptions {
             memory_bytes,

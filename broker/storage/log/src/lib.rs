@@ -24,7 +24,9 @@ pub use partition::{
     RetentionLimits, SegmentExtent, SegmentFile, SegmentScan, SequenceCheck, Stretch, Syncs, Uncompacted,
     UncompactedReason, WriteBack, segment_files,
 };
-pub use producers::{LASTING_KEY, derived_producer_id, is_derived, is_of_node, node_producer_id};
+pub use producers::{
+    EvictionCause, LASTING_KEY, ProducerMemory, derived_producer_id, is_derived, is_of_node, node_producer_id,
+};
 #[cfg(feature = "sim")]
 pub use storage::{CrashPlan, Fate, Pending, SimStorage};
 pub use storage::{DiskSpace, DiskStorage, File, HeldStorage, Storage, StorageError, is_out_of_space, replace_file};

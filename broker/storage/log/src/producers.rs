@@ -14,6 +14,8 @@
 //!
 //! The file is long because sequences, keys, transactions and expiry all change the same entries.
 
+mod memory;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, limits};
@@ -21,6 +23,9 @@ use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, limit
 use crate::{
     AppendError, AppendNumbers, BatchHeader, CoordinatorEpoch, Marker, OpenTransaction, ProducerState, TransactionEnd,
 };
+
+pub(crate) use memory::LogMemory;
+pub use memory::{EvictionCause, ProducerMemory};
 
 /// The measured memory of a producer, at most.
 const PRODUCER_BYTES: usize = 480;
@@ -144,6 +149,15 @@ pub(crate) struct KeyedAppend {
 pub(crate) struct AppendTimes {
     pub(crate) answered: Timestamp,
     pub(crate) counted: Timestamp,
+}
+
+/// What a log has forgotten to make room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evicted {
+    /// The id of an inlet's delivery, which was appended at this time.
+    Id(Timestamp),
+    /// A producer, or another key.
+    Other,
 }
 
 /// All producers and keys of one partition.
@@ -309,11 +323,15 @@ impl Producers {
         }
     }
 
-    /// Removes the oldest keys beyond `keys_max`.
-    pub(crate) fn limit_keys(&mut self, keys_max: usize) {
+    /// Removes the oldest keys beyond `keys_max`. Returns when the last id of an inlet among them was appended.
+    pub(crate) fn limit_keys(&mut self, keys_max: usize) -> Option<Timestamp> {
+        let mut last_id = None;
         while self.keys.len() > keys_max {
-            self.forget_oldest_key();
+            if let Evicted::Id(appended) = self.forget_oldest_key() {
+                last_id = Some(appended);
+            }
         }
+        last_id
     }
 
     /// Its memory, at most.
@@ -321,21 +339,21 @@ impl Producers {
         self.counted_producers() * PRODUCER_BYTES + self.key_order.len() * KEY_BYTES
     }
 
-    /// Removes the producer or key whose last append is oldest. Returns false if nothing may be removed.
-    pub(crate) fn forget_oldest(&mut self) -> bool {
+    /// Removes the producer or key whose last append is oldest. Returns none if nothing may be removed.
+    pub(crate) fn forget_oldest(&mut self) -> Option<Evicted> {
         if self.used_bytes() <= LOG_BYTES_MIN {
-            return false;
+            return None;
         }
         if self.forget_node_producer() {
-            return true;
+            return Some(Evicted::Other);
         }
         match (self.oldest_key(), self.producer_order.first()) {
-            (None, None) => return false,
+            (None, None) => return None,
             (None, Some(_)) => self.forget_oldest_producer(),
             (Some(Some(key)), Some((producer, _))) if key.last_append > *producer => self.forget_oldest_producer(),
-            (Some(_), _) => self.forget_oldest_key(),
+            (Some(_), _) => return Some(self.forget_oldest_key()),
         }
-        true
+        Some(Evicted::Other)
     }
 
     /// What is remembered of batches below `end`. Together with the batches from there on it restores this state.
@@ -473,11 +491,14 @@ impl Producers {
         Some(self.keys.get(id).filter(|key| key.base_offset == *offset).copied())
     }
 
-    fn forget_oldest_key(&mut self) {
-        let Some((id, offset)) = self.key_order.pop_front() else { return };
-        if self.keys.get(&id).is_some_and(|key| key.base_offset == offset) {
-            self.keys.remove(&id);
+    fn forget_oldest_key(&mut self) -> Evicted {
+        if let Some((id, offset)) = self.key_order.pop_front()
+            && self.keys.get(&id).is_some_and(|key| key.base_offset == offset)
+            && let Some(KeyedAppend { digest: LASTING_KEY, last_append, .. }) = self.keys.remove(&id)
+        {
+            return Evicted::Id(last_append);
         }
+        Evicted::Other
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use levada_engine::Engine;
 use levada_harness::{Bench, Gate, START, create, offsets, produce, record, until};
-use levada_log::{LogIdentity, LogOptions, PartitionLog, Recovery, SimStorage};
-use levada_model::{ByteBudget, PartitionIndex, TopicId};
+use levada_log::{LogIdentity, LogOptions, PartitionLog, ProducerMemory, Recovery, SimStorage};
+use levada_model::{PartitionIndex, TopicId};
 use serde_json::json;
 
 /// The recovery of partition 0 after a kill -9 at this moment.
@@ -17,7 +17,7 @@ fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
         retention_ms: None,
         producer_expiration_ms: i64::MAX,
         idempotency_keys_max: usize::MAX,
-        producer_memory: ByteBudget::default(),
+        producer_memory: ProducerMemory::default(),
         write_ahead_zeros: false,
         compaction: None,
         retains: true,

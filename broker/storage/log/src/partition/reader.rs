@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use levada_model::{LeaderEpoch, Offset, Timestamp};
+use levada_model::{LeaderEpoch, Offset, Timestamp, limits};
 
 use super::aborted::Found;
 use super::error::ReadError;
@@ -16,7 +16,7 @@ use super::segment::Segment;
 use super::state::State;
 use super::types::{AbortedTransaction, Damage, PlantedFaults, ReadChunk};
 use super::walk::{Step, WINDOW_BYTES_MIN, Walk};
-use crate::{Batch, BatchHeader, DiskStorage, StorageError};
+use crate::{Batch, BatchHeader, DiskStorage, EvictionCause, StorageError};
 use gathering::Gathering;
 
 /// A reader of one partition's log; cheap to clone. Calls read files and so may block.
@@ -198,6 +198,13 @@ impl LogReader {
             }
             Ok(None)
         })
+    }
+
+    /// Why the log has forgotten ids of inlets that it should still know at this time, if it has since it was opened.
+    #[must_use]
+    pub fn forgotten_ids(&self, now: Timestamp) -> Option<EvictionCause> {
+        let (appended, cause) = self.state.evictions.lock().last_id?;
+        (now.0.saturating_sub(appended.0) <= limits::INLET_ID_MS).then_some(cause)
     }
 
     /// First readable offset now.

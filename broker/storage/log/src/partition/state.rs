@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use levada_model::{Offset, RateMeter};
+use levada_model::{Offset, RateMeter, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
 use super::checks::CheckTimes;
@@ -17,7 +17,7 @@ use super::index::AppendSpan;
 use super::segment::Segment;
 use super::stable::Undecided;
 use super::types::{Damage, PlantedFaults};
-use crate::{Storage, StorageError};
+use crate::{EvictionCause, Storage, StorageError};
 
 /// Most sealed segments of a partition whose file and index stay open.
 pub(super) const OPEN_SEGMENTS_MAX: usize = 4;
@@ -57,6 +57,7 @@ pub(super) struct State {
     open_segments: Mutex<VecDeque<Arc<Segment>>>,
     pub(super) appends: Mutex<RecentAppends>,
     pub(super) checks: CheckTimes,
+    pub(super) evictions: Mutex<Evictions>,
     /// Sockets may refer to the pages of the batches before this offset.
     lent_end: Mutex<Offset>,
 }
@@ -68,6 +69,16 @@ pub(super) struct RecentAppends {
     pub(super) meter: RateMeter,
     /// Of the last segment that was appended to.
     pub(super) span: Option<AppendSpan>,
+}
+
+/// What the log has forgotten before its time, since it was opened.
+#[derive(Default)]
+pub(super) struct Evictions {
+    /// The last id of an inlet: when it was appended, and why it was forgotten.
+    pub(super) last_id: Option<(Timestamp, EvictionCause)>,
+    /// The cause that the broker's log has not got yet.
+    pub(super) unlogged: Option<EvictionCause>,
+    pub(super) logged_at: Option<Timestamp>,
 }
 
 impl State {
@@ -98,6 +109,7 @@ impl State {
             open_segments: Mutex::default(),
             appends: Mutex::default(),
             checks: CheckTimes::default(),
+            evictions: Mutex::default(),
             lent_end: Mutex::default(),
         }
     }

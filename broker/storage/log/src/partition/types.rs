@@ -1,10 +1,10 @@
 //! The types of a partition's log: options, marks, appends and their results.
 
-use levada_model::{ByteBudget, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::compaction::CompactionOptions;
-use crate::{Batch, BatchBuf, BatchHeader};
+use crate::{Batch, BatchBuf, BatchHeader, ProducerMemory};
 
 /// Settings of one partition's log; all but `producer_expiration_ms` and `producer_memory` may change while it runs.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub struct LogOptions {
     /// Most idempotency keys that are remembered; the oldest go first.
     pub idempotency_keys_max: usize,
     /// The limit for all logs together on what they remember of producers and idempotency keys; it does not change either.
-    pub producer_memory: ByteBudget,
+    pub producer_memory: ProducerMemory,
     /// Write zeros ahead of small synced groups; off for page-cache topics.
     pub write_ahead_zeros: bool,
     /// Keep of each key the newest record only (`cleanup.policy=compact`); none is not to.

@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-use levada_model::{HeldBytes, Offset, ProducerId, Timestamp};
+use levada_model::{Offset, ProducerId, Timestamp};
 
 use self::files::Spares;
 use self::settle::{Cause, Settlement};
@@ -36,7 +36,7 @@ use super::stable::Undecided;
 use super::state::{OPEN_SEGMENTS_MAX, State};
 use super::types::{LogOptions, Marks, OpenTransaction, PlantedFaults, Recovery};
 use super::walk::BatchBoundary;
-use crate::producers::Producers;
+use crate::producers::{LogMemory, Producers};
 use crate::{Batch, File, Storage, StorageError};
 
 /// The writer of one partition's log.
@@ -45,7 +45,7 @@ pub struct PartitionLog {
     options: LogOptions,
     active: Active,
     producers: Producers,
-    producer_memory: HeldBytes,
+    producer_memory: LogMemory,
     checkpoint: CheckpointFile,
     staged: Vec<Group>,
     /// Where the next batch that is staged will lie, and the segment's first offset.

@@ -328,7 +328,7 @@ fn the_producers_of_nodes_take_no_memory_from_older_keys() {
     let bytes_max = producers.used_bytes();
     for number in 1_000..1_200 {
         producers.record(&header(node_producer_id(number), 0, 0, 1), None, Offset(number), at(1));
-        while producers.used_bytes() > bytes_max && producers.forget_oldest() {}
+        while producers.used_bytes() > bytes_max && producers.forget_oldest().is_some() {}
     }
     assert_eq!((producers.keys().count(), producers.producers().len()), (1_000, NODE_PRODUCERS_KEPT));
 }

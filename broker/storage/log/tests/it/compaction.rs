@@ -17,9 +17,9 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use levada_log::{
     Append, Appended, Batch, BatchBuf, BatchBuilder, Compacted, CompactionError, CompactionOptions, CompactionPass,
-    LogOptions, NewBatch, PartitionLog, RecordRef, SequenceCheck, SimStorage,
+    LogOptions, NewBatch, PartitionLog, ProducerMemory, RecordRef, SequenceCheck, SimStorage,
 };
-use levada_model::{ByteBudget, LeaderEpoch, ManualClock, Offset, Record, Timestamp};
+use levada_model::{LeaderEpoch, ManualClock, Offset, Record, Timestamp};
 
 use crate::Maintain as _;
 
@@ -45,7 +45,7 @@ pub(crate) fn options() -> LogOptions {
         retention_ms: None,
         producer_expiration_ms: 1_000_000,
         idempotency_keys_max: usize::MAX,
-        producer_memory: ByteBudget::default(),
+        producer_memory: ProducerMemory::default(),
         write_ahead_zeros: false,
         compaction: Some(compaction()),
         retains: false,

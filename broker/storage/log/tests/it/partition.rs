@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_log::{
-    Append, Appended, Batch, BatchBuf, BatchBuilder, DiskStorage, LogOptions, NewBatch, PartitionLog, Recovery,
-    SequenceCheck,
+    Append, Appended, Batch, BatchBuf, BatchBuilder, DiskStorage, LogOptions, NewBatch, PartitionLog, ProducerMemory,
+    Recovery, SequenceCheck,
 };
-use levada_model::{ByteBudget, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
+use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 
 /// Settings under which nothing rolls or goes by itself.
 pub(crate) fn options() -> LogOptions {
@@ -29,7 +29,7 @@ pub(crate) fn options() -> LogOptions {
         retention_ms: None,
         producer_expiration_ms: 60_000,
         idempotency_keys_max: usize::MAX,
-        producer_memory: ByteBudget::default(),
+        producer_memory: ProducerMemory::default(),
         write_ahead_zeros: false,
         compaction: None,
         retains: true,

@@ -12,8 +12,8 @@ mod verdict;
 use std::path::Path;
 use std::sync::Arc;
 
-use levada_log::{LogOptions, OpenError, PartitionLog, PlantedFaults, Recovery, SimStorage};
-use levada_model::{ByteBudget, ManualClock, Timestamp};
+use levada_log::{LogOptions, OpenError, PartitionLog, PlantedFaults, ProducerMemory, Recovery, SimStorage};
+use levada_model::{ManualClock, Timestamp};
 
 /// Where the log lies on the simulated disk.
 const DIR: &str = "/p";
@@ -27,7 +27,7 @@ fn options() -> LogOptions {
         retention_ms: None,
         producer_expiration_ms: 1_000_000,
         idempotency_keys_max: usize::MAX,
-        producer_memory: ByteBudget::default(),
+        producer_memory: ProducerMemory::default(),
         write_ahead_zeros: true,
         compaction: None,
         retains: true,

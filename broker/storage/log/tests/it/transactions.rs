@@ -18,11 +18,10 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use levada_log::{
     Append, AppendError, Appended, BatchBuf, BatchBuilder, CompactionOptions, CompactionPass, CoordinatorEpoch,
-    LogOptions, Marker, NewBatch, PartitionLog, PlantedFaults, SequenceCheck, SimStorage, TransactionEnd,
+    LogOptions, Marker, NewBatch, PartitionLog, PlantedFaults, ProducerMemory, SequenceCheck, SimStorage,
+    TransactionEnd,
 };
-use levada_model::{
-    ByteBudget, LeaderEpoch, ManualClock, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
-};
+use levada_model::{LeaderEpoch, ManualClock, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 
 use crate::Maintain as _;
 
@@ -39,7 +38,7 @@ pub(crate) fn options() -> LogOptions {
         retention_ms: None,
         producer_expiration_ms: 1_000_000,
         idempotency_keys_max: usize::MAX,
-        producer_memory: ByteBudget::default(),
+        producer_memory: ProducerMemory::default(),
         write_ahead_zeros: true,
         compaction: Some(CompactionOptions {
             memory_bytes: 1 << 20,

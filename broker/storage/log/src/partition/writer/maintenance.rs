@@ -6,13 +6,16 @@ use std::sync::Arc;
 use levada_model::{Offset, TimeRange, Timestamp};
 
 use super::PartitionLog;
-use crate::StorageError;
 use crate::partition::extents::RetentionLimits;
 use crate::partition::recovery;
 use crate::partition::types::Retained;
+use crate::producers::Evicted;
+use crate::{EvictionCause, StorageError};
 
 /// A log with more bytes after its snapshot postpones no maintenance, because a recovery scans them.
 const POSTPONED_BYTES_MAX: u64 = 1 << 20;
+/// A log that keeps forgetting ids early warns so seldom.
+const EVICTION_WARNING_PAUSE_MS: i64 = 60 * 60 * 1000;
 
 impl PartitionLog {
     /// Returns true if the syncs of this maintenance can wait for a later one: the log is durable, and keeps getting a few appends. The
@@ -138,23 +141,36 @@ impl PartitionLog {
 
     pub(super) fn expire_producers(&mut self, now: Timestamp) {
         self.producers.expire(now, self.options.producer_expiration_ms);
-        // Idle logs free memory for busy ones when less than an eighth is left.
-        let memory = &self.options.producer_memory;
-        if memory.used_bytes() > memory.bytes_max() / 8 * 7 {
-            let most = self.producers.used_bytes() / 8 * 7;
-            while self.producers.used_bytes() > most && self.producers.forget_oldest() {}
-        }
         self.limit_producers();
+        let mut evictions = self.state.evictions.lock();
+        if evictions.logged_at.is_none_or(|logged| now.0.saturating_sub(logged.0) >= EVICTION_WARNING_PAUSE_MS)
+            && let Some(cause) = evictions.unlogged.take()
+        {
+            evictions.logged_at = Some(now);
+            tracing::warn!(dir = %self.state.dir.display(), %cause, "a partition forgets ids early");
+        }
     }
 
     /// Removes the oldest producers and keys if there are too many, here or in all logs together.
     pub(super) fn limit_producers(&mut self) {
-        self.producers.limit_keys(self.options.idempotency_keys_max);
-        loop {
-            let _fits = self.producer_memory.set(self.producers.used_bytes());
-            if !self.options.producer_memory.is_exceeded() || !self.producers.forget_oldest() {
-                return;
-            }
+        // Other keys are for retries within seconds, so a busy partition that has its most keys is no news.
+        if let Some(appended) = self.producers.limit_keys(self.options.idempotency_keys_max) {
+            self.note_eviction(Evicted::Id(appended), EvictionCause::KeysMax);
+        }
+        self.producer_memory.set(self.producers.used_bytes());
+        while self.producer_memory.must_give_way()
+            && let Some(evicted) = self.producers.forget_oldest()
+        {
+            self.note_eviction(evicted, EvictionCause::Memory);
+            self.producer_memory.set(self.producers.used_bytes());
+        }
+    }
+
+    fn note_eviction(&self, evicted: Evicted, cause: EvictionCause) {
+        let mut evictions = self.state.evictions.lock();
+        evictions.unlogged = Some(cause);
+        if let Evicted::Id(appended) = evicted {
+            evictions.last_id = Some((appended, cause));
         }
     }
 

@@ -1,7 +1,10 @@
 //! What a partition remembers of producers, through the whole log: retries, fencing, keys, conditional appends.
 
-use levada_log::{Append, AppendError, Appended, LogOptions, PartitionLog, SequenceCheck, derived_producer_id};
-use levada_model::{ByteBudget, LeaderEpoch, Offset, ProducerId, Sequence, Timestamp};
+use levada_log::{
+    Append, AppendError, Appended, EvictionCause, LASTING_KEY, LogOptions, PartitionLog, ProducerMemory, SequenceCheck,
+    derived_producer_id,
+};
+use levada_model::{LeaderEpoch, Offset, ProducerId, Sequence, Timestamp, limits};
 
 use super::{append, batch_at, batch_of, open, options, stage};
 use crate::Maintain as _;
@@ -135,39 +138,54 @@ fn leader_epochs_never_fall_and_batches_of_old_ones_are_rejected() {
     assert_eq!([at(0), at(1), at(2), at(3), at(4)], [Some(2), Some(2), Some(5), Some(5), Some(5)]);
 }
 
+/// Whether the log knows this id of an inlet. Afterwards it does.
+fn knows_id(log: &mut PartitionLog, id: u64) -> bool {
+    let batch = batch_of(derived_producer_id(id).0, LASTING_KEY.0.0, LASTING_KEY.1.0, &["x"]);
+    repeat_of(&stage(log, batch, 1)).is_some()
+}
+
 #[test]
-fn all_logs_share_one_memory_limit_and_idle_ones_free_memory() {
+fn all_logs_share_one_memory_limit_and_those_with_the_most_ids_give_way() {
+    // 2,048 ids.
     const LIMIT_BYTES: usize = 256 << 10;
-    // What each log may always remember.
-    const LOG_BYTES: usize = 16 << 10;
     let dir = tempfile::tempdir().expect("a directory");
-    let memory = ByteBudget::new(LIMIT_BYTES, 0);
-    let open = |name| {
-        let settings = LogOptions { producer_memory: memory.clone(), ..options() };
-        open(&dir.path().join(name), settings).0
-    };
-    let mut quiet = open("quiet");
-    let mut busy = open("busy");
-    let is_repeat = |log: &mut PartitionLog, key: u64| {
-        repeat_of(&stage(log, batch_of(derived_producer_id(key).0, 0, 0, &["x"]), 1))
-    };
-    for log in [&mut quiet, &mut busy] {
-        for key in 0..3_000 {
-            assert_eq!(is_repeat(log, key), None);
-            assert!(memory.used_bytes() <= LIMIT_BYTES + 2 * LOG_BYTES);
+    let memory = ProducerMemory::new(LIMIT_BYTES);
+    let mut logs = ["quiet", "idle", "busy", "late"]
+        .map(|name| open(&dir.path().join(name), LogOptions { producer_memory: memory.clone(), ..options() }).0);
+    let [quiet, idle, busy, late] = [0, 1, 2, 3];
+    for (log, count) in [(quiet, 200), (idle, 3_000), (busy, 3_000), (late, 300)] {
+        for id in 0..count {
+            assert!(!knows_id(&mut logs[log], id));
+            assert!(memory.used_bytes() <= LIMIT_BYTES);
+            if id % 100 == 0 {
+                logs.iter_mut().for_each(|log| _ = log.maintain(Timestamp(1), Offset(0)).expect("maintains"));
+            }
         }
-        assert!(is_repeat(log, 2_999).is_some() && is_repeat(log, 2_900).is_some(), "the newest");
     }
-    for round in 0..20 {
-        quiet.maintain(Timestamp(1), Offset(0)).expect("maintains");
-        for key in 0..150 {
-            is_repeat(&mut busy, 10_000 + round * 150 + key);
-        }
-        assert!(memory.used_bytes() <= LIMIT_BYTES + 2 * LOG_BYTES);
+    let causes = logs.each_ref().map(|log| log.reader().forgotten_ids(Timestamp(1)));
+    assert_eq!(causes, [None, Some(EvictionCause::Memory), Some(EvictionCause::Memory), None]);
+    for (log, ids) in [(quiet, 0..200), (idle, 2_500..3_000), (busy, 2_500..3_000), (late, 0..300)] {
+        assert!(ids.into_iter().all(|id| knows_id(&mut logs[log], id)), "{log}");
     }
-    assert!(is_repeat(&mut busy, 12_000).is_some(), "the one that is busy has most of the room");
-    drop((quiet, busy));
+    drop(logs);
     assert_eq!(memory.used_bytes(), 0);
+}
+
+#[test]
+fn an_id_that_is_forgotten_early_is_reported_until_it_would_have_expired() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut log, _) = open(dir.path(), LogOptions { idempotency_keys_max: 2, ..options() });
+    let last_moment = Timestamp(1 + limits::INLET_ID_MS);
+    for (id, cause) in [(0, None), (1, None), (2, Some(EvictionCause::KeysMax))] {
+        assert!(!knows_id(&mut log, id));
+        assert_eq!(log.reader().forgotten_ids(last_moment), cause);
+    }
+    log.maintain(last_moment, Offset(0)).expect("maintains");
+    assert!(knows_id(&mut log, 1));
+    let later = Timestamp(last_moment.0 + 1);
+    log.maintain(later, Offset(0)).expect("maintains");
+    assert_eq!(log.reader().forgotten_ids(later), None, "an id that expires is not forgotten early");
+    assert!(!knows_id(&mut log, 1));
 }
 
 #[test]
