@@ -48,6 +48,12 @@ test('a user creates an inlet, sees why a delivery has failed, and changes the s
   await expect(page.getByText('the old secret is valid until')).toBeVisible();
   expect([await deliver('second', 'd3'), await deliver('first', 'd4')]).toEqual([200, 200]);
 
+  const warning = page.getByRole('note', { name: 'Warning' });
+  await expect(warning).toBeHidden();
+  await broker.request('PATCH', '/v1/topics/github', { config: { 'max.idempotency.keys': 1 } });
+  await deliver('second', 'd5');
+  await expect(warning).toContainText('github has forgotten ids early');
+
   await page.goto('/ui/inlets');
   await page.getByRole('link', { name: 'commits' }).click();
   await page.getByRole('button', { name: 'Delete inlet' }).click();

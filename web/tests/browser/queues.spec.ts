@@ -207,3 +207,39 @@ test.describe(() => {
     await expect(page.getByText('You may not see the queue')).toBeVisible();
   });
 });
+
+test('a letter returns to its queue alone, and the dialog names who else would get it', async ({
+  page,
+  broker,
+}) => {
+  async function receive() {
+    const { records } = await broker.request<{ records: { receipt: string }[] }>(
+      'POST',
+      '/v1/queues/mail/receive',
+      { wait_ms: 30_000 },
+    );
+    return records.map(({ receipt }) => receipt);
+  }
+  await broker.produce('jobs', [{ value: 1 }]);
+  for (const queue of ['mail', 'shipping'])
+    await broker.request('PUT', `/v1/queues/${queue}`, { topic: 'jobs' });
+  await broker.request('POST', '/v1/queues/mail/acknowledge', { reject: await receive() });
+
+  await page.goto('/ui/dead-letters');
+  await expect(page.locator('h1')).toHaveText('1 dead letter waits for a redrive');
+  await page.getByRole('button', { name: 'Redrive' }).click();
+  const alone = page.getByLabel('Return the letters of a queue to that queue alone');
+  const warning = page.getByRole('note', { name: 'Warning' });
+  await alone.uncheck();
+  await expect(warning).toContainText('these readers get them twice: queue shipping');
+  await expect(page.getByRole('button', { name: 'Start redrive anyway' })).toBeEnabled();
+  await expectAccessible(page);
+
+  await alone.check();
+  await expect(page.getByText('1 record will go to the queue mail alone.')).toBeVisible();
+  await expect(warning).toBeHidden();
+  await page.getByRole('button', { name: 'Start redrive' }).click();
+  await expect(page.getByText('1 record sent, 0 not sent. The redrive has ended.')).toBeVisible();
+  expect(await receive()).toHaveLength(1);
+  expect(await broker.request('GET', '/v1/queues/shipping')).toMatchObject({ lag: 1 });
+});

@@ -188,6 +188,10 @@ pub struct InletDeliveries {
     pub deliveries: Vec<InletDelivery>,
     /// The nodes that have not answered.
     pub missing_nodes: Vec<u32>,
+    /// That the topic has forgotten ids early, and why. A repeat of such a delivery is stored again.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub warnings: Vec<String>,
 }
 
 /// One request to an inlet.

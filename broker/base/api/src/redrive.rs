@@ -27,6 +27,10 @@ pub struct Redrive {
     /// Send all to this topic instead of their original topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
+    /// If true, the dead letter of a queue or webhook returns to that queue alone, and nothing is stored again. Its
+    /// record must still be in the topic. Not together with `to`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub to_queue: bool,
     /// Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`. Required if such a partition
     /// has dead letters that are older than a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,6 +70,15 @@ pub struct RedriveReport {
     pub lost: Vec<RedriveRange>,
     /// What the run has not reached yet; empty at its end.
     pub remaining: Vec<RedriveRange>,
+    /// The readers that get one of these records twice, such as `queue shipping`. The reader that has rejected it does
+    /// not count.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub readers: Vec<String>,
+    /// Which topics get records a second time, who reads them twice, and how to repeat nothing.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub warnings: Vec<String>,
 }
 
 /// The result for one dead letter.
@@ -80,6 +93,14 @@ pub struct RedriveResult {
     /// The target topic; null if it was skipped.
     #[schema(required = true)]
     pub to: Option<String>,
+    /// The queue to which it returns alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub queue: Option<String>,
+    /// The inlet through which it passes again, because it is a whole request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub inlet: Option<String>,
     /// The partition of the new record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -104,13 +125,13 @@ pub struct RedriveResult {
 pub enum RedriveOutcome {
     /// It was sent.
     Sent,
-    /// An earlier request has sent it. It was not stored again.
+    /// An earlier request has sent it, or its inlet knows its id. It was not stored again.
     SentAlready,
     /// It would be sent without `dry_run`.
     WouldBeSent,
     /// It cannot be sent back, and the run continues after it.
     Skipped,
-    /// The target topic rejected it. The run of its partition ends here.
+    /// The target topic or the queue rejected it. The run of its partition ends here.
     Refused,
 }
 

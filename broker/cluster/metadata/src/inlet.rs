@@ -44,6 +44,12 @@ pub enum InletLogin {
 }
 
 impl InletImage {
+    /// The idempotency key for an id of the inlet with this name. No other inlet has that key.
+    #[must_use]
+    pub fn key_of(&self, name: &InletName, id: &str) -> String {
+        format!("{name} {} {id}", self.created_at.0)
+    }
+
     /// The inlet for a backup.
     pub(crate) fn without_secrets(&self) -> Self {
         let login = if self.login == InletLogin::Token { InletLogin::Token } else { InletLogin::MissingSecret };

@@ -1,11 +1,11 @@
-//! What changes of persistent queries have left wrong in the topics that they write. A mark belongs to the topic, because the rows
-//! outlive their query. Not here: which change leaves which flaw, and who is warned (`levada_processors`).
+//! What changes of persistent queries, and redrives, have left wrong in results. A mark belongs to the topic, because
+//! the rows outlive their query. Not here: which change leaves which flaw, and who is warned (`levada_processors`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
-use levada_model::{Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
+use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::{Applied, Image};
@@ -25,6 +25,29 @@ pub struct ResultImage {
     /// For each partition, the offset after the rows that a rebuild has replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_ends: Vec<(PartitionIndex, Offset)>,
+    /// Whether a redrive has given it a record that it lacked. A rebuild reads both copies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_redriven: bool,
+    /// For each partition, an offset after all records that a redrive has stored again. This topic need not be a
+    /// result.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeated_ends: Vec<(PartitionIndex, Offset)>,
+    /// For each partition of a table, the offset from which a rebuild has written all rows again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub row_starts: Vec<(PartitionIndex, Offset)>,
+    /// Where its queries began, by the name of the source. A query from before feature level 17 has no entries.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_starts: BTreeMap<TopicName, SourceStart>,
+}
+
+/// What a source had when a query began to read it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SourceStart {
+    /// The topic that had the name.
+    pub topic: TopicId,
+    /// The log starts that were above 0.
+    pub offsets: Vec<(PartitionIndex, Offset)>,
 }
 
 /// One way in which a result can be wrong. It is printed as its cause.
@@ -41,6 +64,8 @@ pub enum Flaw {
     MissingColumn(String),
     /// It was computed without some records of its sources.
     LacksRecords,
+    /// A source has both a record and the copy that a redrive has stored.
+    CountedTwice,
 }
 
 /// A change of a [`ResultImage`].
@@ -53,12 +78,18 @@ pub enum ResultMark {
     Remove(Flaw),
     /// A user wants to keep the rows of earlier texts.
     AcceptMixed,
+    /// A query begins to read these sources. A source that has an entry keeps it.
+    Began(BTreeMap<TopicName, SourceStart>),
     /// A query with these sources was deleted.
     QueryEnded(Vec<TopicId>),
     /// A definition that this query uses was replaced.
     Outdated(ProcessorName),
     /// This query no longer uses an earlier definition.
     Current(ProcessorName),
+    /// Sets [`ResultImage::has_redriven`].
+    Redriven,
+    /// Sets [`ResultImage::repeated_ends`].
+    Repeated(Vec<(PartitionIndex, Offset)>),
     /// A rebuild has replaced all rows.
     Rebuilt {
         /// Whether it has lost rows.
@@ -66,7 +97,35 @@ pub enum ResultMark {
     },
 }
 
+impl ResultMark {
+    /// What a node must know to read it.
+    #[must_use]
+    pub fn feature(&self) -> Feature {
+        match self {
+            Self::Began(_) => Feature::SourceStarts,
+            Self::Add(Flaw::CountedTwice) | Self::Remove(Flaw::CountedTwice) | Self::Redriven | Self::Repeated(_) => {
+                Feature::RedriveMarks
+            }
+            _ => Feature::ResultMarks,
+        }
+    }
+}
+
+impl SourceStart {
+    /// The log start of a partition at that time.
+    #[must_use]
+    pub fn offset(&self, partition: PartitionIndex) -> Offset {
+        offset_in(&self.offsets, partition)
+    }
+}
+
 impl Flaw {
+    /// Whether its cause is in the sources, so that a rebuild of the result does not remove it.
+    #[must_use]
+    pub fn is_of_sources(&self) -> bool {
+        matches!(self, Self::LacksRecords | Self::CountedTwice)
+    }
+
     /// Whether each row is right for the text that has made it.
     #[must_use]
     pub fn is_mixture(&self) -> bool {
@@ -82,15 +141,23 @@ impl Flaw {
             Self::MixedTexts => "mixes two texts",
             Self::MissingColumn(_) => "has rows without a column",
             Self::LacksRecords => "lacks records",
+            Self::CountedTwice => "may count records twice",
         }
     }
 
     /// The cause, and the remedy for the stream or table of this name.
     #[must_use]
     pub fn advice(&self, result: &TopicName) -> String {
-        let limit =
-            if *self == Self::LacksRecords { ", but only from the records that its sources still have" } else { "" };
-        format!("{self}; REBUILD {result} computes it again{limit}")
+        if *self == Self::CountedTwice {
+            return format!("{self}; to accept that, run levada dlq accept {result}");
+        }
+        if *self == Self::LacksRecords {
+            return format!(
+                "{self}; REBUILD {result} computes it again from the records that its sources still have, and \
+                 ACCEPT LOSS OF {result} in that statement ends this warning"
+            );
+        }
+        format!("{self}; REBUILD {result} computes it again")
     }
 }
 
@@ -104,6 +171,9 @@ impl Display for Flaw {
             Self::LacksRecords => {
                 f.write_str("its query begins after the first records of a source, which are deleted or skipped")
             }
+            Self::CountedTwice => f.write_str(
+                "a redrive has stored them in its source a second time, and a rebuild reads both copies too",
+            ),
         }
     }
 }
@@ -139,6 +209,11 @@ impl Image {
             }
             ResultMark::Remove(flaw) => result.flaws.retain(|earlier| earlier != flaw),
             ResultMark::AcceptMixed => result.flaws.retain(|flaw| !flaw.is_mixture()),
+            ResultMark::Began(starts) => {
+                for (source, start) in starts {
+                    result.source_starts.entry(source.clone()).or_insert_with(|| start.clone());
+                }
+            }
             ResultMark::QueryEnded(sources) => {
                 result.ended_sources.extend(sources);
                 result.ended_sources.retain(|source| self.topics.by_id(*source).is_some());
@@ -148,8 +223,14 @@ impl Image {
                 result.outdated.retain(|query| self.processors.contains_key(query));
             }
             ResultMark::Current(query) => result.outdated.retain(|other| other != query),
+            ResultMark::Redriven => result.has_redriven = true,
+            ResultMark::Repeated(ends) => result.repeated_ends.clone_from(ends),
             ResultMark::Rebuilt { lacks_records } => {
+                let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
                 result = ResultImage { rebuilds: result.rebuilds + 1, ..ResultImage::default() };
+                if counts_twice {
+                    result.flaws.insert(Flaw::CountedTwice);
+                }
                 if *lacks_records {
                     result.flaws.insert(Flaw::LacksRecords);
                 }
@@ -158,4 +239,9 @@ impl Image {
         self.results.insert(topic.clone(), Arc::new(result));
         Applied::Done
     }
+}
+
+/// 0 for a partition that the list lacks.
+pub(crate) fn offset_in(offsets: &[(PartitionIndex, Offset)], partition: PartitionIndex) -> Offset {
+    offsets.iter().find(|(index, _)| *index == partition).map_or(Offset(0), |(_, offset)| *offset)
 }

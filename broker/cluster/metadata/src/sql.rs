@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use levada_model::{ProcessorName, SharedMap, TopicName};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::{Applied, Image, ProcessorSpec, ProcessorStep};
+use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep};
 
 /// The parts of a document that SQL adds, besides steps and aggregates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -104,6 +105,21 @@ impl QuerySpec {
 }
 
 impl ProcessorSpec {
+    /// Whether each record of this source replaces the row of its key.
+    #[must_use]
+    pub fn reads_as_table(&self, topic: &TopicName) -> bool {
+        let input = self.sql.inputs.iter().find(|input| input.topic == *topic);
+        if input.is_none()
+            && let Some(OperatorKind::Join { text, .. }) = self.operator.as_ref().map(|operator| &operator.kind)
+        {
+            let join: Value = serde_json::from_str(text).unwrap_or_default();
+            let sides = [&join["left"], &join["right"]];
+            return sides.iter().any(|side| side["topic"] == topic.as_str() && side["row"]["kind"] == "table");
+        }
+        let row = input.map(|input| &input.row).or(self.sql.row.as_ref());
+        row.is_some_and(|row| serde_json::from_str::<Value>(row).is_ok_and(|row| row["kind"] == "table"))
+    }
+
     /// Whether any of its parts is SQL.
     #[must_use]
     pub fn has_sql(&self) -> bool {

@@ -28,8 +28,8 @@ pub use queue::error::{LockRefusal, QueueRefusal};
 pub use queue::types::{
     Acknowledgement, DeadRecords, DeadRun, DeliveredRun, Due, MissingRecords, NewQueue, Outline, OutlineForm,
     OutlineRequest, OutlineSpan, QueueCounts, QueueDelivery, QueueLimit, QueueOwner, QueuePartitionView, QueueReceive,
-    QueueScope, QueueStart, QueueView, RangeAcknowledgements, ReceiptAcknowledgement, ShareAssignment, ShareHeartbeat,
-    ShareMember,
+    QueueScope, QueueStart, QueueView, RangeAcknowledgements, ReceiptAcknowledgement, ReturnedRecord, ShareAssignment,
+    ShareHeartbeat, ShareMember,
 };
 pub use saved::{SavedGroup, SavedQueue};
 pub use transactions::{

@@ -6,7 +6,7 @@ use levada_log::RecordsError;
 use levada_model::{NameError, PartitionIndex};
 use thiserror::Error;
 
-use crate::{FetchError, GroupError, ProduceError, StoreError, TopicError};
+use crate::{FetchError, GroupError, ProduceError, QueueError, StoreError, TopicError};
 
 /// Why a request of a redrive failed, or a dead letter was not stored. A request is always safe to repeat.
 #[derive(Debug, Error)]
@@ -14,6 +14,9 @@ pub enum RedriveError {
     /// The target is the topic of the dead letters.
     #[error("expected another topic than that of the dead letters")]
     SameTopic,
+    /// The request has two targets.
+    #[error("a dead letter returns either to its queue or to a topic: remove to or to_queue")]
+    TwoTargets,
     /// The request needs a target: only the headers say where the dead letters come from.
     #[error(
         "name the topic that gets the dead letters: their topic is not named TOPIC.dead-letter, and no processor names \
@@ -50,6 +53,9 @@ pub enum RedriveError {
     /// The target topic did not accept a record.
     #[error(transparent)]
     Produce(#[from] ProduceError),
+    /// A queue did not take a record back.
+    #[error(transparent)]
+    Queue(#[from] QueueError),
     /// The partition did not store a record.
     #[error(transparent)]
     Store(#[from] Arc<StoreError>),

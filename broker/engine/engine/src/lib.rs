@@ -98,8 +98,8 @@ pub use levada_schema_registry::{
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule, TrialInfo};
 pub use registry::FoundVersion;
-pub use topics::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
-pub use write::dead_letters::Redrive;
+pub use topics::{AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, Truncated};
+pub use write::dead_letters::{InletDoor, Passage, Redrive, RequestLetter};
 pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord, TransactionAccept};
 pub use write::produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,

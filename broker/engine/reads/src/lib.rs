@@ -38,7 +38,7 @@ pub use fetched::{Fetched, FetchedRecords, Filtered, UnpackedStart, detach};
 pub use filter::RecordFilter;
 pub use kafka::{KafkaFetch, KafkaFetchPartition, KafkaFetched, kafka_fetch};
 pub use lookup::{FoundOffset, LeaderPartition, OffsetQuery, PartitionAddress};
-pub use outline::{ReadOutline, isolation_of};
+pub use outline::{ReadOutline, isolation_of, key_hash};
 pub use partition_reader::PartitionReader;
 pub use partition_set::PartitionSet;
 pub use ranges::{Content, RangeForm, Span, Spans};

@@ -130,7 +130,7 @@ impl ReadOutline {
                 continue;
             }
             next = record.offset.advance(1);
-            let key = self.key_of(&record.record);
+            let key = if self.form.has_keys { key_hash(&record.record) } else { None };
             let due = self.due_of(&record.record);
             match spans[first_span..].last_mut() {
                 Some(last) if (last.offsets.end, last.key, last.due) == (record.offset, key, due) => {
@@ -166,14 +166,6 @@ impl ReadOutline {
         self.needs_records() || !is_dense(batch)
     }
 
-    /// Queues store this hash. It is cryptographic, so that no producer can make a key wait for another one.
-    fn key_of(&self, record: &Record) -> Option<u64> {
-        if !self.form.has_keys {
-            return None;
-        }
-        Sha256::digest(record.key.as_ref()?).first_chunk().copied().map(u64::from_be_bytes)
-    }
-
     fn due_of(&self, record: &Record) -> Due {
         let Some(name) = &self.form.delay_header else { return Due::Now };
         // HTTP has no case in the names of headers, so its producers store them in lower case.
@@ -183,6 +175,12 @@ impl ReadOutline {
         let text = header.value.as_deref().and_then(|value| str::from_utf8(value).ok());
         text.and_then(plausible_time).map_or(Due::Unreadable, Due::At)
     }
+}
+
+/// The hash of a record's key. Queues store it. It is cryptographic, so that no producer can make a key wait for
+/// another one.
+pub fn key_hash(record: &Record) -> Option<u64> {
+    Sha256::digest(record.key.as_ref()?).first_chunk().copied().map(u64::from_be_bytes)
 }
 
 /// The isolation of the read for an outline of this form.

@@ -147,8 +147,8 @@ pub fn queue_result<T>(queue: &GroupName, reply: Result<QueueResult<T>, GroupErr
         },
         QueueRefusal::OwnDeadLetters(_) | QueueRefusal::TooManyTopics(_) => QueueError::Invalid(refusal.to_string()),
         QueueRefusal::TooManyQueues(_) | QueueRefusal::MemoryFull => QueueError::Full(refusal.to_string()),
-        // A topic was created during the call.
-        QueueRefusal::StartsNeeded(_) => GroupError::Loading.into(),
+        // A topic was created during the call, or a letter is being stored.
+        QueueRefusal::StartsNeeded(_) | QueueRefusal::StillDead => GroupError::Loading.into(),
         _ => QueueError::Conflict(refusal.to_string()),
     })
 }

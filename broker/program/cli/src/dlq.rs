@@ -12,6 +12,7 @@ use levada_api::{ErrorCode, Topic};
 use levada_client::{Client, ClientError, Record};
 use levada_model::dead_letter::{DeadLetter, SUFFIX};
 use serde::Serialize;
+use serde_json::json;
 
 pub(crate) use letter::{DeadLetterLine, warning_line};
 
@@ -33,6 +34,11 @@ pub(crate) enum DlqCommand {
     Consume(ConsumeCommand),
     /// Send dead letters back to the topics that they come from.
     Redrive(redrive::RedriveCommand),
+    /// Accept that a stored result counts redriven records twice. Its warning ends, and no row changes.
+    Accept {
+        /// The topic of the result.
+        topic: String,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -74,10 +80,15 @@ pub(crate) struct ConsumeCommand {
     group: GroupArgs,
 }
 
-pub(crate) async fn run(command: DlqCommand, client: &Client, printer: Printer) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(command: DlqCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     let (topic, from, max, follow, style, group) = match command {
         DlqCommand::List => return list(client, printer).await,
         DlqCommand::Redrive(command) => return redrive::run(command, client, printer).await,
+        DlqCommand::Accept { topic } => {
+            client.accept_repeats(&topic).await?;
+            printer.result(&json!({ "accepted": topic }), format!("accepted the repeats in {topic}"))?;
+            return Ok(ExitCode::SUCCESS);
+        }
         DlqCommand::Show(ShowCommand { topic, from, max }) => {
             (topic, from, max, false, RecordStyle::DeadLetter, GroupArgs::default())
         }

@@ -143,6 +143,9 @@ async fn show(name: &str, client: &Client, printer: &mut Printer) -> anyhow::Res
         ),
     };
     printer.result(&json!({ "inlet": inlet, "last": last }), format!("{}\n\n{deliveries}", describe(&inlet)))?;
+    for warning in last.iter().flat_map(|last| &last.warnings) {
+        note(format!("warning: {warning}"));
+    }
     for node in last.iter().flat_map(|last| &last.missing_nodes) {
         note(format!("node {node} does not answer, so its deliveries are missing"));
     }

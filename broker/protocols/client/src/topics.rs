@@ -98,6 +98,11 @@ impl Client {
         .await
     }
 
+    /// Accepts that the result in a topic counts redriven records twice.
+    pub async fn accept_repeats(&self, name: &str) -> Result<(), ClientError> {
+        self.send(self.request(Method::POST, &["v1", "topics", name, "accept-repeats"])?).await.map(drop)
+    }
+
     /// Removes the records before the given offsets.
     pub async fn truncate_topic(
         &self,

@@ -73,6 +73,15 @@ impl PeerCall for ReadDeliveries {
     type Response = Vec<InletDelivery>;
 }
 
+/// Asks a node which ids of an inlet its replicas have forgotten early.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadForgottenIds(pub(crate) InletName);
+
+impl PeerCall for ReadForgottenIds {
+    const NAME: &'static str = "read-forgotten-ids";
+    type Response = Vec<String>;
+}
+
 /// All other members of the cluster by id, each with its answer, if it has given one.
 /// While a node lacks the feature of the call, no node is asked.
 pub(crate) async fn ask_others<C: PeerCall>(
@@ -103,6 +112,11 @@ pub(crate) async fn serve(state: &AppState, name: &str, message: PeerMessage) ->
         ReadDeliveries::NAME => {
             engine.serve(message, |ReadDeliveries(inlet)| async move { backend.inlets.deliveries_here(&inlet) }).await
         }
+        ReadForgottenIds::NAME => {
+            engine
+                .serve(message, |ReadForgottenIds(inlet)| async move { backend.inlets.forgotten_ids_here(&inlet) })
+                .await
+        }
         ReadQueries::NAME => {
             engine.serve(message, |ReadQueries(who)| async move { backend.queries.running(&who).await }).await
         }
@@ -112,5 +126,13 @@ pub(crate) async fn serve(state: &AppState, name: &str, message: PeerMessage) ->
 
 /// Whether a call is for the server. All others are for the engine.
 pub(crate) fn is_for_server(name: &str) -> bool {
-    [ReadRejections::NAME, ReadSample::NAME, ReadStreams::NAME, ReadQueries::NAME, ReadDeliveries::NAME].contains(&name)
+    [
+        ReadRejections::NAME,
+        ReadSample::NAME,
+        ReadStreams::NAME,
+        ReadQueries::NAME,
+        ReadDeliveries::NAME,
+        ReadForgottenIds::NAME,
+    ]
+    .contains(&name)
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Method};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use levada_api::echo;
 use levada_model::Unmarked;
 use levada_model::json::{self, JsonPointer};
@@ -109,6 +109,33 @@ impl Place {
 }
 
 impl InletRequest {
+    /// The request for a [`head`](Self::head) and a body; none if the head has another form.
+    #[must_use]
+    pub fn from_head(head: &[u8], body: Bytes) -> Option<Self> {
+        let mut lines = head.split(|byte| *byte == b'\n');
+        let (method, target) = str::from_utf8(lines.next()?).ok()?.split_once(" /")?;
+        let (path, query) = target.split_once('?')?;
+        let mut headers = HeaderMap::new();
+        for line in lines {
+            let (name, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
+            let value = HeaderValue::from_bytes(value.strip_prefix(b": ")?).ok()?;
+            headers.try_append(HeaderName::from_bytes(name).ok()?, value).ok()?;
+        }
+        let method = method.parse().ok()?;
+        Some(Self { method, url: String::new(), path: path.to_owned(), query: query.to_owned(), headers, body })
+    }
+
+    /// All but the body, for a dead letter: the line `METHOD /PATH?QUERY`, and a line for each header. Remove the
+    /// credentials first.
+    #[must_use]
+    pub fn head(&self) -> Bytes {
+        let mut head = format!("{} /{}?{}", self.method, self.path, self.query).into_bytes();
+        for (name, value) in &self.headers {
+            head.extend([b"\n", name.as_str().as_bytes(), b": ", value.as_bytes()].concat());
+        }
+        head.into()
+    }
+
     /// The body, for a JSON pointer.
     pub(crate) fn json(&self) -> &[u8] {
         self.body[..].unmarked()

@@ -62,6 +62,18 @@ impl InletService {
         Ok(inlet)
     }
 
+    /// The inlet for a request that `who` sends again, and whose work is that principal's. It must be allowed to see
+    /// the document, and to use the decoder.
+    #[boxed]
+    pub async fn open_for(&self, who: &Principal, name: &InletName) -> Result<Arc<OpenInlet>, InletError> {
+        let inlet = self.open(name).await?;
+        self.engine.access().authorize(who, Operation::Describe, Resource::Topic(inlet.topic()))?;
+        if let Some((module, _)) = &inlet.image.decoder {
+            self.engine.access().authorize(who, Operation::Read, Resource::Module(&module.name))?;
+        }
+        Ok(inlet)
+    }
+
     /// The principal for which an inlet writes.
     ///
     /// # Errors
@@ -80,6 +92,21 @@ impl InletService {
             (Some(inlet), Some(image)) if inlet.shares_deliveries_with(image) => inlet.recent.lock().all(),
             _ => Vec::new(),
         }
+    }
+
+    /// The warnings for the ids that this node's replicas of the inlet's topic have forgotten early. It checks no
+    /// permission.
+    #[must_use]
+    pub fn forgotten_ids_here(&self, name: &InletName) -> Vec<String> {
+        let topic = self.engine.image().inlets.get(name).and_then(|inlet| self.engine.topic(&inlet.topic));
+        let Some(topic) = topic else { return Vec::new() };
+        let state = topic.state_full();
+        let replicas = state.partitions().filter_map(|partition| partition.replica());
+        let causes = replicas.filter_map(|replica| replica.forgotten_ids(self.engine.now()));
+        let name = topic.name();
+        causes
+            .map(|cause| format!("{name} has forgotten ids early, so a repeat may be stored again: {cause}"))
+            .collect()
     }
 
     /// Why the owner of an inlet may not write now, if it may not.
@@ -101,6 +128,12 @@ impl InletService {
 }
 
 impl OpenInlet {
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &InletName {
+        &self.name
+    }
+
     /// The topic that gets its records.
     #[must_use]
     pub fn topic(&self) -> &TopicName {
@@ -125,7 +158,7 @@ impl OpenInlet {
     /// The idempotency key for an id. No other inlet has that key.
     #[must_use]
     pub fn key_of(&self, id: &str) -> String {
-        format!("{} {} {id}", self.name, self.image.created_at.0)
+        self.image.key_of(&self.name, id)
     }
 
     /// Adds a request to the last deliveries.

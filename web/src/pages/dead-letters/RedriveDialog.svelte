@@ -4,6 +4,7 @@
   import Dialog from '../../components/Dialog.svelte';
   import Field from '../../components/Field.svelte';
   import Problem from '../../components/Problem.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { formatCount, plural } from '../../format';
   import { sum } from '../../collections';
   import { positionOf } from '../../records/payload';
@@ -16,6 +17,7 @@
   let rate = $state(50);
   let maxRedrives = $state<number | null>(3);
   let target = $state('');
+  let toQueue = $state(true);
   let includeOld = $state(false);
   let progress = $state<{ sent: number; unsent: number; left: number; notes: string[] }>();
   let closed = false;
@@ -23,15 +25,34 @@
   const options = $derived({
     max_redrives: maxRedrives ?? undefined,
     to: target || undefined,
+    to_queue: toQueue && !target,
     from: includeOld ? 'earliest' : undefined,
   });
-  const preview = new Resource(() => request({ ...options, dry_run: true }));
+  const preview = new Resource((signal) => rehearse(options, signal));
+  // The user starts only what the preview has shown.
+  const plan = $derived(!preview.error && preview.value?.options === options ? preview.value : undefined);
   const run = new Action();
 
   $effect(() => () => (closed = true));
 
   function request(body: Schemas['Redrive']) {
     return unwrap(api.POST('/v1/topics/{topic}/redrive', { params: { path: { topic } }, body }));
+  }
+
+  /** Goes through all letters, since the last one can be the first that a reader gets twice. */
+  async function rehearse(options: Schemas['Redrive'], signal: AbortSignal) {
+    const reports: Schemas['RedriveReport'][] = [];
+    let remaining: Schemas['RedriveRange'][] = [];
+    do {
+      const report: Schemas['RedriveReport'] = await request({ ...options, dry_run: true, remaining });
+      reports.push(report);
+      remaining = report.remaining;
+    } while (remaining.length > 0 && !signal.aborted);
+    return {
+      options,
+      results: reports.flatMap(({ results }) => results),
+      warnings: [...new Set(reports.flatMap(({ warnings }) => warnings))],
+    };
   }
 
   async function redrive() {
@@ -55,13 +76,18 @@
     }
   }
 
-  function describe({ results, remaining }: Schemas['RedriveReport']): string {
+  function targetOf({ to, queue, inlet }: Schemas['RedriveResult']): string {
+    if (queue) return `the queue ${queue} alone`;
+    return `${to ?? ''}${inlet ? ` through the inlet ${inlet}` : ''}`;
+  }
+
+  function describe(results: Schemas['RedriveResult'][]): string {
     const sent = results.filter(({ outcome }) => outcome === 'would-be-sent');
-    const topics = [...new Set(sent.map(({ to }) => to))].join(', ');
-    const skipped =
-      results.length > sent.length ? ` ${formatCount(results.length - sent.length)} will be skipped.` : '';
-    if (sent.length === 0 && remaining.length === 0) return `There is nothing to send.${skipped}`;
-    return `${remaining.length > 0 ? 'At least ' : ''}${plural(sent.length, 'record')} will go to ${topics}.${skipped}`;
+    const targets = [...new Set(sent.map(targetOf))].join(', ');
+    const count = results.filter(({ outcome }) => outcome === 'skipped').length;
+    const skipped = count > 0 ? ` ${formatCount(count)} will be skipped.` : '';
+    if (sent.length === 0) return `There is nothing to send.${skipped}`;
+    return `${plural(sent.length, 'record')} will go to ${targets}.${skipped}`;
   }
 
   function start(event: SubmitEvent) {
@@ -90,17 +116,31 @@
       <Field label="Target topic">
         <input placeholder="The topic that each record comes from" bind:value={target} />
       </Field>
+      {#if !target && (!toQueue || preview.error || preview.value?.results.some(({ queue }) => queue))}
+        <label class="check">
+          <input type="checkbox" bind:checked={toQueue} /> Return the letters of a queue to that queue alone
+        </label>
+      {/if}
       {#if includeOld || preview.error?.at('/from')}
         <label class="check">
           <input type="checkbox" bind:checked={includeOld} /> Also send old letters, which may have been sent before
         </label>
       {/if}
-      {#if preview.error}<Problem error={preview.error} />{:else if preview.value}<p role="status">
-          {describe(preview.value)}
-        </p>{/if}
+      {#if preview.error}
+        <Problem error={preview.error} />
+      {:else if preview.value}
+        {const { results, warnings } = $derived(preview.value)}
+        <p role="status">{describe(results)}</p>
+        {#each results.filter(({ outcome }) => outcome === 'refused') as result (positionOf(result))}
+          <p class="wait">The redrive will stop at {positionOf(result)}: {result.reason}</p>
+        {/each}
+        <Warnings causes={warnings} />
+      {/if}
     {/if}
     <div class="actions">
-      {#if !progress}<button class="btn go" disabled={Boolean(preview.error)}>Start redrive</button>{/if}
+      {#if !progress}<button class="btn go" disabled={!plan}>
+          {preview.value?.warnings.length ? 'Start redrive anyway' : 'Start redrive'}
+        </button>{/if}
       <button class="btn" type="button" onclick={onclose}>{run.busy ? 'Stop' : 'Close'}</button>
     </div>
   </form>

@@ -26,7 +26,7 @@
 </script>
 
 <PageTitle title={resource.value ? title : 'Dead letters'}>
-  <p>Fix the cause first. A redrive then sends each record back to its topic, once.</p>
+  <p>Fix the cause first. A redrive then sends each record back to its queue or its topic, once.</p>
   {#snippet actions()}
     <a class="btn" href={href('topics', topic)}>Open topic</a>
     <button class="btn go" onclick={() => (redriving = true)}>Redrive</button>

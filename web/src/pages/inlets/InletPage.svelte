@@ -8,6 +8,7 @@
   import PageTitle from '../../components/PageTitle.svelte';
   import State from '../../components/State.svelte';
   import Time from '../../components/Time.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
@@ -77,8 +78,9 @@
       <CodeSheet title="Give this address to {senderOf(inlet) ?? 'the sender'}" text={inlet.url} />
     </section>
     <Loaded resource={last} what="the deliveries">
-      {#snippet children({ deliveries, missing_nodes })}
+      {#snippet children({ deliveries, missing_nodes, warnings })}
         <section class="stack">
+          <Warnings causes={warnings} />
           {#each missing_nodes as node (node)}<p class="wait">
               Node {node} does not answer, so its deliveries are missing.
             </p>{/each}

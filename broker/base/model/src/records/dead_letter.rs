@@ -2,9 +2,10 @@
 //!
 //! Not here: storing, listing and redriving dead letters.
 
+use bytes::Bytes;
 use serde::Serialize;
 
-use crate::{Header, NameError, TopicName};
+use crate::{Header, InletName, NameError, Record, TopicName};
 
 /// The dead letters of topic `NAME` are in the topic `NAME.dead-letter`.
 pub const SUFFIX: &str = ".dead-letter";
@@ -27,13 +28,37 @@ pub const MODULE: &str = "module";
 pub const ATTEMPTS: &str = "attempts";
 /// Header: the index of the step that failed, from 0, if the processor has several.
 pub const STEP: &str = "step";
+/// Header: how often the processor had been reset or rebuilt. It is absent for 0.
+pub const RESET_EPOCH: &str = "reset_epoch";
+/// Header: [`InletOrigin::inlet`].
+pub const ORIGINAL_INLET: &str = "original_inlet";
+/// Header: [`InletOrigin::request`].
+pub const ORIGINAL_REQUEST: &str = "original_request";
+/// Header: [`InletOrigin::id`].
+pub const ORIGINAL_ID: &str = "original_id";
+/// Header: [`InletOrigin::part`].
+pub const ORIGINAL_PART: &str = "original_part";
 /// Header: how often the record was redriven. It is one of the record's own headers, so it is still there if the record fails
 /// again.
 pub const REDRIVE_COUNT: &str = "redrive_count";
 
 /// The headers that the broker adds to a dead letter, after the record's own headers.
-pub const ADDED: [&str; 9] =
-    [ERROR, ORIGINAL_TOPIC, ORIGINAL_PARTITION, ORIGINAL_OFFSET, ORIGINAL_TIMESTAMP, GROUP, MODULE, ATTEMPTS, STEP];
+pub const ADDED: [&str; 14] = [
+    ERROR,
+    ORIGINAL_TOPIC,
+    ORIGINAL_PARTITION,
+    ORIGINAL_OFFSET,
+    ORIGINAL_TIMESTAMP,
+    GROUP,
+    MODULE,
+    ATTEMPTS,
+    STEP,
+    RESET_EPOCH,
+    ORIGINAL_INLET,
+    ORIGINAL_REQUEST,
+    ORIGINAL_ID,
+    ORIGINAL_PART,
+];
 
 /// What the headers of a dead letter say.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -56,6 +81,61 @@ pub struct DeadLetter {
     pub attempts: Option<u32>,
     /// How often it was sent back.
     pub redrive_count: u32,
+}
+
+/// A record that its topic has refused, before it becomes a dead letter.
+#[derive(Clone, Debug)]
+pub struct RefusedRecord {
+    /// The record.
+    pub record: Record,
+    /// Why it was refused.
+    pub reason: String,
+    /// The delivery, if the record came through an inlet.
+    pub origin: Option<InletOrigin>,
+}
+
+/// What a dead letter says about the delivery to an inlet from which it comes. Any producer can write it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InletOrigin {
+    /// The inlet.
+    pub inlet: InletName,
+    /// If the letter's value is the whole body: the method, the path and the headers of the request, without
+    /// credentials.
+    pub request: Option<Bytes>,
+    /// The id of the request or of the value. It is absent if other values are stored with that id.
+    pub id: Option<String>,
+    /// The index of the value, if it shares the id with other dead letters.
+    pub part: Option<usize>,
+}
+
+impl InletOrigin {
+    /// Parses the headers of a dead letter. None without [`ORIGINAL_INLET`].
+    #[must_use]
+    pub fn parse(headers: &[Header]) -> Option<Self> {
+        let added = last_added(headers);
+        Some(Self {
+            inlet: InletName::new(&last_value::<String>(added, ORIGINAL_INLET)?).ok()?,
+            request: added
+                .iter()
+                .find(|header| header.name == ORIGINAL_REQUEST)
+                .and_then(|header| header.value.clone()),
+            id: last_value(added, ORIGINAL_ID),
+            part: last_value(added, ORIGINAL_PART),
+        })
+    }
+
+    /// The headers that [`parse`](Self::parse) reads.
+    pub fn into_headers(self) -> impl Iterator<Item = Header> {
+        let all = [
+            (ORIGINAL_INLET, Some(self.inlet.to_string().into())),
+            (ORIGINAL_REQUEST, self.request),
+            (ORIGINAL_ID, self.id.map(Bytes::from)),
+            (ORIGINAL_PART, self.part.map(|part| part.to_string().into())),
+        ];
+        all.into_iter()
+            .filter(|(_, value)| value.is_some())
+            .map(|(name, value)| Header { name: name.to_owned(), value })
+    }
 }
 
 impl DeadLetter {
@@ -83,8 +163,32 @@ pub fn redriven_headers(headers: Vec<Header>, redrive_count: u32) -> Vec<Header>
     let added = added_indexes(&headers);
     let headers = headers.into_iter().enumerate();
     let own = headers.filter(|(index, header)| header.name != REDRIVE_COUNT && !added.contains(index));
-    let count = Header { name: REDRIVE_COUNT.to_owned(), value: Some(redrive_count.to_string().into()) };
-    own.map(|(_, header)| header).chain([count]).collect()
+    own.map(|(_, header)| header).chain([count_header(redrive_count)]).collect()
+}
+
+/// The header [`REDRIVE_COUNT`].
+#[must_use]
+pub fn count_header(redrive_count: u32) -> Header {
+    Header { name: REDRIVE_COUNT.to_owned(), value: Some(redrive_count.to_string().into()) }
+}
+
+/// Whether a dead letter has the headers of a [`RefusedRecord`], which no reader of its topic has got.
+#[must_use]
+pub fn was_never_stored(headers: &[Header]) -> bool {
+    let names = last_added(headers).iter().map(|header| header.name.as_str());
+    names.take_while(|name| *name != ORIGINAL_INLET).eq([ERROR, ORIGINAL_TOPIC])
+}
+
+/// The [`RESET_EPOCH`] of a processor's dead letter.
+#[must_use]
+pub fn reset_epoch(headers: &[Header]) -> u64 {
+    last_value(last_added(headers), RESET_EPOCH).unwrap_or_default()
+}
+
+/// The idempotency key with which an [`InletOrigin::part`] returns. `key` is that of the id.
+#[must_use]
+pub fn part_key(key: &str, part: usize) -> String {
+    format!("{part}: {key}")
 }
 
 /// The group whose committed offsets keep the progress of redrives from a topic.
@@ -118,6 +222,10 @@ pub fn added_count<'a>(names: impl DoubleEndedIterator<Item = &'a str>) -> usize
         }
     }
     if run.contains(&ORIGINAL_TOPIC) { run.len() } else { 0 }
+}
+
+fn last_added(headers: &[Header]) -> &[Header] {
+    &headers[headers.len() - added_count(headers.iter().map(|header| header.name.as_str()))..]
 }
 
 /// The indexes of the headers that were added to the original record, which may have headers with the same names. In a dead letter

@@ -19,8 +19,8 @@ use crate::records::QueueKey;
 use crate::{
     ConsumerAction, DeadRecords, KafkaMemberError, LockRefusal, MissingRecords, NewQueue, Now, Outline, OutlineRequest,
     Producer, QueueDelivery, QueueOwner, QueueReceive, QueueRefusal, QueueScope, QueueStart, QueueView,
-    RangeAcknowledgements, ReceiptAcknowledgement, ShareAssignment, ShareHeartbeat, ShareMember, Step, TopicsView,
-    TransactionOutcome, TransactionalAppend,
+    RangeAcknowledgements, ReceiptAcknowledgement, ReturnedRecord, ShareAssignment, ShareHeartbeat, ShareMember, Step,
+    TopicsView, TransactionOutcome, TransactionalAppend,
 };
 
 /// A step of a queue.
@@ -104,6 +104,11 @@ impl Coordinator {
             Some(new) => self.at_new_queue(now, name, &new, |queue| queue.reset(topics, Some(&new), starts)),
             None => self.at_queue(now, name, |queue| queue.reset(topics, None, starts)),
         }
+    }
+
+    /// Opens a finished record again, with all its deliveries. The result is false if the record is not finished.
+    pub fn return_record(&mut self, now: Now, name: &GroupName, record: &ReturnedRecord) -> QueueStep<bool> {
+        self.at_queue(now, name, |queue| queue.return_record(record))
     }
 
     /// Forgets topics, so that the next member that subscribes to them starts again. The queue's own topic is refused.

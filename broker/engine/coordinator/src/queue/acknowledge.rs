@@ -1,4 +1,5 @@
-//! How a delivery ends: by a worker's acknowledgement, or when its lock expires. Also the dead records that follow from this.
+//! How a delivery ends: by a worker's acknowledgement, or when its lock expires. Also the dead records that follow from
+//! this, and their return.
 //!
 //! Not here: accepts in transactions (`transactions`).
 
@@ -11,9 +12,12 @@ use levada_model::{LockId, Offset, QueueConfig, QueueEpoch, QueueReceipt, Timest
 
 use super::Queue;
 use super::runs::{Place, Run};
-use crate::records::{AcceptedRun, RunState};
+use crate::records::{AcceptedRun, RunRecord, RunState};
 use crate::timers::after;
-use crate::{Acknowledgement, DeadRecords, DeadRun, LockRefusal, Now, RangeAcknowledgements, ReceiptAcknowledgement};
+use crate::{
+    Acknowledgement, DeadRecords, DeadRun, LockRefusal, Now, QueueRefusal, RangeAcknowledgements,
+    ReceiptAcknowledgement, ReturnedRecord,
+};
 
 impl Queue {
     /// Returns the refused receipts.
@@ -89,7 +93,13 @@ impl Queue {
                     break;
                 }
                 let offsets = start..start.advance(count);
-                runs.push(DeadRun { partition, offsets, delivery_count: record.deliveries, reason: reason.clone() });
+                runs.push(DeadRun {
+                    partition,
+                    offsets,
+                    delivery_count: record.deliveries,
+                    redrives: record.redrives,
+                    reason: reason.clone(),
+                });
                 left -= count;
             }
         }
@@ -116,6 +126,30 @@ impl Queue {
                 }
             }
         }
+    }
+
+    /// Returns false if the record is not finished, so that a worker gets it anyway.
+    pub(crate) fn return_record(&mut self, returned: &ReturnedRecord) -> Result<bool, QueueRefusal> {
+        let &ReturnedRecord { partition, offset, size_bytes, key, redrives } = returned;
+        let next = self.position(partition).ok_or(QueueRefusal::NotFound)?.next;
+        match self.runs.containing((partition, offset)) {
+            Some(run) if run.is_dead() => return Err(QueueRefusal::StillDead),
+            None if offset < next => {}
+            Some(_) | None => return Ok(false),
+        }
+        self.room(partition).map_err(|_| QueueRefusal::TooManyOpen)?;
+        let record = RunRecord {
+            partition,
+            offsets: offset..offset.advance(1),
+            record_bytes: size_bytes,
+            deliveries: 0,
+            holder: None,
+            state: RunState::Ready,
+            keys: if self.config().is_ordered { key.into_iter().collect() } else { Vec::new() },
+            redrives,
+        };
+        self.runs.reopen(Run::new(record, None));
+        Ok(true)
     }
 
     /// Finishes the dead records if the settings have no topic for their letters.

@@ -41,6 +41,12 @@ pub enum QueueRefusal {
     /// The queues of the coordinator's node use all their memory, or those of the creator their share.
     #[error("the memory for queues is full, so no queue or topic can be added: finish open records, or delete a queue")]
     MemoryFull,
+    /// A record cannot return, because its partition may open no more.
+    #[error("the queue has its most open records: continue when its workers have finished some")]
+    TooManyOpen,
+    /// A record cannot return yet, because the step that finishes it would undo the return.
+    #[error("the queue is still storing the dead letter of the record: try again")]
+    StillDead,
     /// The queue has too many topics.
     #[error("a queue reads at most {0} topics: delete its offsets of other topics")]
     TooManyTopics(usize),

@@ -314,5 +314,6 @@ fn first_records(partition: TopicPartition, span: &Span, count: u64, state: RunS
         holder: None,
         state,
         keys: span.key.into_iter().collect(),
+        redrives: 0,
     }
 }

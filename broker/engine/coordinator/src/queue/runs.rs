@@ -104,7 +104,7 @@ impl Run {
         self.slot.is_none()
             && (self.due, self.accepted_by) == (later.due, None)
             && (first.deliveries, first.holder, &first.state) == (second.deliveries, second.holder, &second.state)
-            && self.failures() == later.failures()
+            && (self.failures(), first.redrives) == (later.failures(), second.redrives)
             && first.keys.is_empty() == second.keys.is_empty()
             && first.keys.len() < KEYED_RUN_RECORDS_MAX
     }
@@ -208,18 +208,47 @@ impl Runs {
     }
 
     fn first_of_key(&self, partition: TopicPartition, key: u64) -> Option<Offset> {
-        let mut of_key = self.by_key.range((partition, key, Offset(0))..=(partition, key, Offset(u64::MAX)));
-        of_key.next().map(|(_, _, offset)| *offset)
+        self.offsets_of_key(partition, key).next()
+    }
+
+    /// No record after the first one that has not returned can be locked.
+    fn is_key_locked(&self, partition: TopicPartition, key: u64) -> bool {
+        let mut runs = self.offsets_of_key(partition, key).filter_map(|offset| self.containing((partition, offset)));
+        runs.find(|run| run.lock().is_some() || run.record.redrives == 0).is_some_and(|run| run.lock().is_some())
+    }
+
+    fn offsets_of_key(&self, partition: TopicPartition, key: u64) -> impl Iterator<Item = Offset> {
+        let of_key = self.by_key.range((partition, key, Offset(0))..=(partition, key, Offset(u64::MAX)));
+        of_key.map(|(_, _, offset)| *offset)
     }
 }
 
 /// Changes.
 impl Runs {
-    /// Adds records after all open ones of their partition.
+    /// Adds records after all open ones of their keys.
     pub(super) fn open(&mut self, run: Run) {
-        let (partition, first) = run.place();
+        let partition = run.record.partition;
+        let keys = run.record.keys.clone();
         self.by_key.extend(run.record.keyed().map(|(key, offset)| (partition, key, offset)));
-        self.mark_ready_keys(&run);
+        self.link_or_append(run);
+        self.mark_ready_keys(partition, &keys);
+    }
+
+    /// Adds finished records again. They can come before open records of their keys.
+    pub(super) fn reopen(&mut self, run: Run) {
+        let partition = run.record.partition;
+        for &key in &run.record.keys {
+            if let Some(first) = self.first_of_key(partition, key)
+                && let Some(failures) = self.containing((partition, first)).map(Run::failures)
+            {
+                self.ready.remove((partition, first), failures);
+            }
+        }
+        self.open(run);
+    }
+
+    fn link_or_append(&mut self, run: Run) {
+        let (partition, first) = run.place();
         let before = first.0.checked_sub(1).and_then(|last| self.containing((partition, Offset(last))));
         let Some(place) = before.filter(|before| run.slot.is_none() && before.can_append(&run)).map(Run::place) else {
             return self.link(run);
@@ -252,8 +281,9 @@ impl Runs {
         if was_locked && matches!(run.record.state, RunState::Delayed { .. }) {
             run.delayed_releases = run.delayed_releases.saturating_add(1);
         }
-        self.mark_ready_keys(&run);
+        let keys = run.record.keys.clone();
         self.link(run);
+        self.mark_ready_keys(place.0, &keys);
     }
 
     /// Removes a run, so that the next records of its keys can be delivered. Returns the number of its records.
@@ -263,13 +293,8 @@ impl Runs {
         for (key, offset) in record.keyed() {
             self.by_key.remove(&(record.partition, key, offset));
             self.ready.remove((record.partition, offset), run.failures());
-            if let Some(next) = self.first_of_key(record.partition, key)
-                && let Some(waiting) = self.containing((record.partition, next)).filter(|it| it.is_ready())
-            {
-                let failures = waiting.failures();
-                self.ready.insert((record.partition, next), failures);
-            }
         }
+        self.mark_ready_keys(record.partition, &record.keys);
         record.count()
     }
 
@@ -295,13 +320,19 @@ impl Runs {
         self.link(tail);
     }
 
-    fn mark_ready_keys(&mut self, run: &Run) {
-        if !run.is_ready() {
-            return;
-        }
-        for (key, offset) in run.record.keyed() {
-            if self.first_of_key(run.record.partition, key) == Some(offset) {
-                self.ready.insert((run.record.partition, offset), run.failures());
+    /// Decides for each of these keys whether its first open record can be delivered. A record that has returned from
+    /// the dead letters is the only one that can come before a locked record of its key. It waits for the end of that
+    /// lock.
+    fn mark_ready_keys(&mut self, partition: TopicPartition, keys: &[u64]) {
+        for &key in keys {
+            let Some(first) = self.first_of_key(partition, key) else { continue };
+            let run = self.containing((partition, first)).expect("the index has only open records");
+            let waits = run.record.redrives > 0 && self.is_key_locked(partition, key);
+            let failures = run.failures();
+            if run.is_ready() && !waits {
+                self.ready.insert((partition, first), failures);
+            } else {
+                self.ready.remove((partition, first), failures);
             }
         }
     }

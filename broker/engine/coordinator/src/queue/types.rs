@@ -246,8 +246,25 @@ pub struct DeadRun {
     pub offsets: Range<Offset>,
     /// How often they were delivered.
     pub delivery_count: u16,
+    /// As in [`ReturnedRecord`]; 0 if they have not returned from the dead letters.
+    pub redrives: u32,
     /// The error for their dead letters.
     pub reason: Arc<str>,
+}
+
+/// A finished record that returns from the dead letters to its queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnedRecord {
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// Its offset.
+    pub offset: Offset,
+    /// Its size.
+    pub size_bytes: u32,
+    /// As in [`OutlineSpan`].
+    pub key: Option<u64>,
+    /// How often it was sent back, from 1. Its next dead letter differs from the earlier ones by this number.
+    pub redrives: u32,
 }
 
 /// A heartbeat of a Kafka client (KIP-932).

@@ -73,6 +73,8 @@ pub(crate) struct RunRecord {
     pub(crate) state: RunState,
     /// The hash of each record's key; empty if the records never wait for others.
     pub(crate) keys: Vec<u64>,
+    /// The `redrive_count` of a record that has returned from the dead letters, or else 0.
+    pub(crate) redrives: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -235,7 +237,9 @@ impl RunRecord {
         put_offsets(&mut bytes, &self.offsets);
         bytes.put_u32(self.record_bytes);
         bytes.put_u16(self.deliveries);
-        bytes.put_u8(u8::from(self.holder.is_some()) | u8::from(!self.keys.is_empty()) << 1);
+        bytes.put_u8(
+            u8::from(self.holder.is_some()) | u8::from(!self.keys.is_empty()) << 1 | u8::from(self.redrives > 0) << 2,
+        );
         bytes.put_u64(self.holder.unwrap_or_default().0);
         match &self.state {
             RunState::Ready => bytes.put_u8(0),
@@ -253,6 +257,9 @@ impl RunRecord {
             }
         }
         self.keys.iter().for_each(|key| bytes.put_u64(*key));
+        if self.redrives > 0 {
+            bytes.put_u32(self.redrives);
+        }
         bytes.into()
     }
 
@@ -273,7 +280,8 @@ impl RunRecord {
         };
         let key_count = if flags & 2 == 0 { 0 } else { offsets.end.0 - offsets.start.0 };
         let keys = (0..key_count).map(|_| reader.u64()).collect::<Result<_, _>>()?;
-        reader.end().map(|()| Self { partition, offsets, record_bytes, deliveries, holder, state, keys })
+        let redrives = if flags & 4 == 0 { 0 } else { reader.u32()? };
+        reader.end().map(|()| Self { partition, offsets, record_bytes, deliveries, holder, state, keys, redrives })
     }
 }
 
@@ -380,6 +388,7 @@ mod tests {
             holder: Some(LockId(7)),
             state: RunState::Locked { duration_ms: 8 },
             keys: vec![9],
+            redrives: 0,
         };
         let record = QueueKey::Run(258).record(&GroupName::new("q").expect("a name"), Some(run.encode()));
         assert_eq!(&record.key[..], [9, 0, 1, b'q', 0, 0, 1, 2]);

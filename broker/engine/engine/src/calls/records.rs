@@ -6,8 +6,9 @@ use levada_api::TopicVolume;
 use levada_coordinator::TransactionHandle;
 use levada_engine_errors::{ClusterError, FetchError, ProduceError, TransactionError};
 use levada_membership::MetadataError;
+use levada_model::dead_letter::RefusedRecord;
 use levada_model::{
-    Denied, Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Record, Resource, Timestamp, TopicName,
+    Denied, Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName,
 };
 use levada_node_context::FIRST_EPOCH;
 use levada_partition::{FenceError, Isolation};
@@ -85,7 +86,7 @@ impl Engine {
         &self,
         who: &Principal,
         topic: &TopicName,
-        letters: Vec<(Record, String)>,
+        letters: Vec<RefusedRecord>,
         once: Idempotence,
     ) -> Result<Produced, DeadLetterError> {
         self.authorize_produce(who, topic, None).await?;

@@ -3,35 +3,45 @@
 //! The committed offsets of a group keep the progress. If they were not committed, idempotency keys prevent that a dead letter is
 //! stored twice. No grant on the topic's prefix matches that group, so changing the progress needs the permission to write to the
 //! topic of the dead letters.
+//!
+//! Here: the run, and the letters that become plain records. In files of their own: who gets such a record twice
+//! (`repeats`), the return to a queue alone (`queues`), and the letters of inlets (`inlets`).
 
-use std::collections::BTreeMap;
+mod inlets;
+mod queues;
+mod repeats;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use levada_access_control::TallyKind;
 use levada_api::{RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
-use levada_engine_errors::{FetchError, GroupError, RedriveError, RedriveFailure};
+use levada_engine_errors::{FetchError, GroupError, QueueError, RedriveError, RedriveFailure};
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
-use levada_model::dead_letter::redrive_group;
+use levada_model::dead_letter::{DeadLetter, InletOrigin, redrive_group};
 use levada_model::{
-    Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Resource, Timestamp, TopicName, limits,
+    Denied, Feature, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp, TopicName,
+    limits,
 };
 use levada_partition::Isolation;
 use levada_reads::{FetchRequest, ReadForm};
 use levada_running_coordinators::OffsetCommit;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
+use self::repeats::Repeats;
 use crate::engine::Engine;
-use crate::topics::TopicDescription;
-use crate::write::dead_letters::{Origins, Redrive, original_record};
-use crate::write::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest};
+use crate::topics::{KnownReader, TopicDescription, known_readers};
+use crate::write::dead_letters::{InletDoor, Origins, Redrive, original_record};
+use crate::write::produce::{Idempotence, ProduceRequest};
 
 /// Most dead letters of one read.
 const READ_RECORDS: usize = 100;
 
 impl Engine {
     /// Sends dead letters of `topic` back, at most `REDRIVE_RESULTS_MAX`. Within a day, no dead letter is stored twice.
+    /// Without `inlets`, it skips the letters that are whole requests.
     ///
     /// # Errors
     /// See [`RedriveError`]. An error after the first result only ends the request early, unless the progress is not committed.
@@ -40,6 +50,7 @@ impl Engine {
         who: &Principal,
         topic: &TopicName,
         request: Redrive,
+        inlets: Option<&dyn InletDoor<E>>,
     ) -> Result<RedriveReport, E> {
         self.authorize(who, Operation::Read, Resource::Topic(topic)).map_err(denied)?;
         if !request.dry_run {
@@ -47,7 +58,7 @@ impl Engine {
         }
         let run = Run::new(self, who, topic, request).await?;
         let ranges = if run.request.remaining.is_empty() { run.first_ranges().await? } else { run.checked_ranges()? };
-        run.send_ranges(ranges).await
+        run.send_ranges(ranges, inlets).await
     }
 }
 
@@ -64,6 +75,28 @@ struct Run<'a> {
     /// How many more to send.
     left: u64,
     report: RedriveReport,
+    /// The progress when the request began.
+    committed: BTreeMap<PartitionIndex, Offset>,
+    /// The readers of the original topics, as far as the request has needed them.
+    readers: BTreeMap<TopicName, BTreeSet<KnownReader>>,
+    repeats: Repeats,
+}
+
+/// A dead letter that may be sent back.
+struct Letter {
+    partition: PartitionIndex,
+    offset: Offset,
+    record: Record,
+    headers: DeadLetter,
+}
+
+/// What a topic has at the place of a letter's record.
+enum Original {
+    Found(RecordRef),
+    /// Retention or compaction has removed the record.
+    Removed,
+    /// The topic has no such place, so it was created again.
+    Absent,
 }
 
 impl<'a> Run<'a> {
@@ -76,14 +109,28 @@ impl<'a> Run<'a> {
         if request.to.as_ref() == Some(topic) {
             return Err(RedriveError::SameTopic);
         }
+        if request.to_queue {
+            if request.to.is_some() {
+                return Err(RedriveError::TwoTargets);
+            }
+            engine.parts.context.metadata.image().nodes.require(Feature::QueueRedrives).map_err(QueueError::from)?;
+        }
         let group = GroupName::new(&redrive_group(topic.as_str()))?;
         let described = engine.inspect_topic(who, topic).await?;
         let origins = Origins::of(topic, &engine.parts.context.metadata.image(), &engine.parts.context.access);
         // The run would skip all dead letters, and commit its progress after them.
-        if origins.is_empty() && request.to.is_none() {
+        if origins.is_empty() && request.to.is_none() && !request.to_queue {
             return Err(RedriveError::UnknownOrigin);
         }
+        let committed = match engine.parts.groups.offsets(&group).await {
+            Err(GroupError::NotFound(_)) => Vec::new(),
+            offsets => offsets?,
+        };
+        let committed = committed.iter().filter(|offset| offset.topic == *topic);
         Ok(Self {
+            committed: committed.map(|offset| (offset.partition, offset.committed)).collect(),
+            readers: BTreeMap::new(),
+            repeats: Repeats::default(),
             group,
             topic: described,
             origins,
@@ -99,20 +146,14 @@ impl<'a> Run<'a> {
 
     /// The offsets of a new run. They end at the present ends, because later dead letters may be records that this run sends back.
     async fn first_ranges(&self) -> Result<Vec<RedriveRange>, RedriveError> {
-        let committed = match self.engine.parts.groups.offsets(&self.group).await {
-            Err(GroupError::NotFound(_)) => Vec::new(),
-            offsets => offsets?,
-        };
-        let committed = committed.iter().filter(|offset| offset.topic == self.topic.name);
-        let committed: BTreeMap<_, _> = committed.map(|offset| (offset.partition, offset.committed)).collect();
         let start = match self.request.from {
-            None => self.check_unknown_progress(&committed).await.map(|()| StartPosition::Earliest)?,
+            None => self.check_unknown_progress().await.map(|()| StartPosition::Earliest)?,
             Some(start) => start,
         };
         let starts = self.topic.partitions.iter().map(|described| OffsetCommit {
             topic: self.topic.name.clone(),
             partition: described.partition,
-            offset: committed.get(&described.partition).copied().map_or(start, StartPosition::Offset),
+            offset: self.committed.get(&described.partition).copied().map_or(start, StartPosition::Offset),
         });
         // A dry run of a commit finds the offsets, and fails if the progress could not be committed later.
         let starts = self.engine.parts.groups.commit_offsets(self.who, &self.group, starts.collect(), true).await?;
@@ -126,10 +167,10 @@ impl<'a> Run<'a> {
 
     /// Fails if a partition without committed offsets has dead letters that are older than idempotency keys. They may have been sent
     /// back, and would be stored again.
-    async fn check_unknown_progress(&self, committed: &BTreeMap<PartitionIndex, Offset>) -> Result<(), RedriveError> {
+    async fn check_unknown_progress(&self) -> Result<(), RedriveError> {
         let since = Timestamp(self.engine.now().0.saturating_sub(limits::PRODUCER_EXPIRATION_MS));
         let firsts = self.engine.offsets_for_time(self.who, &self.topic.name, Timestamp(0)).await?;
-        let unknown = firsts.into_iter().filter(|first| !committed.contains_key(&first.partition));
+        let unknown = firsts.into_iter().filter(|first| !self.committed.contains_key(&first.partition));
         let old = unknown.filter(|first| first.timestamp.is_some_and(|time| time < since));
         let old: Vec<_> = old.map(|first| first.partition).collect();
         if old.is_empty() { Ok(()) } else { Err(RedriveError::UnknownProgress(old)) }
@@ -146,9 +187,13 @@ impl<'a> Run<'a> {
         Ok(self.request.remaining.clone())
     }
 
-    async fn send_ranges<E: RedriveFailure>(mut self, mut ranges: Vec<RedriveRange>) -> Result<RedriveReport, E> {
+    async fn send_ranges<E: RedriveFailure>(
+        mut self,
+        mut ranges: Vec<RedriveRange>,
+        inlets: Option<&dyn InletDoor<E>>,
+    ) -> Result<RedriveReport, E> {
         for range in &mut ranges {
-            match self.send_range(range).await {
+            match self.send_range(range, inlets).await {
                 Ok(()) => {}
                 Err(error) if self.report.results.is_empty() => return Err(error),
                 // The client gets the results so far. If the error stays, its next request returns it.
@@ -157,18 +202,23 @@ impl<'a> Run<'a> {
         }
         if !self.request.dry_run {
             self.engine.parts.context.access.audit(TallyKind::Change, self.who, "redrive", self.topic.name.as_str());
-            let progress = ranges.iter().map(|range| OffsetCommit {
-                topic: self.topic.name.clone(),
-                partition: PartitionIndex(range.partition),
-                offset: StartPosition::Offset(Offset(range.from)),
-            });
-            let committed =
-                self.engine.parts.groups.commit_offsets(self.who, &self.group, progress.collect(), false).await;
+            let progress = ranges.iter().map(|range| (PartitionIndex(range.partition), Offset(range.from)));
+            let committed = self.commit(progress.collect()).await;
             let has_sent = self.report.results.iter().any(|result| result.outcome == RedriveOutcome::Sent);
             committed.map_err(if has_sent { RedriveError::Uncommitted } else { RedriveError::Group })?;
         }
         ranges.retain(|range| range.from < range.to && self.left > 0);
-        Ok(RedriveReport { remaining: ranges, ..self.report })
+        let (readers, warnings) = self.describe_repeats();
+        Ok(RedriveReport { remaining: ranges, readers, warnings, ..self.report })
+    }
+
+    async fn commit(&self, progress: Vec<(PartitionIndex, Offset)>) -> Result<(), GroupError> {
+        let commits = progress.into_iter().map(|(partition, next)| OffsetCommit {
+            topic: self.topic.name.clone(),
+            partition,
+            offset: StartPosition::Offset(next),
+        });
+        self.engine.parts.groups.commit_offsets(self.who, &self.group, commits.collect(), false).await.map(drop)
     }
 
     /// Whether the request has done enough. It handles at least one dead letter, however short its time is.
@@ -178,7 +228,11 @@ impl<'a> Run<'a> {
     }
 
     /// Sends the dead letters of a range, and leaves the rest in it. If a dead letter is refused, the range ends before it.
-    async fn send_range<E: RedriveFailure>(&mut self, range: &mut RedriveRange) -> Result<(), E> {
+    async fn send_range<E: RedriveFailure>(
+        &mut self,
+        range: &mut RedriveRange,
+        inlets: Option<&dyn InletDoor<E>>,
+    ) -> Result<(), E> {
         let partition = PartitionIndex(range.partition);
         while range.from < range.to && !self.is_done() {
             let read = self.engine.fetch(self.who, &self.topic.name, partition, read_from(Offset(range.from))).await;
@@ -202,7 +256,7 @@ impl<'a> Run<'a> {
                 if range.from == range.to || self.is_done() {
                     return Ok(());
                 }
-                let result = self.redrive_record::<E>(partition, record).await?;
+                let result = self.redrive_record(partition, record, inlets).await?;
                 match result.outcome {
                     RedriveOutcome::Refused => range.to = range.from,
                     _ => range.from += 1,
@@ -219,71 +273,151 @@ impl<'a> Run<'a> {
     async fn redrive_record<E: RedriveFailure>(
         &mut self,
         partition: PartitionIndex,
-        found: RecordRef,
+        RecordRef { offset, record, .. }: RecordRef,
+        inlets: Option<&dyn InletDoor<E>>,
     ) -> Result<RedriveResult, E> {
-        let offset = found.offset;
-        let skipped = RedriveResult {
+        let mut result = RedriveResult {
             partition: partition.0,
             offset: offset.0,
             outcome: RedriveOutcome::Skipped,
             to: None,
+            queue: None,
+            inlet: None,
             to_partition: None,
             to_offset: None,
             redrive_count: None,
             reason: None,
         };
-        let (letter, to) = match self.request.check_letter(&self.topic.name, &self.origins, &found.record) {
-            Ok(checked) => checked,
-            Err(reason) => return Ok(RedriveResult { reason: Some(reason), ..skipped }),
+        let letter = match self.request.check_letter(&record) {
+            Ok(headers) => Letter { partition, offset, record, headers },
+            Err(reason) => return Ok(RedriveResult { reason: Some(reason), ..result }),
         };
-        let result =
-            RedriveResult { to: Some(to.to_string()), redrive_count: Some(letter.redrive_count + 1), ..skipped };
-        if self.request.dry_run {
-            return Ok(RedriveResult { outcome: RedriveOutcome::WouldBeSent, ..result });
-        }
-        if let Some(ticks) = &mut self.ticks {
-            ticks.tick().await;
-        }
-        let target = self.engine.parts.context.catalog.get(&to);
-        let bytes_max = target.map_or(usize::MAX, |topic| topic.state().config.max_message_bytes);
-        match self
-            .store(&to, original_record(found.record, &letter, bytes_max), partition, offset)
-            .await
-            .map_err(E::from)
-        {
-            Ok((outcome, placed)) => Ok(RedriveResult {
-                outcome,
-                to_partition: Some(placed.partition.0),
-                to_offset: placed.offset.map(|offset| offset.0),
-                ..result
-            }),
+        result.outcome = match self.send_letter(&letter, inlets, &mut result).await {
+            Ok(outcome) => outcome,
             Err(error) => {
-                let reason = error.refusal().ok_or(error)?;
-                Ok(RedriveResult { outcome: RedriveOutcome::Refused, reason: Some(reason), ..result })
+                result.reason = Some(error.refusal().ok_or(error)?);
+                RedriveOutcome::Refused
             }
+        };
+        if result.outcome == RedriveOutcome::Skipped {
+            result.to = None;
+        }
+        Ok(result)
+    }
+
+    /// Chooses the way of a dead letter. Each way notes its details in `result`.
+    async fn send_letter<E: RedriveFailure>(
+        &mut self,
+        letter: &Letter,
+        inlets: Option<&dyn InletDoor<E>>,
+        result: &mut RedriveResult,
+    ) -> Result<RedriveOutcome, E> {
+        if self.request.to_queue
+            && let Some((queue, source)) = self.queue_of(letter).await?
+        {
+            return Ok(self.return_to_queue(letter, &queue, &source, result).await?);
+        }
+        if self.origins.is_empty() && self.request.to.is_none() {
+            return Err(RedriveError::UnknownOrigin.into());
+        }
+        let to = match self.request.target(&self.topic.name, &self.origins, &letter.headers) {
+            Ok(to) => to,
+            Err(reason) => return Ok(skip(result, reason)),
+        };
+        result.to = Some(to.to_string());
+        match InletOrigin::parse(&letter.record.headers) {
+            Some(origin) => self.return_to_inlet(letter, origin, to, inlets, result).await,
+            None => Ok(self.append(letter, &to, None, result).await?),
         }
     }
 
-    /// Stores the record of the dead letter at this offset.
-    async fn store(
-        &self,
+    /// Stores the record of a dead letter in a topic, with the key of an inlet's id or else with a key of the letter.
+    async fn append(
+        &mut self,
+        letter: &Letter,
         to: &TopicName,
-        record: ProduceRecord,
-        partition: PartitionIndex,
-        offset: Offset,
-    ) -> Result<(RedriveOutcome, Placed), RedriveError> {
-        // With a rate, the dead letter was read long ago.
-        self.engine.authorize(self.who, Operation::Read, Resource::Topic(&self.topic.name)).map_err(denied)?;
+        id_key: Option<String>,
+        result: &mut RedriveResult,
+    ) -> Result<RedriveOutcome, RedriveError> {
+        result.redrive_count = Some(letter.headers.redrive_count + 1);
+        let repeat = self.find_repeat(letter, to).await?;
+        if self.request.dry_run {
+            self.repeats.add(repeat);
+            return Ok(RedriveOutcome::WouldBeSent);
+        }
+        self.wait_for_turn().await?;
         // Producing to a deleted topic would create it again, without its consumers.
         self.engine.describe_topic(self.who, to)?;
+        let target = self.engine.parts.context.catalog.get(to);
+        let bytes_max = target.map_or(usize::MAX, |topic| topic.state().config.max_message_bytes);
+        let record = original_record(letter.record.clone(), &letter.headers, bytes_max);
         // The key needs no digest, because the record at an offset never changes.
-        let key = format!("redrive-{}-{}-{}", self.topic.id, partition.0, offset.0);
-        let once = Idempotence::Key { key, body_digest: [0; 32] };
+        let of_letter = Idempotence::Key { key: self.key_of(letter), body_digest: [0; 32] };
+        let once = id_key.map_or(of_letter, Idempotence::lasting_key);
         let request = ProduceRequest { records: vec![record], once, ..ProduceRequest::default() };
+        if let Some(repeat) = &repeat {
+            self.mark_results(repeat, &request).await?;
+        }
         let produced = self.engine.produce(self.who, to, request).await?;
         let placed = produced.records[0].clone()?;
-        Ok((if produced.duplicate { RedriveOutcome::SentAlready } else { RedriveOutcome::Sent }, placed))
+        self.repeats.add(repeat);
+        result.to_partition = Some(placed.partition.0);
+        result.to_offset = placed.offset.map(|offset| offset.0);
+        Ok(if produced.duplicate { RedriveOutcome::SentAlready } else { RedriveOutcome::Sent })
     }
+
+    /// Keeps the rate, and then checks that the caller may still read the dead letter.
+    async fn wait_for_turn(&mut self) -> Result<(), RedriveError> {
+        if let Some(ticks) = &mut self.ticks {
+            ticks.tick().await;
+        }
+        self.engine.authorize(self.who, Operation::Read, Resource::Topic(&self.topic.name)).map_err(denied)
+    }
+
+    fn key_of(&self, letter: &Letter) -> String {
+        format!("redrive-{}-{}-{}", self.topic.id, letter.partition.0, letter.offset.0)
+    }
+
+    async fn readers_of(&mut self, topic: &TopicName) -> Result<&BTreeSet<KnownReader>, GroupError> {
+        if !self.readers.contains_key(topic) {
+            let parts = &self.engine.parts;
+            let readers = known_readers(&parts.groups, &parts.context.metadata.image(), topic).await?;
+            self.readers.insert(topic.clone(), readers);
+        }
+        Ok(&self.readers[topic])
+    }
+
+    /// Reads as the caller, because a result would otherwise confirm a guessed value.
+    async fn read_original(
+        &self,
+        topic: &TopicName,
+        (partition, offset): (PartitionIndex, Offset),
+    ) -> Result<Original, RedriveError> {
+        let request = FetchRequest { max_records: 1, isolation: Isolation::ReadUncommitted, ..read_from(offset) };
+        let mut fetched = match self.engine.fetch(self.who, topic, partition, request).await {
+            Err(FetchError::BelowStart { .. }) => return Ok(Original::Removed),
+            Err(FetchError::BeyondEnd { .. }) => return Ok(Original::Absent),
+            fetched => fetched?,
+        };
+        let is_at_end = fetched.next_offset <= offset;
+        Ok(match fetched.take_records().next().transpose()? {
+            Some(found) if found.offset == offset => Original::Found(found),
+            None if is_at_end => Original::Absent,
+            Some(_) | None => Original::Removed,
+        })
+    }
+}
+
+impl Letter {
+    /// The place of its record, if the headers have it.
+    fn original_place(&self) -> Option<(PartitionIndex, Offset)> {
+        Some((PartitionIndex(self.headers.original_partition?), Offset(self.headers.original_offset?)))
+    }
+}
+
+fn skip(result: &mut RedriveResult, reason: String) -> RedriveOutcome {
+    result.reason = Some(reason);
+    RedriveOutcome::Skipped
 }
 
 fn denied(denied: Denied) -> RedriveError {

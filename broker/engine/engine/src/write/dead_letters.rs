@@ -37,7 +37,7 @@ use crate::write::produce::{Acks, RecordWriter, check_replicas, keyed_producer};
 use source::Letter;
 use target::Target;
 
-pub use redrive::Redrive;
+pub use redrive::{InletDoor, Passage, Redrive, RequestLetter};
 pub(crate) use redrive::{Origins, original_record};
 pub use source::{Origin, RecordLocation};
 

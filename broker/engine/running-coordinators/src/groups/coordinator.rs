@@ -14,8 +14,8 @@ use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, CommitResults, Committed, ConsumerAssignment, ConsumerHeartbeat,
     Coordinator, GroupSummary, GroupView, JoinError, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
     KafkaMemberError, MarkerError, MemberCommit, MemberView, NewMember, NewQueue, Now, OffsetsMarker, OwnedPartition,
-    Producer, QueueOwner, QueueReceive, QueueScope, QueueStart, Reading, SavedGroup, ShareAssignment, ShareHeartbeat,
-    ShareMember, Start, Step,
+    Producer, QueueOwner, QueueReceive, QueueScope, QueueStart, Reading, ReturnedRecord, SavedGroup, ShareAssignment,
+    ShareHeartbeat, ShareMember, Start, Step,
 };
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
@@ -133,6 +133,9 @@ coordinator_calls! {
     OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
         queue: GroupName, owner: QueueOwner, known: QueueConfig, config: QueueConfig, dry_run: bool
     ) -> QueueResult<bool>;
+
+    // This needs `Feature::QueueRedrives`.
+    OncePerEpoch ReturnRecord = return_record(queue: GroupName, record: ReturnedRecord) -> QueueResult<bool>;
 }
 
 impl GroupCoordinator {

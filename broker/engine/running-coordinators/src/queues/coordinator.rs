@@ -6,8 +6,8 @@ mod work;
 use std::sync::Arc;
 
 use levada_coordinator::{
-    NewQueue, Producer, QueueOwner, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, ShareMember,
-    Step,
+    NewQueue, Producer, QueueOwner, QueueRefusal, QueueStart, QueueView, ReturnedRecord, ShareAssignment,
+    ShareHeartbeat, ShareMember, Step,
 };
 use levada_engine_errors::GroupError;
 use levada_model::{GroupName, QueueConfig, QueueReceipt, TopicId, TopicName};
@@ -97,6 +97,14 @@ impl GroupCoordinator {
     ) -> Result<QueueResult<()>, GroupError> {
         self.learn_starts(&starts).await?;
         Ok(self.step(|machine, now, topics| machine.reset_queue(now, topics, &queue, new, &starts)).await?)
+    }
+
+    pub(crate) async fn return_record(
+        &self,
+        queue: GroupName,
+        record: ReturnedRecord,
+    ) -> Result<QueueResult<bool>, GroupError> {
+        Ok(self.step(|machine, now, _| machine.return_record(now, &queue, &record)).await?)
     }
 
     pub(crate) async fn delete_queue_offsets(

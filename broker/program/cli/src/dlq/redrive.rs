@@ -1,7 +1,8 @@
 //! `levada dlq redrive`: asks the broker to send dead letters back, and prints the results. Not here: the rules of a redrive (the
 //! server).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal};
 use std::num::NonZeroU32;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -14,7 +15,7 @@ use levada_model::dead_letter::redrive_group;
 use levada_model::limits::REDRIVES_DEFAULT;
 
 use crate::failure::Usage;
-use crate::input::start;
+use crate::input::{confirm, start};
 use crate::output::{Format, Printer, note, one_line};
 use crate::signals::Shutdown;
 
@@ -28,11 +29,16 @@ const RETRY_FOR: Duration = Duration::from_secs(30);
   levada dlq redrive orders.dead-letter --dry-run
   levada dlq redrive orders.dead-letter --max 1
   levada dlq redrive orders.dead-letter --rate 50/s
+  levada dlq redrive jobs.dead-letter --to-queue
 
 A dead letter becomes a new record of its original topic, with the original key, value, headers and timestamp. The header \
 `redrive_count` counts how often it was sent back. Dead letters that arrive during the run wait for the next run. The command \
 skips a record without the header `original_topic`, and one that was sent back --max-redrives times. Without --to, a dead \
 letter goes only to T if it is in T.dead-letter, or to a source of a processor that names its topic; others are skipped.
+
+All other readers of that topic then get the record twice. The command names them, and asks first if it has a terminal. With \
+--to-queue, the dead letter of a queue or webhook returns to that queue alone. A dead letter that is a whole request to an inlet \
+passes through that inlet again.
 
 The committed offsets of the group `redrive.TOPIC` keep the progress, and the next run continues there. To send dead letters \
 again, use `levada group reset redrive.TOPIC --topic TOPIC:PARTITION --to OFFSET`. Those that were sent within the last day are \
@@ -56,6 +62,9 @@ pub(crate) struct RedriveCommand {
     /// Send all to this topic instead of their original topics.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// Return the dead letters of queues and webhooks to their queue alone, so that no other reader gets them again.
+    #[arg(long, conflicts_with = "to")]
+    to_queue: bool,
     /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default: earliest, if
     /// all their dead letters are younger than a day]
     #[arg(long, value_parser = start)]
@@ -63,6 +72,9 @@ pub(crate) struct RedriveCommand {
     /// Only show what would be sent.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask if records are stored a second time.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// The progress of earlier runs: for each partition the next dead letter to send.
@@ -73,7 +85,7 @@ pub(super) async fn committed_offsets(client: &Client, topic: &str) -> Result<BT
 }
 
 pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
-    let RedriveCommand { topic, max, rate, max_redrives, to, from, dry_run } = command;
+    let RedriveCommand { topic, max, rate, max_redrives, to, to_queue, from, dry_run, yes } = command;
     if to.as_deref() == Some(&topic) {
         return Err(Usage("--to names the topic of the dead letters itself; name another one".to_owned()).into());
     }
@@ -81,7 +93,12 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
     client.topic(&topic).await?;
     let max_redrives = Some(max_redrives);
     let wait_ms = Some(WAIT_MS);
-    let mut request = Redrive { max, rate, max_redrives, to, from, dry_run, wait_ms, remaining: None };
+    let mut request = Redrive { max, rate, max_redrives, to, to_queue, from, dry_run, wait_ms, remaining: None };
+    let mut warnings = BTreeSet::new();
+    if !dry_run && !yes && io::stdin().is_terminal() {
+        warn_ahead(client, &topic, &request, &mut warnings).await?;
+        anyhow::ensure!(warnings.is_empty() || confirm("Send the dead letters back?")?, "nothing was sent");
+    }
     let mut summary = Summary::default();
     let mut shutdown = Shutdown::listen()?;
     loop {
@@ -94,6 +111,7 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
             }
         };
         let report = report.map_err(with_hint)?;
+        warn(&report, &mut warnings);
         print(&report, &mut printer)?;
         report.results.iter().for_each(|result| summary.count(result.outcome));
         if is_stopped || report.remaining.is_empty() {
@@ -108,6 +126,35 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
     let already = if sent_already > 0 { format!(", {sent_already} already sent before") } else { String::new() };
     note(format!("{sent}{would} sent back{already}, {skipped} skipped, {refused} rejected"));
     Ok(if refused == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Prints the warnings of a whole dry run.
+async fn warn_ahead(
+    client: &Client,
+    topic: &str,
+    request: &Redrive,
+    printed: &mut BTreeSet<String>,
+) -> anyhow::Result<()> {
+    let mut request = Redrive { dry_run: true, wait_ms: None, ..request.clone() };
+    loop {
+        let report = client.redrive(topic, &request, RETRY_FOR).await.map_err(with_hint)?;
+        warn(&report, printed);
+        if report.remaining.is_empty() {
+            return Ok(());
+        }
+        let sent = report.results.iter().filter(|result| result.outcome == RedriveOutcome::WouldBeSent).count();
+        request.max = request.max.map(|max| max.saturating_sub(sent as u64));
+        request.remaining = Some(report.remaining);
+    }
+}
+
+/// Prints each warning once.
+fn warn(report: &RedriveReport, printed: &mut BTreeSet<String>) {
+    for warning in &report.warnings {
+        if printed.insert(warning.clone()) {
+            note(format!("warning: {warning}"));
+        }
+    }
 }
 
 #[derive(Default)]
@@ -160,7 +207,14 @@ fn result_text(result: &RedriveResult) -> String {
         RedriveOutcome::Refused => "rejected by",
     };
     let mut text = format!("{}:{} {outcome}", result.partition, result.offset);
-    text.extend(result.to.as_ref().map(|to| format!(" {}", one_line(to.as_bytes()))));
+    match (&result.queue, &result.to) {
+        (Some(queue), _) => text = format!("{text} queue {}", one_line(queue.as_bytes())),
+        (None, Some(to)) => {
+            text = format!("{text} {}", one_line(to.as_bytes()));
+            text.extend(result.inlet.as_ref().map(|inlet| format!(" through inlet {inlet}")));
+        }
+        (None, None) => {}
+    }
     text.extend(result.to_partition.zip(result.to_offset).map(|(partition, offset)| format!(" {partition}:{offset}")));
     let count = result.redrive_count.filter(|_| result.outcome != RedriveOutcome::Refused);
     text.extend(count.map(|count| format!(" (redrive {count})")));

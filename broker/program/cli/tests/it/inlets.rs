@@ -44,6 +44,12 @@ async fn a_script_decodes_requests_without_their_credentials_and_the_command_sho
     assert!(header(&letters[1], "error").contains("text/html"));
     assert!(server.levada(&["inlet", "show", "a"]).ok().contains("not a greeting"));
 
+    let mended = "transform({ fields: ['text', 'headers'], transform: ({ text, headers }) => \
+                  ({ emit: [{ text: `${text.length} ${JSON.stringify(headers).includes('/v1/greet')}` }] }) });";
+    broker.client.put_script("words", mended.to_owned(), true).await.expect("it is a transform");
+    assert!(server.levada(&["dlq", "redrive", "t.dead-letter"]).ok().contains("sent back to t through inlet a"));
+    assert_eq!(json!(texts(&broker.all("t").await)), json!(["good", "day", "3 true", "4 true"]));
+
     assert!(server.levada(&["inlet", "list"]).ok().contains(&address));
     server.levada(&["inlet", "delete", "a", "--yes"]).ok();
     assert!(!server.levada(&["inlet", "list"]).ok().contains(&address));

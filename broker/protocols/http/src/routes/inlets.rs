@@ -5,6 +5,7 @@
 mod admin;
 mod contents;
 mod door;
+mod redrive;
 mod storing;
 
 use axum::Router;

@@ -44,6 +44,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(truncate))
         .route(operation!(compaction::compact))
         .route(operation!(redrive::redrive))
+        .route(operation!(redrive::accept_repeats))
         .route(operation!(list_settings))
         .require_json()
 }

@@ -10,6 +10,7 @@ use crate::contract::Contract;
 /// The allowed first words of an operation's name, because methods of generated clients have this name.
 const VERBS: &[&str] = &[
     "abort",
+    "accept",
     "acknowledge",
     "activate",
     "add",

@@ -1,6 +1,7 @@
 //! Inlets. Not here: decoders and clusters (the tests of the program), and the libraries of the presets' makers (`.ci/presets`).
 
 mod documents;
+mod letters;
 mod logins;
 mod repeats;
 

@@ -1,5 +1,7 @@
 //! Redrives in several requests. The tests of `levada dlq redrive` cover the rules for single dead letters.
 
+mod repeats;
+
 use http::Method;
 use serde_json::{Value, json};
 
@@ -30,7 +32,7 @@ async fn report(harness: &Harness, body: Value) -> Value {
     redrive(harness, "dead", body).await.expect(200).json()
 }
 
-fn outcomes(report: &Value) -> Vec<&str> {
+pub(crate) fn outcomes(report: &Value) -> Vec<&str> {
     let results = report["results"].as_array().expect("a list").iter();
     results.map(|result| result["outcome"].as_str().expect("text")).collect()
 }

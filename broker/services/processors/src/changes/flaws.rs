@@ -7,12 +7,13 @@ use levada_api::ProcessorTask;
 use levada_engine::{EngineHandle, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::{Command, Flaw, Image, ProcessorSpec, QuerySpec, ResultMark, StartPosition};
-use levada_model::{Feature, GroupName, Offset, PartitionIndex, ProcessorName, TopicName};
+use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicName};
 use levada_sql::plan::Declaration;
 use levada_sql::syntax::have_same_body;
 use levada_threads::boxed;
 
 use super::plans::{Stages, gives_same_rows, stored_stages};
+use super::sources::{contents, shortened_streams, source_starts};
 use crate::definition::Definition;
 use crate::document::is_table;
 use crate::error::ProcessorError;
@@ -32,13 +33,6 @@ struct Target<'a> {
     marks: Marks,
 }
 
-/// What the partitions of some topics have.
-#[derive(Default)]
-struct Contents {
-    has_records: bool,
-    has_lost_records: bool,
-}
-
 /// The marks for a statement that creates or replaces a query. `declared` is the new declaration of its result, if it has one.
 #[boxed]
 pub async fn statement_marks(
@@ -51,10 +45,18 @@ pub async fn statement_marks(
     let Some(mut target) = Target::new(engine, image, last).await else { return Marks::new() };
     target.is_table = declared.is_some_and(Declaration::is_table);
     match stored_stages(image, name).last() {
-        None => target.create(stages).await,
+        None => {
+            target.create(stages).await;
+            for (_, spec) in stages {
+                for source in spec.sources.iter().filter(|source| source.start != StartPosition::Latest) {
+                    target.read_repeats(spec, &source.topic, None).await;
+                }
+            }
+        }
         Some((_, old)) if !gives_same_rows(image, name, stages) => target.replace(old, declared).await,
         Some(_) => (),
     }
+    target.note_new_sources().await;
     if image.results.get(&last.sink).is_some_and(|result| result.outdated.contains(name)) {
         target.mark(ResultMark::Current(name.clone()));
     }
@@ -81,7 +83,7 @@ pub(super) async fn reset_marks(
             let source = stage.image.spec.sources.iter().find(|source| source.topic.as_str() == start.topic);
             let Some(topic) = source.and_then(|source| image.topics.get(&source.topic)) else { continue };
             let at = TopicPartition { topic: topic.id, partition: PartitionIndex(start.partition) };
-            let first = image.first_offset(at.topic, at.partition);
+            let first = image.first_offset(at.topic, at.partition).max(image.row_start(at.topic, at.partition));
             let old = match committed_counts(&committed, stage, at) {
                 Some(_) => committed[&at].offset,
                 None => Position::find(&committed, stage, at.topic, at.partition).map_or(first, |old| old.next),
@@ -92,6 +94,11 @@ pub(super) async fn reset_marks(
         }
     }
     target.forget_removed_rows();
+    for spec in definitions.iter().map(|stage| &stage.image.spec) {
+        for source in &spec.sources {
+            target.read_repeats(spec, &source.topic, Some(starts)).await;
+        }
+    }
     if repeats && !target.is_table {
         target.repeat_rows().await;
     }
@@ -111,12 +118,10 @@ pub(crate) fn end_mark(image: &Image, name: &ProcessorName) -> Option<(TopicName
     Some((last.sink.clone(), ResultMark::QueryEnded(sources.collect())))
 }
 
-/// The commands that store marks; none while a node is older.
+/// The commands that store those marks which all nodes know.
 pub(crate) fn mark_commands(image: &Image, marks: &[(TopicName, ResultMark)]) -> Vec<Command> {
-    if !image.nodes.has(Feature::ResultMarks) {
-        return Vec::new();
-    }
-    marks.iter().cloned().map(|(topic, mark)| Command::MarkResult { topic, mark }).collect()
+    let known = marks.iter().filter(|(_, mark)| image.nodes.has(mark.feature()));
+    known.cloned().map(|(topic, mark)| Command::MarkResult { topic, mark }).collect()
 }
 
 /// What the author of a change must know about the result of the query with this last stage, when the marks are stored.
@@ -137,7 +142,11 @@ pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, marks: &[(TopicName, R
             _ => (),
         }
     }
-    flaws.iter().map(|flaw| format!("{name} {}: {}", flaw.effect(), flaw.advice(name))).chain(of_dependants).collect()
+    let own = flaws.into_iter().map(|flaw| {
+        let advised = if *flaw == Flaw::CountedTwice { &last.sink } else { name };
+        format!("{name} {}: {}", flaw.effect(), flaw.advice(advised))
+    });
+    own.chain(of_dependants).collect()
 }
 
 impl<'a> Target<'a> {
@@ -158,6 +167,9 @@ impl<'a> Target<'a> {
     async fn create(&mut self, stages: &Stages) {
         let Self { engine, image, query, topic, .. } = *self;
         self.forget_removed_rows();
+        if !shortened_streams(engine, image, stages).await.is_empty() {
+            self.mark(ResultMark::Add(Flaw::LacksRecords));
+        }
         let ended = image.results.get(topic).map(|result| &result.ended_sources);
         let is_own = query.name().as_str() == query.writes.as_str();
         // Without a mark, only the epoch shows that a query of this name was deleted.
@@ -184,13 +196,29 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Notes where the query begins in the sources that no query of the result has read.
+    async fn note_new_sources(&mut self) {
+        let Self { engine, image, query, topic, .. } = *self;
+        let ended = image.results.get(topic).map(|result| &result.ended_sources);
+        let mut sources = query.topics.clone();
+        sources.retain(|source| {
+            let mut writers = image.writers_of(topic).filter_map(|writer| image.query_of(writer));
+            let has_ended =
+                image.topics.get(source).zip(ended).is_some_and(|(source, ended)| ended.contains(&source.id));
+            !has_ended && !writers.any(|writer| writer.topics.contains(source))
+        });
+        if !sources.is_empty() {
+            self.mark(ResultMark::Began(source_starts(engine, &sources).await));
+        }
+    }
+
     /// For a text that gives other rows. `old` is the last stage of the earlier one.
     async fn replace(&mut self, old: &ProcessorSpec, declared: Option<&Declaration>) {
         let Self { engine, image, query, .. } = *self;
         let added = declared.zip(declaration(image, &query.writes)).and_then(|(new, old)| new.column_missing_in(&old));
         let is_same_text = old.sql.query.as_ref().is_some_and(|old| have_same_body(&old.statement, &query.statement));
         // Only the planner is newer. A fault of the older one has its own warning.
-        if is_same_text && added.is_none() && !image.is_outdated(query.name()) && !query.statement.contains('?') {
+        if is_same_text && added.is_none() && !image.is_outdated(query.name()) {
             return;
         }
         let is_at_start = self.is_at_start().await;
@@ -236,7 +264,9 @@ impl<'a> Target<'a> {
         let Ok(committed) = self.engine.positions(&GroupName::of_processor(&first.name)).await else { return false };
         committed.keys().all(|at| {
             let position = Position::find(&committed, &first, at.topic, at.partition);
-            position.is_none_or(|position| position.next <= image.first_offset(at.topic, at.partition))
+            position.is_none_or(|position| {
+                position.next <= image.first_offset(at.topic, at.partition).max(image.row_start(at.topic, at.partition))
+            })
         })
     }
 
@@ -257,6 +287,28 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Marks the result if a stage will read records that a redrive has stored again. Without `starts`, it reads all of
+    /// the source.
+    async fn read_repeats(&mut self, spec: &ProcessorSpec, source: &TopicName, starts: Option<&[ProcessorTask]>) {
+        let ends = self.image.results.get(source).map_or(&[][..], |marks| &marks.repeated_ends);
+        if ends.is_empty() || spec.reads_as_table(source) {
+            return;
+        }
+        let Some(topic) = self.engine.topic(source) else { return };
+        let state = topic.state_full();
+        // An old log start only gives a needless mark.
+        _ = refresh_marks(state.partitions()).await;
+        let reads_both = ends.iter().any(|(index, end)| {
+            let mut tasks = starts.unwrap_or_default().iter();
+            let task = tasks.find(|task| task.topic == source.as_str() && task.partition == index.0);
+            let first = Offset(task.map_or(0, |task| task.position));
+            state.partitions().any(|partition| partition.index() == *index && partition.log_start().max(first) < *end)
+        });
+        if reads_both {
+            self.mark(ResultMark::Add(Flaw::CountedTwice));
+        }
+    }
+
     /// A query that begins again in an emptied topic has no flaws of earlier rows.
     fn forget_removed_rows(&mut self) {
         if !self.has_rows {
@@ -273,21 +325,6 @@ impl<'a> Target<'a> {
     fn mark(&mut self, mark: ResultMark) {
         self.marks.push((self.topic.clone(), mark));
     }
-}
-
-async fn contents(engine: &EngineHandle, image: &Image, topics: &[TopicName]) -> Contents {
-    let mut contents = Contents::default();
-    for name in topics {
-        let Some(topic) = engine.topic(name) else { continue };
-        let state = topic.state_full();
-        // A partition without a leader must not stop the change, and may have records.
-        contents.has_records |= refresh_marks(state.partitions()).await.is_err();
-        for partition in state.partitions() {
-            contents.has_records |= partition.high_watermark() > partition.log_start();
-            contents.has_lost_records |= partition.log_start() > image.first_offset(topic.id(), partition.index());
-        }
-    }
-    contents
 }
 
 fn declaration(image: &Image, name: &TopicName) -> Option<Declaration> {

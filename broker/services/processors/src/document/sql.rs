@@ -6,9 +6,20 @@ use levada_model::{Feature, TopicName};
 
 use crate::fields::Errors;
 use crate::kinds::fixed_parts::{fixed_inputs, input_lists};
-use crate::kinds::join::join_of;
+use crate::kinds::join::{join_of, stream_table_of};
 use crate::kinds::{AFTER_RULE, fields_of};
 use crate::parts::{from_text, to_text};
+
+/// Which records of a source decide the result of a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SourceUse {
+    /// Each record, as in a stream.
+    Records,
+    /// The last record of each key.
+    CurrentRows,
+    /// For each record of a stream, the row that the table had at the time of that record.
+    LookUp,
+}
 
 pub(super) fn sql_spec(document: &ProcessorDocument, errors: &mut Errors) -> SqlSpec {
     if document.join.is_some() && document.row.is_some() {
@@ -85,17 +96,19 @@ fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
     parts.into_iter().map(|(pointer, text)| (pointer.to_owned(), text)).collect()
 }
 
+/// How a document uses a source.
+pub(crate) fn use_of(spec: &ProcessorSpec, topic: &TopicName) -> SourceUse {
+    if stream_table_of(spec).is_some_and(|join| join.right.topics().any(|table| table == topic.as_str())) {
+        return SourceUse::LookUp;
+    }
+    let rows = rows_of(spec, topic);
+    let is_table = !rows.is_empty() && rows.iter().all(|row| row.kind == RowKindWord::Table);
+    if is_table { SourceUse::CurrentRows } else { SourceUse::Records }
+}
+
 /// Whether a processor with state reads a source as a table.
 pub(crate) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
-    if let Some(input) = spec.sql.inputs.iter().find(|input| input.topic == *topic) {
-        return spec.has_state()
-            && from_text::<ProcessorRow>(&input.row).is_some_and(|row| row.kind == RowKindWord::Table);
-    }
-    let Some(join) = join_of(spec) else {
-        let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
-        return spec.has_state() && row.is_some_and(|row| row.kind == RowKindWord::Table);
-    };
-    [join.left, join.right].iter().any(|side| side.topic == topic.as_str() && side.row.kind == RowKindWord::Table)
+    spec.has_state() && spec.reads_as_table(topic)
 }
 
 /// Whether a document reads the keys, and whether the values, of a source as they are stored, and not decoded.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_metadata::{Image, ProcessorSpec};
+use levada_metadata::{Flaw, Image, ProcessorSpec};
 use levada_model::{GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_sql::RoutingTerm;
 use tokio::time::{Instant, timeout};
@@ -23,6 +23,7 @@ use self::join_rules::join_doubt;
 use self::rebuilds::{old_rows_warning, rebuild_progress};
 use self::selection::drop_unselected;
 use super::double_counts::unclean_warning;
+use super::lost_rows::missed_rows;
 use super::writers::with_earlier;
 use crate::definition::Definition;
 use crate::document::permissions::{check_sources, describe_read_topics};
@@ -84,7 +85,10 @@ impl Processors {
         for (definition, findings) in all.iter().zip(&answers) {
             let written = result.through(image, &definition.image.spec, &all);
             let of_history = old_rows_warning(image, &definition.image.spec, definition.first_positions());
-            for doubt in join_doubt(image, &definition.image.spec).into_iter().chain(of_history) {
+            let of_retention = missed_rows(&self.engine, definition, image.results.get(written.topic).map(Arc::as_ref));
+            for doubt in
+                join_doubt(image, &definition.image.spec).into_iter().chain(of_history).chain(of_retention.as_deref())
+            {
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
             let may_read =
@@ -142,7 +146,9 @@ impl Processors {
                 let query = image.writers_of(topic).find_map(|writer| image.query_of(writer));
                 let written = WrittenResult { name: query.map_or(topic, |query| &query.writes), topic };
                 let advice = match self.engine.check_access(who, Operation::Describe, Resource::Topic(topic)) {
-                    Ok(()) if query.is_some() => flaw.advice(written.name),
+                    Ok(()) if *flaw == Flaw::CountedTwice => flaw.advice(topic),
+                    Err(_) if *flaw == Flaw::CountedTwice => flaw.to_string(),
+                    Ok(()) if image.writers_of(topic).next().is_some() => flaw.advice(written.name),
                     Ok(()) => format!("create the query of {topic} again, and REBUILD it"),
                     Err(_) => "ask its owner to REBUILD it".to_owned(),
                 };
@@ -208,7 +214,7 @@ impl Processors {
     }
 
     /// The committed findings of all tasks of a processor; none if its coordinator does not answer.
-    async fn findings(&self, definition: &Definition, freshness: Freshness) -> Option<Arc<Findings>> {
+    pub(crate) async fn findings(&self, definition: &Definition, freshness: Freshness) -> Option<Arc<Findings>> {
         let name = &definition.name;
         let recent = &self.recent_findings.0;
         if freshness == Freshness::Recent

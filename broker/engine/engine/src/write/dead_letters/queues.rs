@@ -16,7 +16,9 @@ use levada_access::{Owner, Quota};
 use levada_coordinator::{DeadRecords, DeadRun};
 use levada_engine_errors::{ProduceError, TopicError};
 use levada_extension::TopicPartition;
-use levada_model::{Backoff, GroupName, Login, Offset, Principal, QueueConfig, RequestSource, TopicName, limits};
+use levada_model::{
+    Backoff, GroupName, Login, Offset, Principal, QueueConfig, RequestSource, TopicName, dead_letter, limits,
+};
 use levada_partition::Isolation;
 use levada_reads::{Content, PartitionReader, RangeForm, Span};
 use levada_running_coordinators::{CoordinatorHandle, GroupKind, Queues, missing_records};
@@ -134,7 +136,12 @@ impl DeadLetters {
         let mut records = Vec::new();
         for Span { range, content, .. } in read.spans {
             let Content::Records(found) = content else { continue };
-            for record in found {
+            let redrives = runs[range].redrives;
+            for mut record in found {
+                if redrives > 0 {
+                    record.record.headers.retain(|header| header.name != dead_letter::REDRIVE_COUNT);
+                    record.record.headers.push(dead_letter::count_header(redrives));
+                }
                 let origin = Origin {
                     location: &(topic.name().clone(), at.partition, record.offset),
                     timestamp: record.timestamp,
@@ -144,17 +151,20 @@ impl DeadLetters {
                     attempts: Some(runs[range].delivery_count.into()),
                     step: None,
                 };
-                offsets.push(record.offset);
+                offsets.push((record.offset, redrives));
                 records.push(origin.add_to(record.record));
             }
         }
         let mut letters = Vec::new();
         let mut stored = Vec::<(_, Range<Offset>)>::new();
-        for (offset, admitted) in offsets.into_iter().zip(self.admit(&target, records).await?) {
+        for ((offset, redrives), admitted) in offsets.into_iter().zip(self.admit(&target, records).await?) {
             match admitted {
                 Ok(record) => {
-                    // With the epoch, a record that is dead again after a reset gets a new letter.
-                    let key = format!("reject {queue} {} {} {offset} {epoch}", at.topic, at.partition).into_bytes();
+                    // With the epoch, a record that is dead again after a reset gets a new letter. So does one that has
+                    // returned.
+                    let returned = if redrives > 0 { format!(" {redrives}") } else { String::new() };
+                    let key =
+                        format!("reject {queue} {} {} {offset} {epoch}{returned}", at.topic, at.partition).into_bytes();
                     letters.push(Letter { record, source: (topic.name().clone(), at.partition, offset), key });
                     match stored.last_mut() {
                         Some((_, last)) if last.end == offset => last.end = offset.advance(1),

@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use levada_access_control::Access;
 use levada_api::RedriveRange;
 use levada_metadata::{Image, StartPosition, Then};
 use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
-use levada_model::{Operation, Record, Resource, Timestamp, TopicName, limits};
+use levada_model::{InletName, Operation, Principal, Record, Resource, Timestamp, TopicName, limits};
 
 use crate::write::produce::ProduceRecord;
 
@@ -27,6 +29,8 @@ pub struct Redrive {
     pub max_redrives: u32,
     /// The topic that gets all of them, instead of their original topics.
     pub to: Option<TopicName>,
+    /// Whether the dead letter of a queue returns to that queue alone.
+    pub to_queue: bool,
     /// Where a new run starts in partitions without committed progress.
     pub from: Option<StartPosition>,
     /// Whether nothing is sent or committed.
@@ -35,6 +39,40 @@ pub struct Redrive {
     pub wait: Duration,
     /// The field `remaining` in the report of the run's last request; empty for a new run.
     pub remaining: Vec<RedriveRange>,
+}
+
+/// The door through which the requests of inlets come. The engine cannot read them.
+pub trait InletDoor<E>: Sync {
+    /// Stores a request as the present document of its inlet says, with the permissions and quotas of `who`.
+    fn pass<'a>(&'a self, who: &'a Principal, letter: RequestLetter) -> BoxFuture<'a, Result<Passage, E>>;
+}
+
+/// A dead letter that is a whole request to an inlet.
+pub struct RequestLetter {
+    /// The inlet.
+    pub inlet: InletName,
+    /// As [`InletOrigin::request`](levada_model::dead_letter::InletOrigin::request).
+    pub head: Bytes,
+    /// The body.
+    pub body: Bytes,
+    /// The id to use if the document finds none.
+    pub id: String,
+    /// What tells this dead letter from all others.
+    pub letter_key: String,
+    /// How often it was sent back, including this time.
+    pub redrive_count: u32,
+    /// The only topic that may get its records.
+    pub to: TopicName,
+}
+
+/// What an inlet has made of a [`RequestLetter`].
+pub enum Passage {
+    /// Its records are stored, if it has any.
+    Stored,
+    /// The topic knows its id.
+    Repeated,
+    /// No record is stored, for this reason.
+    Failed(String),
 }
 
 /// The topics to which the dead letters of one topic may go back.
@@ -75,17 +113,22 @@ impl Origins {
 }
 
 impl Redrive {
-    /// The headers and the target of a dead letter of `topic`, or why to skip it.
-    pub(crate) fn check_letter(
-        &self,
-        topic: &TopicName,
-        origins: &Origins,
-        record: &Record,
-    ) -> Result<(DeadLetter, TopicName), String> {
+    /// The headers of a dead letter, or why to skip it.
+    pub(crate) fn check_letter(&self, record: &Record) -> Result<DeadLetter, String> {
         let letter = DeadLetter::parse(&record.headers).ok_or("it has no original_topic")?;
         if letter.redrive_count >= self.max_redrives {
             return Err(format!("it was already sent back {} times", letter.redrive_count));
         }
+        Ok(letter)
+    }
+
+    /// The topic that gets a dead letter of `topic`, or why to skip it.
+    pub(crate) fn target(
+        &self,
+        topic: &TopicName,
+        origins: &Origins,
+        letter: &DeadLetter,
+    ) -> Result<TopicName, String> {
         match self.to.clone().map_or_else(|| TopicName::new(&letter.original_topic), Ok) {
             Err(_) => Err("its original_topic is no valid name".to_owned()),
             Ok(to) if to == *topic => Err("it comes from this topic itself".to_owned()),
@@ -97,7 +140,7 @@ impl Redrive {
                  the target (to)",
                 redrive_group(topic.as_str())
             )),
-            Ok(to) => Ok((letter, to)),
+            Ok(to) => Ok(to),
         }
     }
 }

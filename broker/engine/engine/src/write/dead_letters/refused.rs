@@ -1,7 +1,8 @@
 //! The dead letters of a produce: records that their topic has never stored, so they have no partition and no offset.
 
 use levada_access::Quota;
-use levada_model::{Header, Principal, Record, TopicName, dead_letter, limits};
+use levada_model::dead_letter::{InletOrigin, RefusedRecord};
+use levada_model::{Header, Principal, TopicName, dead_letter, limits};
 
 use super::{DeadLetterError, DeadLetters};
 use crate::write::produce::{Acks, Idempotence, ProduceRecord, ProduceRequest, Produced, check_replicas};
@@ -12,7 +13,7 @@ impl DeadLetters {
         &self,
         who: &Principal,
         source: &TopicName,
-        letters: Vec<(Record, String)>,
+        letters: Vec<RefusedRecord>,
         once: Idempotence,
     ) -> Result<Produced, DeadLetterError> {
         // A wrong name must not create a topic.
@@ -24,12 +25,12 @@ impl DeadLetters {
         let state = target.topic().state_full();
         self.context.disks.check_topic(&state)?;
         check_replicas(&state, Acks::All)?;
-        if state.config.cleanup.compact && letters.iter().any(|(record, _)| record.key.is_none()) {
+        if state.config.cleanup.compact && letters.iter().any(|refused| refused.record.key.is_none()) {
             return Err(DeadLetterError::Keyless(name));
         }
         // The records themselves have counted with their request.
-        self.context.access.meter(who).charge(Quota::BytesIn, letters.iter().map(|(_, reason)| reason.len()).sum());
-        let records = letters.into_iter().map(|(record, reason)| letter(record, reason, source)).collect();
+        self.context.access.meter(who).charge(Quota::BytesIn, letters.iter().map(|refused| refused.reason.len()).sum());
+        let records = letters.into_iter().map(|refused| letter(refused, source)).collect();
         let once = if matches!(once, Idempotence::Key { .. }) { once } else { Idempotence::No };
         let request = ProduceRequest { records, once, ..ProduceRequest::default() };
         let produced = self.writer.produce_unchecked(who, target.topic(), request).await?;
@@ -40,10 +41,11 @@ impl DeadLetters {
     }
 }
 
-fn letter(mut record: Record, reason: String, source: &TopicName) -> ProduceRecord {
+fn letter(RefusedRecord { mut record, reason, origin }: RefusedRecord, source: &TopicName) -> ProduceRecord {
     record.headers.truncate(limits::RECORD_HEADERS_MAX);
     let added = [(dead_letter::ERROR, reason), (dead_letter::ORIGINAL_TOPIC, source.to_string())];
     record.headers.extend(added.map(|(name, value)| Header { name: name.to_owned(), value: Some(value.into()) }));
+    record.headers.extend(origin.into_iter().flat_map(InletOrigin::into_headers));
     ProduceRecord { record, timestamp: None, partition: None }
 }
 

@@ -39,9 +39,18 @@ fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_reaches_ev
 
         let from = Some(StartPosition::Earliest);
         let remaining = Vec::new();
-        let redrive =
-            Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run: false, wait: SECOND, remaining };
-        worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive).await.expect("a redrive");
+        let redrive = Redrive {
+            max: 10,
+            rate: None,
+            max_redrives: 3,
+            to: None,
+            to_queue: false,
+            from,
+            dry_run: false,
+            wait: SECOND,
+            remaining,
+        };
+        worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive, None).await.expect("a redrive");
         let received = worker.engine.receive(&me(), &worker.queue, receiving(10, SECOND)).await.expect("a receive");
         let again = received.parts[0].fetched.records().next().expect("a record").expect("it is sound").record;
         assert_eq!(again.key.as_deref(), Some(&b"k"[..]));
@@ -69,9 +78,18 @@ fn the_letter_of_a_record_at_a_limit_can_be_read_and_sent_back() {
 
         let from = Some(StartPosition::Earliest);
         let remaining = Vec::new();
-        let redrive =
-            Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run: false, wait: SECOND, remaining };
-        worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive).await.expect("a redrive");
+        let redrive = Redrive {
+            max: 10,
+            rate: None,
+            max_redrives: 3,
+            to: None,
+            to_queue: false,
+            from,
+            dry_run: false,
+            wait: SECOND,
+            remaining,
+        };
+        worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive, None).await.expect("a redrive");
         let mut counts = Vec::new();
         for _ in 0..4 {
             let received = worker.engine.receive(&me(), &worker.queue, receiving(1, SECOND)).await.expect("a receive");

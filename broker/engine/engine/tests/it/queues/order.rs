@@ -1,9 +1,10 @@
 //! Records that wait: for an earlier record of their key, or for the time in a header.
 
-use levada_engine::ProduceRecord;
+use levada_engine::{ProduceRecord, Redrive};
 use levada_model::{Header, Timestamp};
 
 use super::*;
+use crate::access::RedriveFailed;
 
 const BY_KEY: (&str, &str) = ("order", "key");
 const BY_HEADER: (&str, &str) = ("delay.header", "due");
@@ -35,6 +36,38 @@ fn a_record_waits_while_an_earlier_one_of_its_key_is_locked_delayed_or_dead() {
         expect(&worker, "").await;
         worker.accept(&jobs).await;
         assert_eq!(worker.finish_all().await, ["a3", "a4"]);
+    });
+}
+
+#[test]
+fn a_record_that_returns_from_the_dead_letters_waits_for_the_lock_of_its_key_and_passes_the_other_records() {
+    with_queue(&[BY_KEY], async |cluster, worker| {
+        send(&worker, "a=a1 a=a2 a=a3 b=b1 b=b2").await;
+        worker.reject(&expect(&worker, "a1 b1").await).await;
+        wait_for_letters(&worker, 2).await;
+        let locked = worker.receive(1).await;
+        assert_eq!(summary(&locked), "a2");
+        let redrive = Redrive {
+            max: 10,
+            rate: None,
+            max_redrives: 3,
+            to: None,
+            to_queue: true,
+            from: None,
+            dry_run: false,
+            wait: SECOND,
+            remaining: Vec::new(),
+        };
+        worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive, None).await.expect("a redrive");
+        worker.accept(&expect(&worker, "b1").await).await;
+
+        let worker = restart(cluster, &worker).await;
+        worker.accept(&expect(&worker, "b2").await).await;
+        worker.accept(&locked).await;
+        worker.reject(&expect(&worker, "a1").await).await;
+        wait_for_letters(&worker, 3).await;
+        assert_eq!(letters(&worker.engine, "t.dead-letter").await[2].redrive_count, 1);
+        assert_eq!(worker.finish_all().await, ["a3"]);
     });
 }
 

@@ -10,7 +10,7 @@ use levada_model::{Feature, Operation};
 use super::contents::check_options;
 use crate::backend::Backend;
 use crate::login::Origin;
-use crate::other_nodes::{ReadDeliveries, ask_others};
+use crate::other_nodes::{ReadDeliveries, ReadForgottenIds, ask_others};
 use crate::problems::invalid_field;
 use crate::request::{InletPath, JsonBody, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
@@ -113,8 +113,20 @@ pub(super) async fn deliveries(
     _: NoParams,
 ) -> Result<Json<InletDeliveries>, ProblemResponse> {
     backend.inlets.get(&who, &name, Operation::Read).await?;
-    let mut all = InletDeliveries { deliveries: backend.inlets.deliveries_here(&name), missing_nodes: Vec::new() };
-    for (node, answer) in ask_others(&backend, &ReadDeliveries(name), Feature::Inlets).await {
+    let mut all = InletDeliveries {
+        deliveries: backend.inlets.deliveries_here(&name),
+        missing_nodes: Vec::new(),
+        warnings: backend.inlets.forgotten_ids_here(&name),
+    };
+    let (read_ids, read_deliveries) = (ReadForgottenIds(name.clone()), ReadDeliveries(name));
+    let (forgotten, answers) = tokio::join!(
+        ask_others(&backend, &read_ids, Feature::InletLetters),
+        ask_others(&backend, &read_deliveries, Feature::Inlets)
+    );
+    all.warnings.extend(forgotten.into_iter().flat_map(|(_, warnings)| warnings.unwrap_or_default()));
+    all.warnings.sort();
+    all.warnings.dedup();
+    for (node, answer) in answers {
         match answer {
             Some(deliveries) => all.deliveries.extend(deliveries),
             None => all.missing_nodes.push(node),

@@ -34,6 +34,10 @@ pub(super) struct Contents {
     pub(super) invalid: Vec<(Record, Problem)>,
     /// Whether an invalid value fails the request instead.
     pub(super) is_strict: bool,
+    /// The request without its credentials, for a dead letter that has all of it.
+    pub(super) whole: Option<InletRequest>,
+    /// Whether the inlet has read no value of the request, so that only the whole request can be sent again.
+    pub(super) is_unread: bool,
     /// The response, if it depends on the request.
     pub(super) response: Option<InletResponse>,
     /// What the reader has guessed or doubts, such as a number that stays text.
@@ -77,6 +81,8 @@ impl Contents {
             None => envelope.read_values(state, target, held).await?,
         };
         contents.id = envelope.id;
+        contents.whole = Some(envelope.request);
+        contents.is_unread = contents.request.records.is_empty();
         delivery.reason = (!contents.notes.is_empty()).then(|| contents.notes.join("; "));
         if places_in_values(&inlet.rules).next().is_some() {
             let shared = inlet.clone();

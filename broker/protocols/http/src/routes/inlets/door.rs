@@ -151,7 +151,9 @@ async fn deliver(
     let mut contents = Contents::read(state, &target, inlet, request, held, delivery).await?;
     let node = backend.processors.engine();
     let stored =
-        Storing { node, target: &target, inlet, contents: &mut contents, counts: &mut delivery.counts }.store().await;
+        Storing { node, target: &target, inlet, contents: &mut contents, counts: &mut delivery.counts, redriven: None }
+            .store()
+            .await;
     if delivery.id.is_none() && delivery.counts.stored > 0 && inlet.rules.expects_id {
         let hint = match inlet.rules.id {
             Place::Body(_) => "; an id in a form or in each of several values needs the place value:, not body:",
@@ -178,7 +180,7 @@ fn declare_compression(InletRequest { headers, body, .. }: &mut InletRequest) {
 }
 
 /// Counts a request for the quotas of the owner.
-fn admit(target: &Target, inlet: &OpenInlet, body_bytes: usize) -> Result<(), QuotaExceeded> {
+pub(super) fn admit(target: &Target, inlet: &OpenInlet, body_bytes: usize) -> Result<(), QuotaExceeded> {
     let meter = target.engine.meter(&target.who);
     meter.admit_request()?;
     meter.check(Quota::BytesIn)?;

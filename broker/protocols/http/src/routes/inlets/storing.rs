@@ -9,9 +9,11 @@ use std::mem::take;
 
 use bytes::Bytes;
 use levada_api::{Effect, ErrorCode, InletCounts, Problem};
-use levada_engine::{EngineHandle, Idempotence, ProduceError, ProduceRecord, ProduceRequest, Produced};
+use levada_engine::{EngineHandle, Idempotence, ProduceError, ProduceRecord, ProduceRequest, Produced, RequestLetter};
 use levada_inlets::{OpenInlet, Place};
+use levada_model::dead_letter::{InletOrigin, RefusedRecord, count_header, part_key};
 use levada_model::limits::INLET_VALUE_IDS_MAX;
+use levada_model::{Feature, Record};
 use levada_threads::{CpuWork, run_for};
 use sha2::{Digest, Sha256};
 
@@ -32,6 +34,8 @@ pub(super) struct Storing<'a> {
     pub(super) inlet: &'a OpenInlet,
     pub(super) contents: &'a mut Contents,
     pub(super) counts: &'a mut InletCounts,
+    /// The dead letter that the delivery comes from, if it is redriven.
+    pub(super) redriven: Option<&'a RequestLetter>,
 }
 
 impl Storing<'_> {
@@ -56,7 +60,7 @@ impl Storing<'_> {
         let is_single = count == 1 && self.contents.invalid.is_empty();
         if !is_single
             && let Some(key) = &key
-            && self.node.has_lasting_key(&self.target.topic, key).await.map_err(|error| cluster::problem(&error))?
+            && self.is_known(key).await?
         {
             self.contents.invalid.clear();
             self.counts.repeated = count as u64;
@@ -70,6 +74,15 @@ impl Storing<'_> {
             }
         }
         Box::pin(self.store_in_steps(once)).await
+    }
+
+    /// Whether a delivery with this key is stored, or the first of its dead letters has returned.
+    async fn is_known(&self, key: &str) -> Result<bool, Problem> {
+        let topic = &self.target.topic;
+        let of_letter = part_key(key, 0);
+        let known =
+            tokio::try_join!(self.node.has_lasting_key(topic, key), self.node.has_lasting_key(topic, &of_letter));
+        known.map(|(is_stored, has_returned)| is_stored || has_returned).map_err(|error| cluster::problem(&error))
     }
 
     async fn store_in_steps(&mut self, once: Idempotence) -> Result<(), Problem> {
@@ -107,10 +120,13 @@ impl Storing<'_> {
         let mut seen = HashSet::new();
         let (firsts, repeats): (Vec<&ProduceRecord>, Vec<&ProduceRecord>) =
             records.iter().partition(|&sent| label(&sent.record, EVENT_ID).is_none_or(|id| seen.insert(id)));
+        let firsts: Vec<_> = firsts.into_iter().enumerate().collect();
         for part in firsts.chunks(OPEN_APPENDS_MAX) {
             let mut appends = Vec::with_capacity(part.len());
-            for &sent in part {
-                let key = label(&sent.record, EVENT_ID).map(|id| self.inlet.key_of(&id));
+            for &(index, sent) in part {
+                // A redrive stores also the values without an id only once.
+                let of_letter = self.redriven.map(|letter| part_key(&self.inlet.key_of(&letter.id), index));
+                let key = label(&sent.record, EVENT_ID).map(|id| self.inlet.key_of(&id)).or(of_letter);
                 let request = self.request(vec![sent.clone()], key.map_or(Idempotence::No, Idempotence::lasting_key));
                 let begun = engine.begin_produce(who, topic, request).await;
                 appends.push(begun.map_err(|error| problem(error, no_pointer).effect(Effect::Possible))?);
@@ -171,13 +187,51 @@ impl Storing<'_> {
     }
 
     async fn store_invalid(&mut self, once: Idempotence) -> Result<(), Problem> {
-        let letters =
-            Vec::from_iter(self.contents.invalid.iter().map(|(record, cause)| (record.clone(), cause.detail.clone())));
-        if !letters.is_empty() {
-            store_letters(self.target, letters, once).await?;
-            self.counts.dead_letters = self.contents.invalid.len() as u64;
+        if self.contents.invalid.is_empty() {
+            return Ok(());
         }
+        let mut letters: Vec<_> = self
+            .contents
+            .invalid
+            .iter()
+            .map(|(record, cause)| RefusedRecord { record: record.clone(), reason: cause.detail.clone(), origin: None })
+            .collect();
+        if self.node.image().nodes.has(Feature::InletLetters) {
+            self.add_origins(&mut letters);
+        }
+        if let Some(redriven) = self.redriven {
+            letters.iter_mut().for_each(|letter| letter.record.headers.push(count_header(redriven.redrive_count)));
+        }
+        let count = letters.len();
+        store_letters(self.target, letters, once).await?;
+        self.counts.dead_letters = count as u64;
         Ok(())
+    }
+
+    /// Gives the letters what a redrive needs. A request of which nothing could be read becomes one letter.
+    fn add_origins(&self, letters: &mut Vec<RefusedRecord>) {
+        let Contents { id, request, whole, is_unread, .. } = &*self.contents;
+        let of_inlet = InletOrigin { inlet: self.inlet.name().clone(), request: None, id: None, part: None };
+        let is_all = request.records.is_empty();
+        if let Some(whole) = whole
+            && (*is_unread || (is_all && letters.len() == 1 && has_value(&letters[0].record, &whole.body)))
+        {
+            letters.truncate(1);
+            letters[0].record.value = Some(whole.body.clone());
+            letters[0].origin = Some(InletOrigin { request: Some(whole.head()), id: id.clone(), ..of_inlet });
+            return;
+        }
+        let is_shared = letters.len() > 1;
+        for (index, letter) in letters.iter_mut().enumerate() {
+            let mut origin = of_inlet.clone();
+            if matches!(self.inlet.rules.id, Place::Value(_)) {
+                origin.id = label(&letter.record, EVENT_ID).map(String::from);
+            } else if is_all && id.is_some() {
+                origin.id.clone_from(id);
+                origin.part = is_shared.then_some(index);
+            }
+            letter.origin = Some(origin);
+        }
     }
 
     /// The key of all attempts with this id and the same valid and invalid values. Their headers may differ, such as a trace.
@@ -195,7 +249,9 @@ impl Storing<'_> {
         });
         let digest = digest.await;
         let key = self.inlet.key_of(id.as_deref().unwrap_or_default());
-        Idempotence::lasting_key(format!("{digest:?} {} {key}", invalid.len()))
+        // A request that fails again in a redrive needs a new letter.
+        let redrive = self.redriven.map_or("", |letter| &letter.letter_key);
+        Idempotence::lasting_key(format!("{digest:?} {}{redrive} {key}", invalid.len()))
     }
 
     fn request(&self, records: Vec<ProduceRecord>, once: Idempotence) -> ProduceRequest {
@@ -214,4 +270,8 @@ impl Storing<'_> {
         let problems = produced.records.iter().filter_map(|record| record.as_ref().err()).map(|error| append(error));
         problems.min_by_key(|problem| !problem.retryable).map_or(Ok(()), Err)
     }
+}
+
+fn has_value(record: &Record, body: &[u8]) -> bool {
+    record.value.as_deref().is_some_and(|value| value.trim_ascii() == body.trim_ascii())
 }

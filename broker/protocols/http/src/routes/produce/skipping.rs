@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use http::HeaderMap;
 use levada_api::{ErrorCode, Problem, RecordIn};
 use levada_engine::{Encoding, Idempotence, Placed, ProduceError, ProduceRequest};
+use levada_model::dead_letter::RefusedRecord;
 use levada_model::{Operation, Record, Resource, dead_letter};
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
@@ -203,7 +204,7 @@ pub(crate) async fn store_valid(
 /// Stores records as dead letters of the target's topic, each with its reason.
 pub(crate) async fn store_letters(
     Target { engine, who, topic }: &Target,
-    letters: Vec<(Record, String)>,
+    letters: Vec<RefusedRecord>,
     once: Idempotence,
 ) -> Result<(), Problem> {
     let problem = match engine.produce_dead_letters(who, topic, letters, once).await {
@@ -277,7 +278,11 @@ impl Attempts<'_> {
             once = Idempotence::Key { key: format!("{key} {step:x}"), body_digest: *body_digest };
         }
         if self.on_error == OnError::DeadLetter {
-            let letters = invalid.iter().map(|it| (it.record.clone(), it.problem.detail.clone()));
+            let letters = invalid.iter().map(|value| RefusedRecord {
+                record: value.record.clone(),
+                reason: value.problem.detail.clone(),
+                origin: None,
+            });
             store_letters(self.target, letters.collect(), once).await?;
         }
         for Unreadable { position, problem, .. } in invalid {

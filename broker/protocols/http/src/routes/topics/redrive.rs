@@ -1,7 +1,9 @@
-//! `POST …/redrive`: sends dead letters back to the topics that they come from.
+//! `POST …/redrive`: sends dead letters back to the topics that they come from. Also accepts what that has doubled.
 
 use std::time::Duration;
 
+use axum::extract::State;
+use http::StatusCode;
 use levada_api::{GroupStart, Problem, Redrive, RedriveReport};
 use levada_engine::StartPosition;
 use levada_model::{Timestamp, TopicName, limits};
@@ -9,12 +11,17 @@ use levada_model::{Timestamp, TopicName, limits};
 use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, TopicPath};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenEngine};
 
 /// Send dead letters back
 ///
 /// Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and timestamp.
 /// Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait for the next run.
+///
+/// All other readers of that topic then get the record twice. The response names them, also that of a dry run, and
+/// their stored results are marked. With `to_queue`, the dead letter of a queue or webhook returns to that queue alone,
+/// which needs the permission to alter the queue. A dead letter that is a whole request to an inlet passes through the
+/// inlet's present document, with your permissions.
 ///
 /// Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter` goes only to T.
 /// One in a topic that a processor names goes only to a source of that processor to which its owner may write. Others are skipped.
@@ -34,13 +41,34 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`, also if `from` or `to` is required and absent"),
     ))]
 pub(super) async fn redrive(
+    State(state): State<AppState>,
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     TopicPath(topic): TopicPath,
     _: NoParams,
     JsonBody(request): JsonBody<Redrive>,
 ) -> Result<Json<RedriveReport>, ProblemResponse> {
-    Ok(Json(engine.redrive::<ProblemResponse>(&who, &topic, engine_request(request)?).await?))
+    Ok(Json(engine.redrive::<ProblemResponse>(&who, &topic, engine_request(request)?, Some(&state)).await?))
+}
+
+/// Accept that a result counts redriven records twice
+///
+/// A redrive marks the stored results that get a record twice, and their readers are warned. This removes the mark. No
+/// row changes.
+#[utoipa::path(post, path = "/v1/topics/{topic}/accept-repeats", operation_id = "accept_repeats", tag = "Topics",
+    params(("topic" = String, Path, description = "The topic of the result")),
+    responses(
+        (status = 204, description = "The result has no such mark"),
+        (status = 404, description = "`topic-not-found`"),
+    ))]
+pub(super) async fn accept_repeats(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    TopicPath(topic): TopicPath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.accept_repeats(&who, &topic).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 fn engine_request(request: Redrive) -> Result<levada_engine::Redrive, Problem> {
@@ -51,6 +79,7 @@ fn engine_request(request: Redrive) -> Result<levada_engine::Redrive, Problem> {
         rate: request.rate,
         max_redrives: request.max_redrives.unwrap_or(limits::REDRIVES_DEFAULT),
         to: to.map_err(|error| invalid_field("/to", error.to_string()))?,
+        to_queue: request.to_queue,
         from: request.from.map(|from| match from {
             GroupStart::Earliest => StartPosition::Earliest,
             GroupStart::Latest => StartPosition::Latest,

@@ -35,6 +35,21 @@ async fn an_id_belongs_to_one_inlet_and_outlasts_its_body_and_its_owner_for_a_we
 }
 
 #[tokio::test]
+async fn the_list_of_deliveries_warns_of_a_forgotten_id_until_that_id_would_have_expired() {
+    let broker = Secured::start(|_| {}).await;
+    topic(&broker, "t", 1, json!({ "max.idempotency.keys": 2 })).await;
+    put(&broker, "a", json!({ "preset": "github", "secret": SECRET })).await.expect(201);
+    for (id, wait_ms, warns) in
+        [("1", 0, false), ("2", 0, false), ("3", INLET_ID_MS - 1_000, true), ("3", 2_000, false)]
+    {
+        deliver_signed(&broker, "a", SECRET, id, "{}").await.expect(200);
+        broker.advance(wait_ms).await;
+        let warnings = broker.get("/v1/inlets/a/deliveries").await.json()["warnings"].to_string();
+        assert_eq!(warnings.contains("max.idempotency.keys"), warns, "{id}: {warnings}");
+    }
+}
+
+#[tokio::test]
 async fn after_a_partial_write_the_same_body_is_completed_and_a_changed_body_is_stored_in_full() {
     let changed = VALUES.replace('}', r#","try":2}"#);
     let damaged = Damaged::start(Arc::new(Contract::load())).await;

@@ -84,6 +84,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v3/clusters", &[], Status(200)),
     ("POST /v3/clusters/any/topics/new/records {}", &["write topic new"], Status(200)),
     (r#"POST /v1/topics/new/truncate {"offsets": [{"partition": 0, "before": 1}]}"#, &["delete topic new"], Status(200)),
+    ("POST /v1/topics/new/accept-repeats", &["alter topic new"], Status(204)),
     ("POST /v1/topics/new/compact", &["alter topic new"], Status(409)),
     ("DELETE /v1/topics/new", &["delete topic new"], Status(204)),
 

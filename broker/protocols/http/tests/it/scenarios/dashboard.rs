@@ -83,11 +83,16 @@ async fn redrives(harness: &Harness) {
         (json!({ "rate": 0 }), "/rate"),
         (json!({ "to": "viewed" }), "/to"),
         (json!({ "to": "a b" }), "/to"),
+        (json!({ "to": "other", "to_queue": true }), "/to"),
         (json!({ "from": "yesterday" }), "/from"),
         (json!({ "remaining": [{ "partition": 1, "from": 0, "to": 0 }] }), "/remaining/0"),
         (json!({ "remaining": [{ "partition": 0, "from": 0, "to": 1 }] }), "/remaining/0"),
     ] {
         assert_eq!(redrive(harness, "viewed", body).await.expect(422).json()["errors"][0]["pointer"], pointer);
+    }
+    for (topic, status) in [("viewed", 204), ("nowhere", 404)] {
+        let accept = harness.request(Method::POST, &format!("/v1/topics/{topic}/accept-repeats"));
+        harness.send(accept).await.expect(status);
     }
     Member::join(harness, "redrive.viewed", &["viewed"]).await;
     assert_eq!(redrive(harness, "viewed", json!({})).await.expect(409).code(), "group-not-empty");

@@ -16,7 +16,9 @@ use levada_engine::{
 };
 use levada_extension::LogLevel;
 use levada_metadata::Then;
-use levada_model::{Offset, Principal, Record, RecordPart, RequiredSchemas, Timestamp, dead_letter, limits};
+use levada_model::{
+    Feature, Header, Offset, Principal, Record, RecordPart, RequiredSchemas, Timestamp, dead_letter, limits,
+};
 use tokio::time::{Instant, sleep_until};
 
 use super::commit_session::Stored;
@@ -199,13 +201,22 @@ impl Task {
         let transaction = self.session.output_transaction(processors).await?;
         let owner = self.owner(processors)?;
         let sources = source_topics(&self.plan.spec);
-        processors
-            .engine
-            .store_dead_letter(&owner, &to, origin.add_to(record), &location, &sources, transaction)
-            .await?;
+        let mut letter = origin.add_to(record);
+        let image = processors.engine.image();
+        let epoch = image.reset_epoch(&self.plan.definition.name);
+        if epoch > 0 && image.nodes.has(Feature::RedriveMarks) {
+            letter
+                .headers
+                .push(Header { name: dead_letter::RESET_EPOCH.to_owned(), value: Some(epoch.to_string().into()) });
+        }
+        processors.engine.store_dead_letter(&owner, &to, letter, &location, &sources, transaction).await?;
         let counts = &mut self.sources[source].counts;
         counts.dead_letters += 1;
-        let remedy = if topic.is_internal() { "" } else { ": remove the cause, and redrive them" };
+        let remedy = match &self.plan.spec.sql.query {
+            Some(query) => format!(": remove the cause, and REBUILD {}", query.writes),
+            None if topic.is_internal() => String::new(),
+            None => ": remove the cause, and redrive them".to_owned(),
+        };
         let cause = format!("failed, and went to the dead letters in {to}{remedy}");
         counts.findings.count(&cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
         Ok(())

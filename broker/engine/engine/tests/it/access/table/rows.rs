@@ -19,6 +19,7 @@ use levada_harness::processors::{called, failing, parsed, spec};
 use levada_harness::queues::{Worker, accepting, queue_of, receiving};
 use levada_harness::{START, name, p, record, request, ticket_scope};
 use levada_log::NewBatch;
+use levada_model::dead_letter::RefusedRecord;
 use levada_model::{
     Compatibility, InstanceId, LeaderEpoch, NodeId, Offset, Operation, RegistryMode, SchemaId, Sequence,
 };
@@ -127,10 +128,11 @@ fn groups() -> Vec<Row> {
             w.commit_member(who, &group("g"), &w.member, CommitWhat::Offsets(vec![(name("t"), p(0), Offset(1))])).await;
         "read group g, read topic t, write topic t.dead-letter" => w.reject(who, &group("g"), &w.member, rejection()).await;
         "write topic t, write topic t.dead-letter" =>
-            w.produce_dead_letters(who, &name("t"), vec![(record("k", "v").record, "why".into())], Idempotence::No).await;
+            w.produce_dead_letters(who, &name("t"), vec![refused()], Idempotence::No).await;
         "read topic t.dead-letter, write topic t.dead-letter, write topic t" =>
-            w.redrive::<RedriveFailed>(who, &name("t.dead-letter"), redrive(false)).await;
-        "read topic t.dead-letter" => w.redrive::<RedriveFailed>(who, &name("t.dead-letter"), redrive(true)).await;
+            w.redrive::<RedriveFailed>(who, &name("t.dead-letter"), redrive(false), None).await;
+        "alter topic t" => w.accept_repeats(who, &name("t")).await;
+        "read topic t.dead-letter" => w.redrive::<RedriveFailed>(who, &name("t.dead-letter"), redrive(true), None).await;
         "describe group g" => shows(w.list_groups(who, None, 100).await, |groups| groups.len() == 1);
         "describe group g, describe topic t" =>
             shows(w.describe_group(who, &group("g")).await, |it| format!("{it:?}").contains("\"t\""));
@@ -431,10 +433,24 @@ fn rejection() -> RejectRecords {
     RejectRecords { records: vec![(name("t"), p(0), Offset(0))], reason: "wrong".to_owned(), attempts: None }
 }
 
+fn refused() -> RefusedRecord {
+    RefusedRecord { record: record("k", "v").record, reason: "why".into(), origin: None }
+}
+
 fn redrive(dry_run: bool) -> Redrive {
     let from = Some(EARLIEST);
     let wait = Duration::from_secs(1);
-    Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run, wait, remaining: Vec::new() }
+    Redrive {
+        max: 10,
+        rate: None,
+        max_redrives: 3,
+        to: None,
+        to_queue: false,
+        from,
+        dry_run,
+        wait,
+        remaining: Vec::new(),
+    }
 }
 
 fn dry_run() -> DryRun {

@@ -1,0 +1,82 @@
+//! The return of a dead letter to its queue alone: the queue opens the original record again, so no other reader gets
+//! anything.
+
+use levada_api::{RedriveOutcome, RedriveResult};
+use levada_coordinator::ReturnedRecord;
+use levada_engine_errors::RedriveError;
+use levada_extension::TopicPartition;
+use levada_log::RecordRef;
+use levada_model::{GroupName, Operation, Resource, TopicName};
+use levada_reads::key_hash;
+use levada_running_coordinators::queue_result;
+
+use super::{Letter, Original, Run, denied};
+use crate::topics::KnownReader;
+
+impl Run<'_> {
+    /// The queue that a dead letter names, with the original topic, if that queue reads the topic.
+    pub(super) async fn queue_of(&mut self, letter: &Letter) -> Result<Option<(GroupName, TopicName)>, RedriveError> {
+        let Ok(source) = TopicName::new(&letter.headers.original_topic) else { return Ok(None) };
+        let Some(Ok(group)) = letter.headers.group.as_deref().map(GroupName::new) else { return Ok(None) };
+        let readers = self.readers_of(&source).await?;
+        let is_queue = readers.contains(&KnownReader::Queue(group.clone()))
+            || readers.contains(&KnownReader::Webhook(group.clone()));
+        Ok(is_queue.then_some((group, source)))
+    }
+
+    /// It needs the permissions of a reset, which can deliver the same record again.
+    pub(super) async fn return_to_queue(
+        &mut self,
+        letter: &Letter,
+        queue: &GroupName,
+        source: &TopicName,
+        result: &mut RedriveResult,
+    ) -> Result<RedriveOutcome, RedriveError> {
+        let redrives = letter.headers.redrive_count + 1;
+        result.to = Some(source.to_string());
+        result.queue = Some(queue.to_string());
+        result.redrive_count = Some(redrives);
+        self.engine.authorize(self.who, Operation::Alter, Resource::Group(queue)).map_err(denied)?;
+        if self.committed.get(&letter.partition).is_some_and(|next| letter.offset < *next) {
+            return Ok(RedriveOutcome::SentAlready);
+        }
+        let Some((partition, found)) = self.find_record(letter, source).await? else {
+            result.reason = Some(format!(
+                "its record is no longer in {source}; without to_queue, the redrive stores it again, for all readers"
+            ));
+            return Ok(RedriveOutcome::Refused);
+        };
+        if self.request.dry_run {
+            return Ok(RedriveOutcome::WouldBeSent);
+        }
+        self.wait_for_turn().await?;
+        let record = ReturnedRecord {
+            partition,
+            offset: found.offset,
+            size_bytes: found.record.size_bytes().try_into().unwrap_or(u32::MAX),
+            key: key_hash(&found.record),
+            redrives,
+        };
+        let route = self.engine.parts.queues.route(queue).await?;
+        let reply = route.return_record(queue.clone(), record).await;
+        let is_new = queue_result(queue, reply)?;
+        // A queue forgets what it has finished, so only the progress keeps the next run from returning the record
+        // again.
+        self.commit(vec![(letter.partition, letter.offset.advance(1))]).await.map_err(RedriveError::Uncommitted)?;
+        Ok(if is_new { RedriveOutcome::Sent } else { RedriveOutcome::SentAlready })
+    }
+
+    /// The record of a dead letter. In a topic that was created again, its place can have another one.
+    async fn find_record(
+        &self,
+        letter: &Letter,
+        source: &TopicName,
+    ) -> Result<Option<(TopicPartition, RecordRef)>, RedriveError> {
+        let Some(place) = letter.original_place() else { return Ok(None) };
+        let topic = self.engine.describe_topic(self.who, source)?.id;
+        let Original::Found(found) = self.read_original(source, place).await? else { return Ok(None) };
+        let is_same = letter.headers.original_timestamp == Some(found.timestamp.0)
+            && (&found.record.key, &found.record.value) == (&letter.record.key, &letter.record.value);
+        Ok(is_same.then_some((TopicPartition { topic, partition: place.0 }, found)))
+    }
+}

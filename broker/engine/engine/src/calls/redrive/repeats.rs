@@ -1,0 +1,254 @@
+//! Who gets a record twice when a redrive stores it again: the warnings of the report, and the marks of stored results.
+//!
+//! Not here: how the readers of a marked result are warned, and the marks of later queries (`levada_processors`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use levada_access_control::TallyKind;
+use levada_engine_errors::{RedriveError, TopicError};
+use levada_membership::MetadataError;
+use levada_metadata::{Command, Flaw, Image, ResultMark, SourcePosition};
+use levada_model::dead_letter::{reset_epoch, was_never_stored};
+use levada_model::{Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
+use levada_threads::boxed;
+
+use super::{Letter, Original, Run};
+use crate::engine::Engine;
+use crate::topics::KnownReader;
+use crate::write::produce::ProduceRequest;
+
+/// The repeats of one request.
+#[derive(Default)]
+pub(super) struct Repeats {
+    others: BTreeMap<Cause, BTreeSet<KnownReader>>,
+    /// Those whose marks are stored.
+    marked: BTreeSet<Repeat>,
+}
+
+/// A record that its topic gets a second time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Repeat {
+    cause: Cause,
+    /// The readers that get it twice.
+    others: BTreeSet<KnownReader>,
+}
+
+/// What the records of one warning have in common.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Cause {
+    topic: TopicName,
+    /// The reader that has rejected the record, and so lacks it.
+    rejecter: Option<KnownReader>,
+    has_first_copy: bool,
+}
+
+impl Engine {
+    /// Removes the mark of a result that counts redriven records twice. Its rows stay as they are.
+    #[boxed]
+    pub async fn accept_repeats(&self, who: &Principal, result: &TopicName) -> Result<(), TopicError> {
+        let context = &self.parts.context;
+        context.authorize(who, Operation::Alter, Resource::Topic(result))?;
+        context.catch_up().await?;
+        context.existing_topic(result).await?;
+        if context.metadata.image().flaws_of(result).any(|flaw| *flaw == Flaw::CountedTwice) {
+            self.store_marks(vec![(result.clone(), ResultMark::Remove(Flaw::CountedTwice))]).await?;
+            context.access.audit(TallyKind::Change, who, "accept repeats", result.as_str());
+        }
+        Ok(())
+    }
+
+    async fn store_marks(&self, marks: Vec<(TopicName, ResultMark)>) -> Result<(), TopicError> {
+        let topics = &self.parts.topics;
+        let commands = marks.into_iter().map(|(topic, mark)| Command::MarkResult { topic, mark });
+        let changes = topics.begin_change().await?;
+        topics.propose_if(Command::All(commands.collect()), |_| true).await.map_err(|error| match error {
+            MetadataError::Fenced { error, .. } => TopicError::Fenced(error),
+            MetadataError::Cluster(error) => error.into(),
+            MetadataError::Refused(refusal) => unreachable!("a mark is never refused: {refusal}"),
+        })?;
+        drop(changes);
+        topics.wait_for_other_nodes().await;
+        Ok(())
+    }
+}
+
+impl Repeats {
+    pub(super) fn add(&mut self, repeat: Option<Repeat>) {
+        if let Some(Repeat { cause, others }) = repeat {
+            self.others.entry(cause).or_default().extend(others);
+        }
+    }
+}
+
+impl Run<'_> {
+    /// None if nothing gets or counts the record twice. What cannot be found out counts as a repeat.
+    pub(super) async fn find_repeat(
+        &mut self,
+        letter: &Letter,
+        to: &TopicName,
+    ) -> Result<Option<Repeat>, RedriveError> {
+        if letter.headers.original_topic != to.as_str()
+            || was_never_stored(&letter.record.headers)
+            || self.engine.describe_topic(self.who, to).is_err()
+        {
+            return Ok(None);
+        }
+        let mut has_first_copy = true;
+        if let Some(place) = letter.original_place() {
+            match self.read_original(to, place).await {
+                Ok(Original::Absent) => return Ok(None),
+                Ok(Original::Found(found))
+                    if letter.headers.original_timestamp.is_some_and(|time| time != found.timestamp.0)
+                        && found.record.value != letter.record.value =>
+                {
+                    return Ok(None);
+                }
+                Ok(Original::Removed) => has_first_copy = false,
+                Ok(Original::Found(_)) | Err(_) => {}
+            }
+        }
+        let image = self.engine.parts.context.metadata.image();
+        let readers = self.readers_of(to).await?;
+        let rejecter = readers.iter().find(|reader| has_rejected(&image, reader, letter));
+        let others =
+            readers.iter().filter(|reader| Some(*reader) != rejecter && !began_after(&image, reader, to, letter));
+        let others: BTreeSet<_> = others.cloned().collect();
+        let cause = Cause { topic: to.clone(), rejecter: rejecter.cloned(), has_first_copy };
+        Ok((has_first_copy || !others.is_empty()).then_some(Repeat { cause, others }))
+    }
+
+    /// Stores the marks before the record, so that no crash leaves a result wrong without one.
+    pub(super) async fn mark_results(&mut self, repeat: &Repeat, request: &ProduceRequest) -> Result<(), RedriveError> {
+        let image = self.engine.parts.context.metadata.image();
+        if !image.nodes.has(Feature::RedriveMarks) || self.repeats.marked.contains(repeat) {
+            return Ok(());
+        }
+        let Repeat { cause: Cause { topic, rejecter, has_first_copy }, others } = repeat;
+        // A record that the topic refuses repeats nothing.
+        self.engine.authorize(self.who, Operation::Write, Resource::Topic(topic)).map_err(super::denied)?;
+        self.engine.parts.writer.rehearse(self.who, topic, request.clone()).await?;
+        let doubled = others.iter().flat_map(|reader| counting_results(&image, reader, topic));
+        let mut marks: Vec<_> = doubled.map(|result| (result, ResultMark::Add(Flaw::CountedTwice))).collect();
+        if *has_first_copy {
+            let own = rejecter.iter().flat_map(|reader| counting_results(&image, reader, topic));
+            marks.extend(own.map(|result| (result, ResultMark::Redriven)));
+            let partitions = self.engine.inspect_topic(self.who, topic).await?.partitions;
+            let ends = partitions.iter().map(|described| (described.partition, described.high_watermark));
+            marks.push((topic.clone(), ResultMark::Repeated(ends.collect())));
+        }
+        if !marks.is_empty() {
+            self.engine.store_marks(marks).await?;
+        }
+        self.repeats.marked.insert(repeat.clone());
+        Ok(())
+    }
+
+    /// The fields `readers` and `warnings` of the report. They have no numbers, so a client can merge those of several
+    /// requests.
+    pub(super) fn describe_repeats(&self) -> (Vec<String>, Vec<String>) {
+        let all = self.repeats.others.values().flatten().cloned().collect();
+        let warnings = self.repeats.others.iter().map(|(cause, others)| self.warning(cause, others));
+        (self.describe_readers(&all), warnings.collect())
+    }
+
+    fn describe_readers(&self, readers: &BTreeSet<KnownReader>) -> Vec<String> {
+        let access = &self.engine.parts.context.access;
+        let names: BTreeSet<_> = readers.iter().map(|reader| reader.describe(access, self.who)).collect();
+        names.into_iter().collect()
+    }
+
+    fn warning(&self, cause: &Cause, others: &BTreeSet<KnownReader>) -> String {
+        let context = &self.engine.parts.context;
+        let image = context.metadata.image();
+        let topic = &cause.topic;
+        let mut text = format!("the redrive stores records in {topic} a second time");
+        if context.catalog.get(topic).is_some_and(|topic| topic.state().config.cleanup.compact) {
+            text.push_str(", where each replaces any newer value of its key");
+        } else if cause.has_first_copy {
+            text.push_str(", so queries of that topic count them twice");
+        }
+        if !others.is_empty() {
+            text = format!("{text}; these readers get them twice: {}", self.describe_readers(others).join(", "));
+        }
+        if image.nodes.has(Feature::RedriveMarks)
+            && others.iter().any(|reader| !counting_results(&image, reader, topic).is_empty())
+        {
+            text.push_str("; their stored results are marked until an owner accepts that");
+        }
+        format!("{text}; to repeat nothing, {}", self.remedy(&image, cause))
+    }
+
+    fn remedy(&self, image: &Image, cause: &Cause) -> String {
+        match &cause.rejecter {
+            Some(KnownReader::Queue(_) | KnownReader::Webhook(_)) if cause.has_first_copy => {
+                "return the letters to their queue alone (to_queue, --to-queue)".to_owned()
+            }
+            Some(KnownReader::Query(name)) if cause.has_first_copy => {
+                let is_visible =
+                    self.engine.authorize(self.who, Operation::Describe, Resource::Processor(name)).is_ok();
+                let result = match image.query_of(name) {
+                    Some(query) if is_visible => query.writes.as_str(),
+                    _ => "its result",
+                };
+                format!("mend the query and REBUILD {result}, in place of the redrive")
+            }
+            None
+            | Some(
+                KnownReader::Group(_)
+                | KnownReader::Queue(_)
+                | KnownReader::Webhook(_)
+                | KnownReader::Query(_)
+                | KnownReader::Processor(_)
+                | KnownReader::IcebergTable(_),
+            ) => "send the letters to a topic that only their reader reads (to, --to)".to_owned(),
+        }
+    }
+}
+
+/// The processors of a reader.
+fn stages_of(image: &Image, reader: &KnownReader) -> Vec<ProcessorName> {
+    match reader {
+        KnownReader::Query(name) | KnownReader::Processor(name) => image.stages(name),
+        KnownReader::Group(_) | KnownReader::Queue(_) | KnownReader::Webhook(_) | KnownReader::IcebergTable(_) => {
+            Vec::new()
+        }
+    }
+}
+
+/// A processor that was reset or rebuilt after the letter may have read the record again.
+fn has_rejected(image: &Image, reader: &KnownReader, letter: &Letter) -> bool {
+    let Some(group) = letter.headers.group.as_deref() else { return false };
+    match reader {
+        KnownReader::Group(name) | KnownReader::Queue(name) | KnownReader::Webhook(name) => name.as_str() == group,
+        KnownReader::Query(name) | KnownReader::Processor(name) => image.stages(name).iter().any(|stage| {
+            GroupName::of_processor(stage).as_str() == group
+                && image.reset_epoch(stage) == reset_epoch(&letter.record.headers)
+        }),
+        KnownReader::IcebergTable(_) => false,
+    }
+}
+
+/// Whether the reader is known to have begun after the first copy. Only processors store where they have begun.
+fn began_after(image: &Image, reader: &KnownReader, source: &TopicName, letter: &Letter) -> bool {
+    let Some((topic, (partition, offset))) = image.topics.get(source).zip(letter.original_place()) else {
+        return false;
+    };
+    let stages = stages_of(image, reader);
+    let starts = stages.iter().filter_map(|stage| {
+        let of_state = image.states.get(stage).map(|state| &state.layout.positions);
+        let positions = of_state.or(image.resets.get(stage).map(|reset| &reset.positions))?;
+        SourcePosition::find(positions, topic.id, partition)
+    });
+    starts.map(|start| start.next).min().is_some_and(|first| offset < first)
+}
+
+/// The topics in which a reader stores what a second copy changes. In a table, the copy only replaces a row.
+fn counting_results(image: &Image, reader: &KnownReader, source: &TopicName) -> Vec<TopicName> {
+    let stages = stages_of(image, reader);
+    let specs: Vec<_> = stages.iter().filter_map(|stage| Some(&image.processors.get(stage)?.spec)).collect();
+    let counts = specs.iter().any(|spec| spec.source(source).is_some() && !spec.reads_as_table(source));
+    match specs.last() {
+        Some(last) if counts => last.sinks().cloned().collect(),
+        Some(_) | None => Vec::new(),
+    }
+}

@@ -1,0 +1,113 @@
+//! Who gets a redriven record twice, and the marks of the results that count it.
+
+use levada_harness::patiently;
+
+use super::*;
+use crate::queues::{post, put, receive};
+use crate::sql::{lines, run};
+
+/// Payments of 100 and 50 in `t`. The query `total` and the queues `mail` and `shipping` read them, and `mail` has
+/// rejected the first.
+async fn shop() -> Harness {
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    crate::sql::produce(&harness, "t", json!([{ "value": { "n": 100 } }, { "value": { "n": 50 } }])).await;
+    lines(run(&harness, "CREATE TABLE total AS SELECT SUM(CAST(n AS BIGINT)) AS amount FROM t").await);
+    for queue in ["mail", "shipping"] {
+        put(&harness, queue, "t", json!({})).await.expect(201);
+    }
+    let jobs = receive(&harness, "mail", 2).await;
+    let outcomes = json!({ "reject": [jobs[0]["receipt"]], "accept": [jobs[1]["receipt"]] });
+    post(&harness, "mail/acknowledge", outcomes).await.expect(200);
+    patiently("the letter is stored", async || harness.get("/v1/queues/mail").await.json()["lag"] == 0).await;
+    harness
+}
+
+async fn send_back(harness: &Harness, body: Value) -> Value {
+    redrive(harness, "t.dead-letter", body).await.expect(200).json()
+}
+
+async fn is_marked(harness: &Harness, result: &str) -> bool {
+    json!(lines(run(harness, &format!("SELECT * FROM {result}")).await)).to_string().contains("may count records twice")
+}
+
+async fn rebuild(harness: &Harness, result: &str) {
+    lines(run(harness, &format!("REBUILD {result}")).await);
+    patiently("the rebuild ends", async || {
+        !json!(lines(run(harness, &format!("SELECT * FROM {result}")).await)).to_string().contains("being rebuilt")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_redrive_names_the_other_readers_and_marks_their_results_until_the_owner_accepts() {
+    let harness = shop().await;
+    for dry_run in [true, false] {
+        assert!(!is_marked(&harness, "total").await);
+        let report = send_back(&harness, json!({ "dry_run": dry_run })).await;
+        assert_eq!(report["readers"], json!(["query total", "queue shipping"]));
+        assert!(report["warnings"][0].to_string().contains("--to-queue"), "{report}");
+    }
+    assert!(is_marked(&harness, "total").await);
+    rebuild(&harness, "total").await;
+    assert!(is_marked(&harness, "total").await, "the source has both copies");
+    harness.send(harness.request(Method::POST, "/v1/topics/total/accept-repeats")).await.expect(204);
+    assert!(!is_marked(&harness, "total").await);
+    lines(run(&harness, "CREATE STREAM later AS SELECT n FROM t").await);
+    assert!(is_marked(&harness, "later").await);
+}
+
+#[tokio::test]
+async fn a_letter_returns_to_its_queue_alone_once_and_only_while_its_record_is_in_the_log() {
+    let harness = shop().await;
+    let range = json!({ "to_queue": true, "remaining": [{ "partition": 0, "from": 0, "to": 1 }] });
+    let report = send_back(&harness, range.clone()).await;
+    assert_eq!((outcomes(&report), &report["results"][0]["queue"]), (vec!["sent"], &json!("mail")));
+    assert_eq!((&report["readers"], &report["warnings"]), (&json!([]), &json!([])));
+    let jobs = receive(&harness, "mail", 2).await;
+    assert_eq!((jobs.len(), &jobs[0]["offset"]), (1, &json!(0)));
+    post(&harness, "mail/acknowledge", json!({ "reject": [jobs[0]["receipt"]] })).await.expect(200);
+    patiently("it has a new letter", async || count(&harness, "t.dead-letter").await == 2).await;
+    assert_eq!(outcomes(&send_back(&harness, range).await), ["sent-already"]);
+    assert_eq!((count(&harness, "t").await, is_marked(&harness, "total").await), (2, false));
+
+    let truncation = json!({ "offsets": [{ "partition": 0, "before": 1 }] });
+    harness.json(Method::POST, "/v1/topics/t/truncate", &truncation).await.expect(200);
+    let report = send_back(&harness, json!({ "to_queue": true })).await;
+    assert_eq!((outcomes(&report), &report["results"][0]["redrive_count"]), (vec!["refused"], &json!(2)));
+    assert_eq!(count(&harness, "t").await, 2);
+}
+
+#[tokio::test]
+async fn a_record_that_its_target_has_never_stored_repeats_nothing() {
+    let harness = shop().await;
+    harness.topic("other").await;
+    let report = send_back(&harness, json!({ "to": "other" })).await;
+    assert_eq!((outcomes(&report), &report["warnings"]), (vec!["sent"], &json!([])));
+    let path = "/v1/topics/t/values?on_error=dead-letter";
+    harness.body(Method::POST, path, "application/x-ndjson", "{\"n\":1}\n{\"n\":\n").await.expect(200);
+    let report = send_back(&harness, json!({})).await;
+    assert_eq!((outcomes(&report), &report["warnings"]), (vec!["sent"], &json!([])));
+    assert!(!is_marked(&harness, "total").await);
+}
+
+#[tokio::test]
+async fn the_query_that_lacks_a_record_counts_it_twice_only_if_it_is_also_rebuilt() {
+    for rebuilds_first in [false, true] {
+        let harness = shop().await;
+        send_back(&harness, json!({ "to_queue": true })).await;
+        let place = [["original_topic", "t"], ["original_partition", "0"], ["original_offset", "0"]];
+        let headers = [&place[..], &[["group", "__processor.total"]]].concat();
+        crate::sql::produce(&harness, "t.dead-letter", json!([{ "value": { "n": 100 }, "headers": headers }])).await;
+        if rebuilds_first {
+            rebuild(&harness, "total").await;
+        }
+        let report = send_back(&harness, json!({})).await;
+        assert_eq!(report["warnings"][0].to_string().contains("REBUILD total"), !rebuilds_first, "{report}");
+        if !rebuilds_first {
+            assert!(!is_marked(&harness, "total").await);
+            rebuild(&harness, "total").await;
+        }
+        assert!(is_marked(&harness, "total").await);
+    }
+}
