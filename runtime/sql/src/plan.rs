@@ -61,6 +61,7 @@ pub use meanings::ColumnMeanings;
 pub use ranges::TimeRange;
 pub use review::{Review, review};
 pub use sample::Sample;
+pub use texts::with_values;
 pub use types::{
     CreatePlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan, QuerySource, Settings,
     Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,

@@ -134,6 +134,7 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
 }
 
 /// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before the name.
+/// A `?` may have had any value, so it is always a difference.
 #[must_use]
 pub fn have_same_body(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|text| {
@@ -143,7 +144,41 @@ pub fn have_same_body(one: &str, other: &str) -> bool {
             false => token.text.to_owned(),
         }))
     });
-    one == other
+    one == other && !one.iter().any(|token| token == "?")
+}
+
+/// A `?` in a text.
+pub(crate) struct ParameterPlace {
+    pub(crate) span: Span,
+    /// Whether it is the only item after `IN`, `= ANY` or `<> ALL`.
+    pub(crate) is_list: bool,
+    /// The place of such an `= ANY` or `<> ALL`, and what a written list needs there.
+    pub(crate) quantifier: Option<(Span, &'static str)>,
+    /// Whether a minus is before it, which would become a part of its value.
+    pub(crate) follows_minus: bool,
+}
+
+/// In the order of the text.
+pub(crate) fn parameter_places(text: &str) -> Vec<ParameterPlace> {
+    let tokens = tokens(text);
+    let places = tokens.iter().enumerate().filter(|(_, token)| token.is("?")).map(|(index, token)| {
+        let (is_list, quantifier) = match &tokens[..index] {
+            [.., sign, word, open] if open.is("(") && tokens[index + 1].is(")") => {
+                let place = sign.span.to(word.span);
+                if sign.is("=") && (word.is("ANY") || word.is("SOME")) {
+                    (true, Some((place, " IN ")))
+                } else if (sign.is("<>") || sign.is("!=")) && word.is("ALL") {
+                    (true, Some((place, " NOT IN ")))
+                } else {
+                    (word.is("IN"), None)
+                }
+            }
+            _ => (false, None),
+        };
+        let follows_minus = tokens[..index].last().is_some_and(|before| before.is("-"));
+        ParameterPlace { span: token.span, is_list, quantifier, follows_minus }
+    });
+    places.collect()
 }
 
 /// The names in a text of a document, without aliases and fields.

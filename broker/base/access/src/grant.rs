@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use levada_model::limits::TRANSACTIONAL_ID_CHARS_MAX;
-use levada_model::{Operation, Resource, ResourceKind, TopicName};
+use levada_model::{DefinitionKind, Operation, ProjectMember, Resource, ResourceKind, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// Allows operations on the resources of one kind that match a name.
@@ -57,6 +57,14 @@ impl Grant {
     #[must_use]
     pub fn on_cluster(operations: &[Operation]) -> Self {
         Self::new(ResourceKind::Cluster, Pattern::Prefix, "", operations)
+    }
+
+    /// How a project names each of its operations, if the subject `to` has it.
+    pub fn project_members(&self, to: &str) -> impl Iterator<Item = ProjectMember> {
+        self.operations.iter().map(move |operation| {
+            let part = Self::new(self.resource, self.pattern, &self.name, &[*operation]);
+            ProjectMember { kind: DefinitionKind::Grant, name: format!("{part} to {to}") }
+        })
     }
 
     /// Whether it allows an operation.

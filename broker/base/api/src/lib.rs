@@ -117,9 +117,10 @@ pub use samples::{
 pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRun};
 pub use settings::{TopicSetting, TopicSettingList};
 pub use sql::{
-    ApplySql, Assumed, AssumedSchema, AssumedTopic, ChangeAction, HOLDER_WARNING, HolderLine, LiveClock, LiveCosts,
-    PlannedChange, RunningQuery, RunningQueryList, SqlChange, SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlFile,
-    SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlPlan, SqlRequest, SqlResult, SqlVersion, cell_text, csv_cell,
+    ApplySql, Assumed, AssumedSchema, AssumedTopic, ChangeAction, Fate, HOLDER_WARNING, HolderLine, LiveClock,
+    LiveCosts, PlannedChange, Projects, RunningQuery, RunningQueryList, SqlChange, SqlChunk, SqlColumn, SqlColumns,
+    SqlDone, SqlFile, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlPlan, SqlRequest, SqlResult, SqlVersion,
+    cell_text, csv_cell,
 };
 pub use store::{
     Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, RestoreTopic,

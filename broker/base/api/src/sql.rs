@@ -7,6 +7,7 @@ mod cell;
 mod chunk;
 mod holder_line;
 mod line;
+mod projects;
 mod request;
 mod running;
 
@@ -17,5 +18,6 @@ pub use holder_line::{HOLDER_WARNING, HolderLine};
 pub use line::{
     SqlChange, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult, SqlVersion,
 };
+pub use projects::{Fate, Projects};
 pub use request::SqlRequest;
 pub use running::{LiveClock, LiveCosts, RunningQuery, RunningQueryList};

@@ -4,3 +4,4 @@ pub(crate) mod feature;
 pub(crate) mod ids;
 pub(crate) mod module;
 pub(crate) mod names;
+pub(crate) mod project;

@@ -480,6 +480,9 @@ pub const WEBHOOK_RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of all replies for one record, if the steps of a webhook make several requests of the record.
 pub const WEBHOOK_REPLIES_BYTES_MAX: usize = 16 << 20;
 
+/// Most projects that have the same definition.
+pub const PROJECTS_PER_DEFINITION_MAX: usize = 16;
+
 /// Most inlets of a cluster.
 pub const INLETS_MAX: usize = 1_000;
 /// Most bytes of the document of an inlet, with its secret.

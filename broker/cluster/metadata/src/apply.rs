@@ -23,7 +23,11 @@ impl Image {
     /// # Errors
     /// When the state does not allow it; the image does not change.
     pub fn apply(&mut self, command: &Command) -> Result<Applied, Refusal> {
-        self.apply_with(command, false)
+        let applied = self.apply_with(command, false)?;
+        if command.can_delete_definition() {
+            self.release_deleted_members();
+        }
+        Ok(applied)
     }
 
     /// `is_spread` says whether the command is within a [`Command::Spread`].
@@ -166,6 +170,10 @@ impl Image {
                 let (registry, applied) = self.registry.with_change(change)?;
                 self.registry = Arc::new(registry);
                 Ok(applied)
+            }
+            Command::ChangeProject { name, joined, released } => {
+                self.change_project(name, joined, released);
+                Ok(Applied::Done)
             }
             Command::PutInlet { name, inlet } => self.put_inlet(name, inlet),
             Command::DeleteInlet { name } => {

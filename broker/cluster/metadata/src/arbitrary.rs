@@ -14,7 +14,7 @@ mod topics;
 
 use std::sync::Arc;
 
-use levada_model::{FEATURE_LEVEL, FeatureLevel, Incarnation, TopicId};
+use levada_model::{DefinitionKind, FEATURE_LEVEL, FeatureLevel, Incarnation, ProjectMember, ProjectName, TopicId};
 
 use crate::{Command, Flaw, Image, ModuleUse, ResetImage, ResultMark, Rollback, TrialImage};
 use draw::{Draw, one_of};
@@ -51,6 +51,20 @@ pub fn command(seed: u64, image: &Image) -> RandomCommand {
 }
 
 impl Draw<'_> {
+    fn project_member(&mut self) -> ProjectMember {
+        let names = [
+            (DefinitionKind::Declaration, self.topic_name().to_string()),
+            (DefinitionKind::Function, self.module().to_string()),
+            (DefinitionKind::Processor, self.processor().to_string()),
+            (DefinitionKind::Topic, self.topic_name().to_string()),
+            (DefinitionKind::Module, self.module().to_string()),
+            (DefinitionKind::Webhook, self.queue().to_string()),
+            (DefinitionKind::Inlet, self.inlet_name().to_string()),
+        ];
+        let (kind, name) = self.pick(&names);
+        ProjectMember { kind, name }
+    }
+
     fn command(&mut self) -> Command {
         let image = self.image;
         let topic = self.topic();
@@ -137,6 +151,9 @@ impl Draw<'_> {
                             ResultMark::Add(Flaw::MixedTexts),
                             ResultMark::Remove(Flaw::LacksRecords),
                             ResultMark::AcceptMixed,
+                            ResultMark::Add(Flaw::CountedTwice),
+                            ResultMark::Redriven,
+                            ResultMark::Repeated(vec![(levada_model::PartitionIndex(0), levada_model::Offset(3))]),
                             ResultMark::QueryEnded(vec![topic.id]),
                             ResultMark::Rebuilt { lacks_records: true },
                         ]),
@@ -170,6 +187,11 @@ impl Draw<'_> {
                     2 => DeleteWebhook { queue: self.queue() },
                     2 => PutInlet { name: self.inlet_name(), inlet: self.inlet() },
                     1 => DeleteInlet { name: self.inlet_name() },
+                    4 => ChangeProject {
+                        name: ProjectName::new(self.pick(&["shop", "chat"])).expect("within the rule"),
+                        joined: self.list(0..8, Self::project_member),
+                        released: self.list(0..2, Self::project_member),
+                    },
                     8 => Rebuild { id: Self::rebuild_id(), change: self.rebuild_change() },
                     3 => All(self.list(0..4, Self::command)),
                     3 => Audited { entries: self.list(0..3, Self::audit_entry), command: Box::new(self.command()) },

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use levada_access::{AccessChange, AccessRefusal, AuditEntry, TrustChange};
 use levada_model::{
     DirectoryId, FeatureLevel, GroupName, Incarnation, InletName, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset,
-    PartitionIndex, Principal, ProcessorName, ProducerId, SchemaId, Timestamp, TopicId, TopicName, limits,
+    PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SchemaId, Timestamp, TopicId,
+    TopicName, limits,
 };
 use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde::{Deserialize, Serialize};
@@ -351,6 +352,15 @@ pub enum Command {
     DeleteInlet {
         /// Its name.
         name: InletName,
+    },
+    /// Changes the members of a project. A project without members is removed.
+    ChangeProject {
+        /// Its name.
+        name: ProjectName,
+        /// Those that do not exist are skipped.
+        joined: Vec<ProjectMember>,
+        /// Their definitions stay.
+        released: Vec<ProjectMember>,
     },
     /// Creates the webhook of a queue, or replaces it.
     PutWebhook {

@@ -65,12 +65,13 @@ impl Command {
                 (Feature::Schemas, declaration.as_ref().is_some_and(|text| has_schemas(text))),
             ]),
             Self::DeclareFunction { .. } => vec![Feature::Sql],
-            Self::MarkResult { .. } => vec![Feature::ResultMarks],
+            Self::MarkResult { mark, .. } => vec![mark.feature()],
             Self::PutWebhook { webhook, .. } => used(&[
                 (Feature::Webhooks, true),
                 (Feature::WebhookReplies, webhook.replies.is_some()),
                 (Feature::ReplyStatuses, webhook.replies.as_ref().is_some_and(|it| !it.statuses.is_empty())),
             ]),
+            Self::ChangeProject { .. } => vec![Feature::ProjectNames],
             Self::DeleteWebhook { .. } => vec![Feature::Webhooks],
             Self::PutInlet { .. } | Self::DeleteInlet { .. } => vec![Feature::Inlets],
             Self::ChangeStore(change) => used(&[
@@ -81,7 +82,7 @@ impl Command {
             Self::ChangeTiers(_) | Self::CommitTable { .. } => vec![Feature::ObjectStore],
             Self::NotePageWrites { .. } => vec![Feature::PageTimes],
             Self::OwnTable { .. } => vec![Feature::WorkOwners],
-            Self::Rebuild { .. } => vec![Feature::Rebuilds],
+            Self::Rebuild { change, .. } => change.features(),
             Self::Rebalance(_) => vec![Feature::Rebalances],
             Self::RaiseLevel { .. } => vec![Feature::HeldUpgrades],
             Self::SetListeners { .. } => vec![Feature::NamedListeners],

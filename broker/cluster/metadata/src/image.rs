@@ -7,8 +7,8 @@ use std::sync::Arc;
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
 use levada_model::{
     CleanupPolicy, ClusterId, ConfigError, Feature, GroupName, InletName, ModuleDigest, ModuleName, ModuleWorld,
-    Offset, PartitionIndex, Principal, ProcessorName, ProducerId, SharedMap, Timestamp, TopicConfig, TopicId,
-    TopicName, WireFormat, dead_letter,
+    Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SharedMap, Timestamp,
+    TopicConfig, TopicId, TopicName, WireFormat, dead_letter,
 };
 use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
@@ -87,6 +87,9 @@ pub struct Image {
     /// Inlets by name.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub inlets: SharedMap<InletName, Arc<InletImage>>,
+    /// The members of each project.
+    #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
+    pub projects: SharedMap<ProjectName, Arc<BTreeSet<ProjectMember>>>,
 }
 
 /// A topic in the metadata.
@@ -199,6 +202,7 @@ impl Image {
             registry: Arc::default(),
             webhooks: SharedMap::default(),
             inlets: SharedMap::default(),
+            projects: SharedMap::default(),
         }
     }
 
@@ -213,7 +217,7 @@ impl Image {
             last_logins: Arc::default(),
             settings: Arc::new(settings),
         };
-        Self {
+        let mut image = Self {
             access: Arc::new(access),
             trust: Arc::default(),
             audit: Arc::default(),
@@ -221,7 +225,9 @@ impl Image {
             webhooks: SharedMap::default(),
             inlets: self.inlets.iter().map(|(name, inlet)| (name.clone(), Arc::new(inlet.without_secrets()))).collect(),
             ..self.clone()
-        }
+        };
+        image.release_deleted_members();
+        image
     }
 
     /// A partition of one of this image's topics, if it has a log.

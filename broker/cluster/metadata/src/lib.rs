@@ -17,6 +17,7 @@ mod misfit;
 mod nodes;
 mod operator;
 mod processor;
+mod project;
 mod rebalance;
 mod rebalance_plan;
 mod rebuild;
@@ -59,7 +60,7 @@ pub use rebuild::{NewShadow, PublishedRows, Rebuild, RebuildChange, RebuildPhase
 pub use registry::{RegistryImage, RegistrySettings, SchemaImage, SubjectImage, VersionImage};
 pub use registry_change::{RegistryChange, RegistryRefusal};
 pub use restored_topic::{RestoredPartition, RestoredTopicSpec};
-pub use results::{Flaw, ResultImage, ResultMark};
+pub use results::{Flaw, ResultImage, ResultMark, SourceStart};
 pub use serialized::{SerializedError, decode_result, encode_result};
 pub use sql::{AfterSpec, InputSpec, QuerySpec, SqlSpec};
 pub use state::{ResetImage, Restored, SourcePosition, StateImage, StateLayout};

@@ -123,6 +123,9 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
         // Without the URL, which may have a token.
         Command::PutWebhook { queue, .. } => ("put webhook", queue.to_string()),
         Command::DeleteWebhook { queue } => ("delete webhook", queue.to_string()),
+        Command::ChangeProject { name, joined, released } => {
+            ("change project", format!("{name}: {} joined, {} released", joined.len(), released.len()))
+        }
         Command::PutInlet { name, .. } => ("put inlet", name.to_string()),
         Command::DeleteInlet { name } => ("delete inlet", name.to_string()),
         _ => return Vec::new(),

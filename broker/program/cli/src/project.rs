@@ -8,6 +8,7 @@ mod folder;
 mod grants;
 mod inlets;
 mod manifest;
+mod members;
 mod modules;
 mod new_folder;
 mod plan;

@@ -12,8 +12,10 @@ mod omissions;
 mod persistent;
 mod project;
 mod rebuilds;
+mod retention;
 mod schemas;
 mod texts;
+mod values;
 mod views;
 mod warnings;
 mod writes;
@@ -35,6 +37,7 @@ use crate::error::QueryCause;
 use crate::service::QueryService;
 pub(crate) use lists::{QueryCosts, explain};
 pub(crate) use project::apply_files;
+pub(crate) use values::run_in_script;
 
 /// The result of a statement.
 pub(crate) enum Answer {
@@ -62,16 +65,15 @@ struct Attempt<'a> {
     span: Span,
 }
 
-/// Runs the statement at `span` in `sql`, which is no query, `EXPLAIN` or `SET`. Returns none, and changes nothing, if the metadata
-/// have changed since its plan was made. The warnings come with the answer.
-pub(crate) async fn run(
+/// Runs a statement that is no query, `EXPLAIN` or `SET`. `text` is what it stores. Returns none, and changes nothing,
+/// if the metadata have changed since its plan was made. The warnings come with the answer.
+async fn run(
     service: &QueryService,
     who: &Principal,
     planned: Planned,
-    sql: &str,
+    text: &str,
     span: Span,
 ) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
-    let text = &sql[span.start as usize..span.end as usize];
     let attempt = Attempt { service, who, image: planned.image, used_names: planned.used_names, text, span };
     let mut warnings = attempt.warnings(&planned.plan).await;
     warnings.extend(attempt.result_warnings(&planned.plan).await);

@@ -138,6 +138,7 @@ pub(crate) fn describe(image: &Image, queue: &GroupName, webhook: &WebhookImage)
             .as_ref()
             .and_then(|replies| image.reply_cycle_warning(&[&webhook.topic], [replies.topic.clone()].into())),
         has_headers: !webhook.headers.is_empty(),
+        header_names: webhook.headers.keys().cloned().collect(),
         secret: None,
         last_error: None,
     }

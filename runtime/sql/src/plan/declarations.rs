@@ -297,8 +297,12 @@ fn new_topic(
     if let (Some(property), Some(existing)) = (properties.get("PARTITIONS"), catalog.topic(&declaration.topic))
         && partitions != Some(existing.partitions)
     {
-        let remedy =
-            format!("the topic {} exists with {}, so remove PARTITIONS", declaration.topic, existing.partitions);
+        let remedy = format!(
+            "the topic {topic} exists with {}, and a statement does not change that: use `partitions` under [topics.{topic:?}] in \
+             project.toml or `levada topic alter`, or remove PARTITIONS",
+            existing.partitions,
+            topic = declaration.topic
+        );
         return Err(properties::invalid(property, &remedy));
     }
     let sources = query.iter().flat_map(|query| &query.sources);

@@ -108,7 +108,7 @@ fn nested_value(operand: &Expr) -> Option<&Expr> {
 }
 
 /// If it is a `?` with a list: each element, as if it had a `?` of its own.
-fn elements(value: &Expr) -> Option<Vec<&Expr>> {
+pub(super) fn elements(value: &Expr) -> Option<Vec<&Expr>> {
     let ExprKind::Array(casts) = trees::nested_parameter(value)? else { return None };
     Some(casts.iter().flat_map(Expr::children).collect())
 }

@@ -1,11 +1,44 @@
-//! The statements that make stored declarations again. Not here: queries and views, whose texts are stored.
+//! The statements that make stored definitions again. Queries and views have their own texts, in which only a `?` is
+//! replaced.
 
 use levada_api::RowFormat;
 use levada_model::RecordPart;
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use super::catalog::{Declaration, FunctionDeclaration, FunctionScript};
-use crate::syntax::{Name, ObjectKind, string_literal};
+use super::{lists, trees};
+use crate::error::SqlError;
+use crate::syntax::{List, Name, ObjectKind, ParameterPlace, parameter_places, string_literal};
+
+/// A statement with a literal in place of each `?`. In a few places that has another meaning, as in `GROUP BY 1`, so
+/// compare the plans.
+pub fn with_values(statement: &str, params: &[Box<RawValue>]) -> Result<String, SqlError> {
+    let mut text = statement.to_owned();
+    for (index, ParameterPlace { span, is_list, quantifier, follows_minus }) in
+        parameter_places(statement).into_iter().enumerate().rev()
+    {
+        let value = trees::parameter(index, params, span)?;
+        let mut literal = match lists::elements(&value) {
+            Some(elements) if is_list && elements.is_empty() => "NULL".to_owned(),
+            Some(elements) if is_list => List(&elements).to_string(),
+            _ if follows_minus => format!("({value})"),
+            _ => value.to_string(),
+        };
+        let place = span.start as usize..span.end as usize;
+        if text[..place.start].ends_with(char::is_alphanumeric) {
+            literal.insert(0, ' ');
+        }
+        if text[place.end..].starts_with(char::is_alphanumeric) {
+            literal.push(' ');
+        }
+        text.replace_range(place, &literal);
+        if let Some((span, words)) = quantifier {
+            text.replace_range(span.start as usize..span.end as usize, words);
+        }
+    }
+    Ok(text)
+}
 
 impl Declaration {
     /// The `CREATE` with its columns and formats, and without a query.

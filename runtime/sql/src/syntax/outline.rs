@@ -19,11 +19,15 @@ pub struct Outline {
     pub topic: Option<String>,
     /// The streams, tables, views and topics that its query names.
     pub reads: Vec<Name>,
+    /// Whether its query has a `WINDOW`.
+    pub has_window: bool,
+    /// The `RETENTION` of that window.
+    pub retention_ms: Option<u64>,
 }
 
 impl Statement {
     /// # Errors
-    /// If it defines nothing, or has a parameter.
+    /// If it defines nothing.
     pub fn outline(&self) -> Result<Outline, SqlError> {
         let mut query_id = None;
         let (kind, name, topic) = match &self.kind {
@@ -48,15 +52,21 @@ impl Statement {
                 return Err(SqlError::invalid(self.span, format!("expected CREATE or INSERT … SELECT: {remedy}")));
             }
         };
-        if self.parameters > 0 {
-            return Err(SqlError::invalid(self.span, "a file has no parameters: write the value in place of ?"));
-        }
+        let window = self.query().and_then(|query| query.window);
         let sources = self.query().into_iter().flat_map(Query::all_queries).flat_map(Query::sources);
         let reads = sources.filter_map(|source| match &source.input {
             SourceInput::Stored(name) => Some(name.clone()),
             SourceInput::Query(_) | SourceInput::Set(_) => None,
         });
-        Ok(Outline { kind, name: name.clone(), query_id, topic, reads: reads.collect() })
+        Ok(Outline {
+            kind,
+            name: name.clone(),
+            query_id,
+            topic,
+            reads: reads.collect(),
+            has_window: window.is_some(),
+            retention_ms: window.and_then(|window| window.retention_ms),
+        })
     }
 
     /// Names an `INSERT … SELECT` that has no name.

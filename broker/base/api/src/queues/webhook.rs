@@ -42,8 +42,9 @@ pub struct PutWebhook {
     /// Statuses from 400 to 499 whose responses are replies too, and no failures, such as `[404]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reply_statuses: Vec<u16>,
-    /// Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows them. If
-    /// this is absent, an existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
+    /// Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows
+    /// their values. If this is absent, an existing webhook keeps its headers, and then its URL must keep its origin.
+    /// `{}` removes them.
     // The schema is no map, because Java clients send `{}` for an absent map.
     #[serde(default, deserialize_with = "headers", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
@@ -99,6 +100,9 @@ pub struct Webhook {
     pub warning: Option<String>,
     /// Whether it sends further headers.
     pub has_headers: bool,
+    /// Their names; absent if it has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub header_names: Vec<String>,
     /// The key of the signatures. Only the response that generates the key has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]

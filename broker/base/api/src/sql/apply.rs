@@ -1,15 +1,15 @@
 //! The request that makes the definitions of SQL equal to some files, and its plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use levada_model::{Compatibility, SchemaReference, SchemaType};
+use levada_model::{Compatibility, ProjectMember, SchemaReference, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::CreateTopic;
 use crate::strict::{object, objects, unique_names, whole_if_there};
+use crate::{CreateTopic, Projects};
 
 /// Files with the definitions that the broker shall have.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -27,12 +27,35 @@ pub struct ApplySql {
     /// Confirms the `losses` of the changes with these names.
     #[serde(default)]
     pub accept_loss: Vec<String>,
+    /// The results whose new queries may fail on more records than the old ones. For any other, that ends the rebuild.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accept_errors: Vec<String>,
+    /// If true, the processors of `assume` are computed again together with a stream that they read, and `announce`
+    /// marks the sinks of those that change. `assume` may then have processors in each request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rebuild_processors: bool,
     /// Replaces changed queries as `CREATE OR REPLACE` does, where that is possible. Their earlier rows stay.
     #[serde(default)]
     pub keep_state: bool,
     /// Drops the definitions that no file has, if their names begin with one of these prefixes. Their topics stay.
     #[serde(default)]
     pub prune: Vec<String>,
+    /// The name of the project. The broker stores which definitions belong to it, and reports those that have left the
+    /// files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub project: Option<String>,
+    /// The definitions of the project that the client makes itself, each with `kind` and `name`. Those that exist join
+    /// it.
+    #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<Object>)]
+    pub members: Vec<ProjectMember>,
+    /// Drops the definitions that have left the files of the project.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prune_removed: bool,
+    /// The names of such definitions that stay, and no longer belong to the project.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forget: Vec<String>,
     /// If true, it only marks the queries that `assume` changes. A later request then finds their difference.
     #[serde(default)]
     pub announce: bool,
@@ -116,6 +139,17 @@ pub struct SqlPlan {
     pub used: Vec<String>,
     /// The queries whose rebuild runs now. Send the request again after it, which makes the remaining changes.
     pub rebuilding: Vec<String>,
+    /// The topics of the files' streams that queries write, each with the `retention.ms` that it inherits if it is new.
+    #[serde(default)]
+    #[schema(value_type = Object)]
+    pub stored_streams: BTreeMap<String, i64>,
+    /// The topics of the files' tables with a `WINDOW`. Their statements decide their retention.
+    #[serde(default)]
+    pub windowed_tables: Vec<String>,
+    /// The members of all projects before the request, as far as the client may see them.
+    #[serde(default)]
+    #[schema(value_type = Object)]
+    pub projects: Projects,
 }
 
 /// What happens to one definition.
@@ -133,6 +167,9 @@ pub struct PlannedChange {
     pub repeats: Vec<String>,
     /// Which rows are lost. That needs a confirmation with the name.
     pub losses: Vec<String>,
+    /// The differences from the files that this plan does not remove.
+    #[serde(default)]
+    pub unresolved: Vec<String>,
 }
 
 /// What happens to a definition.
@@ -160,10 +197,34 @@ impl Assumed {
 }
 
 impl PlannedChange {
+    /// The change from one whole document to another, both with their defaults. It names the members that differ, but
+    /// no value.
+    #[must_use]
+    pub fn between(kind: &str, name: &str, old: Option<&Value>, new: &Value) -> Self {
+        let Some(old) = old else { return Self::new(ChangeAction::Create, kind, name) };
+        let different = Self::different_members(old, new);
+        if different.is_empty() {
+            return Self::new(ChangeAction::Keep, kind, name);
+        }
+        Self {
+            notes: vec![format!("changes {}", different.join(", "))],
+            ..Self::new(ChangeAction::Replace, kind, name)
+        }
+    }
+
+    /// The members in which two JSON objects differ, by name. A member that only one has is a difference, unless it is
+    /// null.
+    #[must_use]
+    pub fn different_members<'a>(old: &'a Value, new: &'a Value) -> Vec<&'a str> {
+        let objects = [old, new].into_iter().filter_map(Value::as_object);
+        let members: BTreeSet<_> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
+        members.into_iter().filter(|member| old[member] != new[member]).collect()
+    }
+
     /// A change without notes, which needs no confirmation.
     #[must_use]
     pub fn new(action: ChangeAction, kind: &str, name: &str) -> Self {
         let [kind, name] = [kind, name].map(str::to_owned);
-        Self { action, kind, name, notes: Vec::new(), repeats: Vec::new(), losses: Vec::new() }
+        Self { action, kind, name, notes: Vec::new(), repeats: Vec::new(), losses: Vec::new(), unresolved: Vec::new() }
     }
 }

@@ -56,6 +56,7 @@ const TOPIC: Rule = Rule {
 const GROUP: Rule = Rule { kind: "group names", chars_max: GROUP_NAME_CHARS_MAX, ..INSTANCE };
 const MODULE: Rule = Rule { kind: "module names", ..TOPIC };
 const INLET: Rule = Rule { kind: "inlet names", ..TOPIC };
+const PROJECT: Rule = Rule { kind: "project names", ..TOPIC };
 const PROCESSOR: Rule = Rule { kind: "processor names", chars_max: PROCESSOR_NAME_CHARS_MAX, ..TOPIC };
 /// The start of the group names and transactional ids of processors.
 const OF_PROCESSORS: &str = "__processor.";
@@ -173,6 +174,10 @@ name! {
 name! {
     /// An inlet's name, with the rule of topics.
     InletName, INLET
+}
+name! {
+    /// The name of a folder of `levada apply`, with the rule of topics.
+    ProjectName, PROJECT
 }
 name! {
     /// A processor's name. The rule is that of topics, but the name is shorter because it is part of the group's name.

@@ -198,6 +198,13 @@ impl Naive {
                 assert_eq!(after.results.contains_key(topic), after.topics.contains_key(topic));
                 true
             }
+            Command::ChangeProject { name, joined, released } => {
+                for member in joined.iter().chain(released) {
+                    let is_member = after.projects_of(member).any(|project| project == name);
+                    assert_eq!(is_member, before.has_definition(member) && !released.contains(member), "{member:?}");
+                }
+                true
+            }
             Command::NotePageWrites { topic } => {
                 assert!(after.topics.by_id(*topic).is_none_or(|(_, topic)| topic.has_page_writes));
                 true
@@ -254,6 +261,11 @@ impl Naive {
         let inlets = image.inlets.iter().map(|(name, inlet)| (name.to_string(), inlet.clone()));
         assert_eq!(inlets.collect::<BTreeMap<_, _>>(), self.inlets);
         assert!(image.without_secrets().inlets.values().all(|inlet| !matches!(inlet.login, InletLogin::Secret { .. })));
+        for image in [image, &image.without_secrets()] {
+            assert!(
+                image.projects.values().flat_map(|members| members.iter()).all(|member| image.has_definition(member))
+            );
+        }
         assert_eq!(image.next_producer_id.0, self.producer_ids);
         assert_eq!(image.deletions.keys().map(|id| id.0.as_u128()).collect::<BTreeSet<_>>(), self.deleted);
         self.check_processors(image);

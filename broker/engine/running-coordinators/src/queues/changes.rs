@@ -7,10 +7,10 @@ use levada_api::Queue;
 use levada_coordinator::{NewQueue, QueueOwner, QueueStart, Start};
 use levada_engine_errors::{FetchError, QueueError};
 use levada_extension::TopicPartition;
-use levada_metadata::StartPosition;
+use levada_metadata::{Command, StartPosition};
 use levada_model::{
-    DenialCause, Denied, Feature, GroupName, Operation, Principal, QueueConfig, QueueEpoch, Resource, TopicName,
-    dead_letter,
+    DefinitionKind, DenialCause, Denied, Feature, GroupName, Operation, Principal, ProjectMember, QueueConfig,
+    QueueEpoch, Resource, TopicName, dead_letter,
 };
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
@@ -106,6 +106,14 @@ impl Queues {
         }
         queue_result(queue, self.route(queue).await?.delete_queue(queue.clone()).await)?;
         self.audit(who, queue, "delete queue");
+        let member = ProjectMember::new(DefinitionKind::Queue, queue.as_str());
+        let projects: Vec<_> = self.context.metadata.image().projects_of(&member).cloned().collect();
+        for name in projects {
+            let release = Command::ChangeProject { name, joined: Vec::new(), released: vec![member.clone()] };
+            if let Err(error) = self.context.metadata.propose(release).await {
+                tracing::warn!(%queue, %error, "a deleted queue stays a member of its project");
+            }
+        }
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use super::folder::{TextFile, sql_paths};
 use super::manifest::{MANIFEST, Manifest};
 use super::plan::{Context, Plan};
 use super::statements::Statements;
-use super::{grants, inlets, modules, processors, queues, schemas, topics};
+use super::{grants, inlets, members, modules, processors, queues, schemas, topics};
 use crate::connection::Connection;
 use crate::failure::Usage;
 use crate::input::confirm;
@@ -25,7 +25,8 @@ use crate::output::{Printer, counted, note, one_line, plain};
 #[command(after_help = "Examples:
   levada apply shop/ --dry-run
   levada apply shop/ --yes --accept-loss sums
-  levada apply shop/ --check --prune shop_
+  levada apply shop/ --prune-removed
+  levada apply shop/ --check
 
 A changed query and all queries after it are computed again, while readers get the old rows.")]
 pub(crate) struct ApplyCommand {
@@ -43,12 +44,21 @@ pub(crate) struct ApplyCommand {
     /// Confirm that this result, topic or processor loses rows. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     accept_loss: Vec<String>,
+    /// Confirm that the new query of this result fails on more records than the old one. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    accept_errors: Vec<String>,
     /// Replace changed queries as CREATE OR REPLACE does, where that is possible. Their earlier rows stay.
     #[arg(long)]
     keep_state: bool,
     /// Delete what the folder lacks, if its name begins with this. Can be repeated.
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prune: Vec<String>,
+    /// Delete what has left the files of a project with a name.
+    #[arg(long)]
+    prune_removed: bool,
+    /// Keep this definition, which has left the files, outside the project. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    forget: Vec<String>,
 }
 
 pub(crate) async fn apply(
@@ -62,6 +72,12 @@ pub(crate) async fn apply(
         return Err(Usage(format!("{} has no *.sql file and no {MANIFEST}", command.folder.display())).into());
     }
     let manifest = manifest.unwrap_or_default();
+    if manifest.name().is_none() && (command.prune_removed || !command.forget.is_empty()) {
+        return Err(Usage(format!(
+            "--prune-removed and --forget need a project: begin {MANIFEST} with name = \"NAME\""
+        ))
+        .into());
+    }
     let client = &connection.client().await?;
     let context = Context {
         client,
@@ -70,14 +86,15 @@ pub(crate) async fn apply(
         topics: client.topics().await?,
         modules: client.modules().await?,
         default_retention: topics::default_retention(client).await?,
-        prune: &command.prune,
+        options: command.options(&manifest)?,
         needs_secrets: !command.check,
     };
     let plan = command.plan(&context, &files).await?;
     let count = plan.changes.iter().filter(|change| change.action != ChangeAction::Keep).count();
     printer.list(&plan.changes, plan_text(&plan.changes, count))?;
     if command.only_plans() {
-        return Ok(if command.check && count > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS });
+        let differs = count > 0 || plan.changes.iter().any(|change| !change.unresolved.is_empty());
+        return Ok(if command.check && differs { ExitCode::FAILURE } else { ExitCode::SUCCESS });
     }
     command.confirm(&plan.changes)?;
     for work in plan.into_work() {
@@ -94,32 +111,44 @@ impl ApplyCommand {
         self.dry_run || self.check
     }
 
+    fn options(&self, manifest: &Manifest) -> anyhow::Result<ApplySql> {
+        Ok(ApplySql {
+            accept_loss: self.accept_loss.clone(),
+            accept_errors: self.accept_errors.clone(),
+            rebuild_processors: !manifest.entries("processors").is_empty(),
+            keep_state: self.keep_state,
+            prune: self.prune.clone(),
+            project: manifest.name().map(str::to_owned),
+            members: members::read(manifest)?,
+            prune_removed: self.prune_removed,
+            forget: self.forget.clone(),
+            ..ApplySql::default()
+        })
+    }
+
     /// Each kind comes after those that it can use.
     async fn plan<'a>(&self, context: &'a Context<'a>, files: &'a [TextFile]) -> anyhow::Result<Plan<'a>> {
         let mut plan = Plan::default();
+        let schemas = schemas::read(context.manifest)?;
         let assume = Assumed {
             modules: modules::plan(context, &mut plan).await?,
-            schemas: schemas::read(context.manifest)?,
+            schemas: schemas::with_default_levels(context.client, &schemas).await?,
             topics: topics::read(context.manifest)?,
             processors: processors::read(context.manifest)?,
         };
-        let options = ApplySql {
-            accept_loss: self.accept_loss.clone(),
-            keep_state: self.keep_state,
-            prune: self.prune.clone(),
-            ..ApplySql::default()
-        };
-        let statements = Statements::new(context, files, options);
+        let mut statements = Statements::new(context, files);
         let sql = statements.dry_run(&assume, !self.only_plans()).await?;
         statements.announce(&assume, &sql, &mut plan);
         modules::prune(context, &sql, &mut plan);
-        schemas::plan(context, assume.schemas, &sql, &mut plan).await?;
+        schemas::plan(context, schemas, &sql, &mut plan).await?;
         topics::plan(context, &sql, &mut plan)?;
-        statements.plan(&sql, &mut plan);
+        statements.plan(&assume.processors, &sql, &mut plan);
         processors::plan(context, assume.processors, &sql, &mut plan).await?;
         queues::plan(context, &sql, &mut plan).await?;
         inlets::plan(context, &sql, &mut plan).await?;
-        grants::plan(context, &mut plan).await?;
+        grants::plan(context, &sql, &mut plan).await?;
+        members::check_owners(context, &sql, &mut plan)?;
+        Statements::new(context, files).store_members(&mut plan);
         Ok(plan)
     }
 
@@ -147,14 +176,18 @@ impl ApplyCommand {
 /// It has the definitions that change, and those with a note.
 fn plan_text(changes: &[PlannedChange], count: usize) -> String {
     let mut lines = Vec::new();
-    for PlannedChange { action, kind, name, notes, repeats, losses } in changes {
-        if *action != ChangeAction::Keep || !notes.is_empty() {
+    for PlannedChange { action, kind, name, notes, repeats, unresolved, losses } in changes {
+        if *action != ChangeAction::Keep || !notes.is_empty() || !unresolved.is_empty() {
             lines.push(format!("{} {kind} {name}", plain(&json!(action))));
         }
         lines.extend(notes.iter().map(|note| format!("  {note}")));
+        lines.extend(unresolved.iter().map(|difference| format!("  unresolved: {difference}")));
         lines.extend(repeats.iter().map(|repeat| format!("  needs --yes: {repeat}")));
         lines.extend(losses.iter().map(|loss| format!("  needs --accept-loss {name}: {loss}")));
     }
-    lines.push(format!("{}, {} unchanged", counted(count as u64, "change"), changes.len() - count));
+    let open =
+        changes.iter().filter(|change| change.action == ChangeAction::Keep && !change.unresolved.is_empty()).count();
+    let rest = if open > 0 { format!(", {open} unresolved") } else { String::new() };
+    lines.push(format!("{}, {} unchanged{rest}", counted(count as u64, "change"), changes.len() - count - open));
     lines.iter().map(|line| one_line(line.as_bytes())).collect::<Vec<_>>().join("\n")
 }

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use clap::Args;
+use levada_api::ApplySql;
 use serde_json::json;
 
 use super::folder::sql_paths;
@@ -12,7 +14,7 @@ use super::new_folder::NewFolder;
 use super::{grants, inlets, modules, processors, queues, schemas, statements, topics};
 use crate::connection::Connection;
 use crate::failure::Usage;
-use crate::output::{Printer, counted};
+use crate::output::{Printer, counted, note};
 
 /// Write the definitions of a broker to a folder, without records and secrets.
 #[derive(Debug, Args)]
@@ -22,6 +24,9 @@ pub(crate) struct ExportCommand {
     /// Only the definitions whose names begin with this.
     #[arg(long)]
     prefix: Option<String>,
+    /// Only the definitions of this project. The folder gets its name.
+    #[arg(long, value_name = "NAME", conflicts_with = "prefix")]
+    project: Option<String>,
 }
 
 pub(crate) async fn export(
@@ -35,7 +40,19 @@ pub(crate) async fn export(
         return Err(Usage(detail).into());
     }
     let client = &connection.client().await?;
-    let mut folder = NewFolder::new(command.prefix.unwrap_or_default());
+    let mut projects = client.apply_sql(&ApplySql { dry_run: true, ..ApplySql::default() }).await?.projects;
+    let names = projects.keys().cloned().collect::<Vec<_>>().join(", ");
+    let mut folder = if let Some(name) = &command.project {
+        let known = if names.is_empty() { "none" } else { &names };
+        let members =
+            projects.remove(name).with_context(|| format!("there is no project {name}: you may see {known}"))?;
+        NewFolder::of_project(name, members)
+    } else {
+        if !names.is_empty() {
+            note(format!("the folder has no name; --project exports one of these with its name: {names}"));
+        }
+        NewFolder::new(command.prefix.unwrap_or_default())
+    };
     topics::export(client, &mut folder).await?;
     schemas::export(client, &mut folder).await?;
     modules::export(client, &mut folder).await?;

@@ -2,26 +2,27 @@
 //! project cannot take away the permissions of its own team.
 
 use levada_access::{Preset, Subject};
-use levada_api::{ChangeAction, ChangeGrants, ErrorCode, Grant, PatternWord, PlannedChange, PresetGrant, PresetWord};
+use levada_api::{
+    ChangeAction, ChangeGrants, ErrorCode, Fate, Grant, PatternWord, PlannedChange, PresetGrant, PresetWord, SqlPlan,
+};
 use levada_client::Client;
+use levada_model::{DefinitionKind, ProjectMember};
 use serde_json::{from_value, json};
 
-use super::manifest::Entry;
+use super::manifest::{Entry, Manifest};
 use super::new_folder::NewFolder;
 use super::plan::{Context, Plan};
 use crate::output::{note, plain};
 
-pub(super) async fn plan<'a>(context: &Context<'a>, plan: &mut Plan<'a>) -> anyhow::Result<()> {
+pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
     let client = context.logged_in;
-    let mut wanted = Vec::new();
-    for entry in context.manifest.entries("grants") {
-        wanted.push((entry.parse::<Grant>()?, entry));
-    }
-    for entry in context.manifest.entries("presets") {
-        wanted.extend(grants_of_preset(&entry)?.into_iter().map(|grant| (grant, entry.clone())));
-    }
-    let Some((_, first)) = wanted.first() else { return Ok(()) };
-    let stored = client.grants(None).await.map_err(|error| first.rejection(error))?;
+    let wanted = read(context.manifest)?;
+    let mut members = context.options.project.iter().filter_map(|name| sql.projects.get(name)).flatten();
+    let stored = match wanted.first() {
+        Some((_, first)) => client.grants(None).await.map_err(|error| first.rejection(error))?,
+        None if members.any(|member| member.kind == DefinitionKind::Grant) => client.grants(None).await?,
+        None => return Ok(()),
+    };
     let mut is_open = !client.login_info().await?.required;
     let may_manage = client.whoami().await?.may_manage;
     for (grant, entry) in wanted.clone() {
@@ -41,16 +42,31 @@ pub(super) async fn plan<'a>(context: &Context<'a>, plan: &mut Plan<'a>) -> anyh
     }
     let wanted = wanted.iter().map(|(grant, _)| grant);
     for grant in &stored {
-        if context.prunes("grants", &grant.name)
-            && wanted.clone().any(|it| it.to == grant.to)
-            && let Some(surplus) = without(grant, wanted.clone())
-        {
-            plan.delete("grant", &describe(&surplus), async move {
-                client.revoke_grants(&request(surplus)).await.map(drop)
+        let has_prefix = context.options.prunes(&grant.name) && wanted.clone().any(|named| named.to == grant.to);
+        let Some(surplus) = without(grant, wanted.clone()) else { continue };
+        let mut revoked = Grant { operations: Vec::new(), ..surplus.clone() };
+        for (part, member) in parts_of(&surplus)? {
+            match context.options.fate_with(&sql.projects, &member, has_prefix) {
+                Fate::Stays => {}
+                Fate::Unresolved => plan.changes.push(PlannedChange::removed("grant", &member.name)),
+                Fate::Deleted => revoked.operations.extend(part.operations),
+            }
+        }
+        if !revoked.operations.is_empty() {
+            plan.add_surplus(Fate::Deleted, "grant", &describe(&revoked), async move {
+                client.revoke_grants(&request(revoked)).await.map(drop)
             });
         }
     }
     Ok(())
+}
+
+pub(super) fn members(manifest: &Manifest) -> anyhow::Result<Vec<ProjectMember>> {
+    let mut members = Vec::new();
+    for (grant, _) in read(manifest)? {
+        members.extend(parts_of(&grant)?.into_iter().map(|(_, member)| member));
+    }
+    Ok(members)
 }
 
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
@@ -62,11 +78,38 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         grants => grants?,
     };
     for grant in grants {
-        if folder.takes(&grant.name) {
-            folder.add_entry("grants", None, &json!(grant));
+        let taken = parts_of(&grant)?.into_iter().filter(|(_, member)| folder.takes_member(member, &grant.name));
+        let operations: Vec<_> = taken.flat_map(|(part, _)| part.operations).collect();
+        if !operations.is_empty() {
+            folder.add_entry("grants", None, &json!(Grant { operations, ..grant }));
         }
     }
     Ok(())
+}
+
+fn read(manifest: &Manifest) -> anyhow::Result<Vec<(Grant, Entry<'_>)>> {
+    let mut grants = Vec::new();
+    for entry in manifest.entries("grants") {
+        grants.push((entry.parse::<Grant>()?, entry));
+    }
+    for entry in manifest.entries("presets") {
+        grants.extend(grants_of_preset(&entry)?.into_iter().map(|grant| (grant, entry.clone())));
+    }
+    Ok(grants)
+}
+
+/// A grant for each of its operations, which is what a project has as a member.
+fn parts_of(grant: &Grant) -> anyhow::Result<Vec<(Grant, ProjectMember)>> {
+    let mut parts = Vec::new();
+    for operation in &grant.operations {
+        let part = Grant { operations: vec![*operation], ..grant.clone() };
+        parts.extend(to_stored(&part)?.project_members(&grant.to).map(|member| (part.clone(), member)));
+    }
+    Ok(parts)
+}
+
+fn to_stored(Grant { resource, pattern, name, operations, .. }: &Grant) -> serde_json::Result<levada_access::Grant> {
+    from_value(json!({ "resource": resource, "pattern": pattern, "name": name, "operations": operations }))
 }
 
 fn grants_of_preset(entry: &Entry<'_>) -> anyhow::Result<Vec<Grant>> {
@@ -87,10 +130,9 @@ fn grants_of_preset(entry: &Entry<'_>) -> anyhow::Result<Vec<Grant>> {
     Ok(grants.collect::<Result<_, _>>()?)
 }
 
-fn check(Grant { to, resource, pattern, name, operations }: &Grant, entry: &Entry<'_>) -> anyhow::Result<()> {
-    entry.at("/to", Subject::new(to))?;
-    let members = json!({ "resource": resource, "pattern": pattern, "name": name, "operations": operations });
-    from_value::<levada_access::Grant>(members)?.fault().map_or(Ok(()), |rule| Err(entry.error("", rule)))
+fn check(grant: &Grant, entry: &Entry<'_>) -> anyhow::Result<()> {
+    entry.at("/to", Subject::new(&grant.to))?;
+    to_stored(grant)?.fault().map_or(Ok(()), |rule| Err(entry.error("", rule)))
 }
 
 /// The grant with those of its operations that the others lack; none if they have all.

@@ -1,11 +1,12 @@
 //! The inlets of a project: `[inlets.NAME]`.
 
-use levada_api::{ChangeAction, Inlet, PutInlet, SqlPlan};
+use levada_api::{ChangeAction, Inlet, PlannedChange, PutInlet, SqlPlan};
 use levada_client::Client;
+use levada_model::DefinitionKind;
 use serde_json::json;
 
 use super::new_folder::{NewFolder, variable};
-use super::plan::{Context, Plan, compare};
+use super::plan::{Context, Plan};
 
 pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
     let client = context.client;
@@ -17,7 +18,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
         context.check_topic(sql, &entry, "/topic")?;
         context.check_module(&entry, "/decoder/module")?;
         let old = inlets.iter().find(|inlet| inlet.name == entry.name).map(|inlet| json!(inlet.document));
-        let mut change = compare("inlet", entry.name, old.as_ref(), &json!(put.without_secret()));
+        let mut change = PlannedChange::between("inlet", entry.name, old.as_ref(), &json!(put.without_secret()));
         if change.action == ChangeAction::Keep {
             if put.secret.is_some()
                 && client.would_change_inlet(entry.name, &put).await.map_err(|it| entry.rejection(it))?
@@ -35,9 +36,8 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
         });
     }
     for Inlet { name, .. } in inlets {
-        if context.prunes("inlets", &name) {
-            plan.delete("inlet", &name.clone(), async move { client.delete_inlet(&name).await });
-        }
+        let fate = context.fate_of(sql, "inlets", &name);
+        plan.add_surplus(fate, "inlet", &name.clone(), async move { client.delete_inlet(&name).await });
     }
     Ok(())
 }
@@ -48,7 +48,7 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         if has_secret || needs_secret {
             members["secret"] = variable(&format!("INLET_{name}_SECRET"));
         }
-        if folder.takes(&name) {
+        if folder.takes(DefinitionKind::Inlet, &name) {
             folder.add_entry("inlets", Some(&name), &members);
         }
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use levada_api::FieldError;
 use levada_api::strict::{from_json, pointer_token};
 use levada_client::ClientError;
-use levada_model::ConfigKey;
+use levada_model::{ConfigKey, ProjectName};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Number, Value};
 use toml::de::{DeTable, DeValue};
@@ -19,6 +19,8 @@ use crate::input::read_text;
 use crate::mistakes::toml_mistake;
 
 pub(super) const MANIFEST: &str = "project.toml";
+/// The only member before the sections.
+const NAME: &str = "name";
 /// The sections that have a table for each name.
 const NAMED: [&str; 7] = ["topics", "schemas", "modules", "processors", "queues", "webhooks", "inlets"];
 /// The sections that are lists.
@@ -76,6 +78,11 @@ impl Manifest {
             members: members.clone(),
         });
         entries.collect()
+    }
+
+    /// The name of the project, if it has one.
+    pub(super) fn name(&self) -> Option<&str> {
+        self.root[NAME].as_str()
     }
 
     pub(super) fn has(&self, section: &str, name: &str) -> bool {
@@ -149,6 +156,12 @@ impl Manifest {
     fn check_sections(&self) -> anyhow::Result<()> {
         for (section, value) in self.root.as_object().into_iter().flatten() {
             let pointer = format!("/{}", pointer_token(section));
+            if section == NAME {
+                let name =
+                    value.as_str().ok_or_else(|| self.error(&pointer, r#"expected a text, as in name = "shop""#))?;
+                ProjectName::new(name).map_err(|error| self.error(&pointer, error))?;
+                continue;
+            }
             let (fits, form) = if NAMED.contains(&section.as_str()) {
                 (value.is_object(), format!("[{section}.NAME]"))
             } else if LISTED.contains(&section.as_str()) {
@@ -172,7 +185,12 @@ impl Entry<'_> {
                 return self.error("", &problem.detail);
             };
             let is_table = self.members.pointer(pointer).is_some_and(Value::is_object);
-            let hint = if is_table && detail.starts_with("unknown") { "; a name with a dot needs quotes" } else { "" };
+            let hint = match pointer.as_str() {
+                _ if !detail.starts_with("unknown") => "",
+                _ if is_table => "; a name with a dot needs quotes",
+                "/name" => "; the name of the project belongs before the first heading",
+                _ => "",
+            };
             self.error(pointer, format_args!("{detail}{hint}"))
         })
     }

@@ -4,7 +4,8 @@ use levada_api::{
     AlterModule, ChangeAction, ErrorCode, Module, ModuleUseKind, ModuleVersion, PlannedChange, SqlPlan, TrialState,
 };
 use levada_client::Client;
-use levada_model::{ModuleDigest, ModuleName};
+use levada_model::limits::{MODULE_RECORD_MS, MODULE_START_MS};
+use levada_model::{DefinitionKind, ModuleDigest, ModuleName};
 use levada_sql::Position;
 use levada_sql::plan::FunctionScript;
 use serde::Deserialize;
@@ -55,20 +56,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, plan: &mut Plan<'a>) -> anyh
             changed.push(name.to_owned());
             plan.add_work(activate(client, entry.clone(), files, old.and(wanted.trial_ms)));
         }
-        let limits = old.and_then(|old| old.time_limits);
-        let alter = AlterModule {
-            record_ms: wanted.record_ms.filter(|ms| limits.is_none_or(|old| old.record_ms != *ms)),
-            start_ms: wanted.start_ms.filter(|ms| limits.is_none_or(|old| old.start_ms != *ms)),
-        };
-        if alter.record_ms.or(alter.start_ms).is_some() {
-            if old.is_some() {
-                change.action = ChangeAction::Replace;
-                change.notes.push("changes its limits".to_owned());
-            }
-            plan.add_work(async move {
-                client.alter_module(name, &alter).await.map(drop).map_err(|it| entry.rejection(it))
-            });
-        }
+        plan_limits(client, entry.clone(), &wanted, old, &mut change, plan);
         plan.changes.push(change);
     }
     Ok(changed)
@@ -78,8 +66,8 @@ pub(super) async fn plan<'a>(context: &Context<'a>, plan: &mut Plan<'a>) -> anyh
 pub(super) fn prune<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) {
     for Module { name, used_by, .. } in &context.modules {
         let has_group = used_by.iter().any(|user| user.kind == ModuleUseKind::Assignor);
-        if context.prunes("modules", name) && !context.is_used(sql, name) && !has_group {
-            plan.delete("module", name, async {
+        if !context.is_used(sql, name) && !has_group {
+            plan.add_surplus(context.fate_of(sql, "modules", name), "module", name, async {
                 match context.client.delete_module(name).await {
                     Err(error) if error.problem().is_some_and(|it| it.code == ErrorCode::ModuleNotFound) => Ok(()),
                     other => other,
@@ -91,7 +79,7 @@ pub(super) fn prune<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan
 
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
     for Module { name, active_version, versions, time_limits, .. } in client.modules().await? {
-        if !folder.takes(&name) {
+        if !folder.takes(DefinitionKind::Module, &name) {
             continue;
         }
         let mut members = json!(time_limits.map(|it| json!({ "record_ms": it.record_ms, "start_ms": it.start_ms })));
@@ -121,6 +109,34 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         folder.add_entry("modules", Some(&name), &members);
     }
     Ok(())
+}
+
+/// A limit that the entry lacks has its default, unless the operator allows less.
+fn plan_limits<'a>(
+    client: &'a Client,
+    entry: Entry<'a>,
+    wanted: &ModuleEntry,
+    old: Option<&Module>,
+    change: &mut PlannedChange,
+    plan: &mut Plan<'a>,
+) {
+    let mut alter = AlterModule { record_ms: wanted.record_ms, start_ms: wanted.start_ms };
+    if let Some(old) = old.and_then(|old| old.time_limits) {
+        alter.record_ms.get_or_insert(MODULE_RECORD_MS.min(old.record_ms_max));
+        alter.start_ms.get_or_insert(MODULE_START_MS.min(old.start_ms_max));
+        let stored = json!(AlterModule { record_ms: Some(old.record_ms), start_ms: Some(old.start_ms) });
+        let limits = PlannedChange::between("module", entry.name, Some(&stored), &json!(alter));
+        if limits.action == ChangeAction::Keep {
+            return;
+        }
+        change.action = limits.action;
+        change.notes.extend(limits.notes);
+    }
+    if alter.record_ms.or(alter.start_ms).is_some() {
+        plan.add_work(async move {
+            client.alter_module(entry.name, &alter).await.map(drop).map_err(|error| entry.rejection(error))
+        });
+    }
 }
 
 fn read(entry: &Entry<'_>, path: &str) -> anyhow::Result<ModuleFile> {

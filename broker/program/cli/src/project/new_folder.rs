@@ -1,10 +1,11 @@
 //! The files of an export, while they are collected. So a failed request leaves no half of a project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
+use levada_model::{DefinitionKind, ProjectMember};
 use serde_json::{Value, json};
 
 use super::manifest::MANIFEST;
@@ -16,6 +17,8 @@ const NAME_CHARS_MAX: usize = 200;
 pub(super) struct NewFolder {
     /// Only definitions whose names begin with it are exported.
     prefix: String,
+    /// If it is set, only these are exported.
+    members: Option<BTreeSet<ProjectMember>>,
     manifest: String,
     files: BTreeMap<String, Vec<u8>>,
 }
@@ -25,8 +28,18 @@ impl NewFolder {
         Self { prefix, ..Self::default() }
     }
 
-    pub(super) fn takes(&self, name: &str) -> bool {
-        name.starts_with(&self.prefix)
+    /// The folder of a project, with its name.
+    pub(super) fn of_project(name: &str, members: BTreeSet<ProjectMember>) -> Self {
+        Self { members: Some(members), manifest: format!("name = {}\n", json!(name)), ..Self::default() }
+    }
+
+    pub(super) fn takes(&self, kind: DefinitionKind, name: &str) -> bool {
+        self.takes_member(&ProjectMember::new(kind, name), name)
+    }
+
+    /// `name` is what must have the prefix.
+    pub(super) fn takes_member(&self, member: &ProjectMember, name: &str) -> bool {
+        name.starts_with(&self.prefix) && self.members.as_ref().is_none_or(|members| members.contains(member))
     }
 
     /// Adds a table to `project.toml`. A section without names is a list.

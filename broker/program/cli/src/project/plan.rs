@@ -2,12 +2,13 @@
 
 use std::pin::Pin;
 
-use levada_api::{ChangeAction, Module, PlannedChange, SqlPlan, Topic};
+use levada_api::{ApplySql, ChangeAction, Fate, Module, PlannedChange, SqlPlan, Topic};
 use levada_client::{Client, ClientError};
 use levada_model::{ModuleRef, TopicName, dead_letter};
 use serde_json::Value;
 
 use super::manifest::{Entry, Manifest};
+use super::members::member_in;
 
 /// Requests that are sent only when it is awaited.
 pub(super) type Work<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + 'a>>;
@@ -23,7 +24,8 @@ pub(super) struct Context<'a> {
     pub(super) modules: Vec<Module>,
     /// What the broker gives a topic without `retention.ms`.
     pub(super) default_retention: serde_json::Value,
-    pub(super) prune: &'a [String],
+    /// The flags and the name of the project, as the broker gets them.
+    pub(super) options: ApplySql,
     /// False for `--check`, which may run where the secrets are not.
     pub(super) needs_secrets: bool,
 }
@@ -37,9 +39,12 @@ pub(super) struct Plan<'a> {
 }
 
 impl Context<'_> {
-    /// Whether `--prune` applies to a name, and the file has no such entry.
-    pub(super) fn prunes(&self, section: &str, name: &str) -> bool {
-        self.prune.iter().any(|prefix| name.starts_with(prefix)) && !self.manifest.has(section, name)
+    /// What happens to a stored definition of a section's kind. It stays if the file has its entry.
+    pub(super) fn fate_of(&self, sql: &SqlPlan, section: &str, name: &str) -> Fate {
+        if self.manifest.has(section, name) {
+            return Fate::Stays;
+        }
+        self.options.fate_of(&sql.projects, &member_in(section, name))
     }
 
     /// Whether a definition needs this topic or module. Dead letters stay with their topic.
@@ -89,34 +94,32 @@ impl<'a> Plan<'a> {
         self.work.insert(0, Box::pin(work));
     }
 
-    /// Deletions come last, and in the opposite order, so that each definition is deleted before those that it uses.
-    pub(super) fn delete(
+    /// Plans a stored definition that the files lack. Returns its change if it is deleted. Deletions come last, and in
+    /// the opposite order, so that each definition is deleted before those that it uses.
+    pub(super) fn add_surplus(
         &mut self,
+        fate: Fate,
         kind: &str,
         name: &str,
-        work: impl Future<Output = Result<(), ClientError>> + 'a,
-    ) -> &mut PlannedChange {
-        let failure = format!("cannot delete the {kind} {name}");
-        self.deletions.push(Box::pin(async { work.await.map_err(|error| anyhow::Error::new(error).context(failure)) }));
-        self.changes.push(PlannedChange::new(ChangeAction::Delete, kind, name));
-        self.changes.last_mut().expect("it has the new change")
+        delete: impl Future<Output = Result<(), ClientError>> + 'a,
+    ) -> Option<&mut PlannedChange> {
+        match fate {
+            Fate::Stays => None,
+            Fate::Unresolved => {
+                self.changes.push(PlannedChange::removed(kind, name));
+                None
+            }
+            Fate::Deleted => {
+                let failure = format!("cannot delete the {kind} {name}");
+                self.deletions
+                    .push(Box::pin(async { delete.await.map_err(|error| anyhow::Error::new(error).context(failure)) }));
+                self.changes.push(PlannedChange::new(ChangeAction::Delete, kind, name));
+                self.changes.last_mut()
+            }
+        }
     }
 
     pub(super) fn into_work(self) -> impl Iterator<Item = Work<'a>> {
         self.work.into_iter().chain(self.deletions.into_iter().rev())
     }
-}
-
-/// The change from one JSON object to another. It names the members that differ, but no value.
-pub(super) fn compare(kind: &str, name: &str, old: Option<&Value>, new: &Value) -> PlannedChange {
-    let Some(old) = old else { return PlannedChange::new(ChangeAction::Create, kind, name) };
-    let members = [old, new].into_iter().filter_map(Value::as_object).flat_map(|object| object.keys());
-    let mut different: Vec<_> = members.map(String::as_str).filter(|member| old[member] != new[member]).collect();
-    different.sort_unstable();
-    different.dedup();
-    if different.is_empty() {
-        return PlannedChange::new(ChangeAction::Keep, kind, name);
-    }
-    let notes = vec![format!("changes {}", different.join(", "))];
-    PlannedChange { notes, ..PlannedChange::new(ChangeAction::Replace, kind, name) }
 }

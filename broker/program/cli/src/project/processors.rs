@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use levada_api::{Processor, ProcessorDocument, SqlPlan};
+use levada_api::{ChangeAction, Processor, ProcessorDocument, ProcessorState, SqlPlan};
 use levada_client::Client;
+use levada_model::DefinitionKind;
 use levada_sql::Position;
 use serde::Deserialize;
 use serde_json::json;
@@ -14,7 +15,7 @@ use super::manifest::{Entry, Manifest};
 use super::new_folder::NewFolder;
 use super::plan::{Context, Plan};
 
-type Documents = BTreeMap<String, Box<RawValue>>;
+pub(super) type Documents = BTreeMap<String, Box<RawValue>>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,13 +48,11 @@ pub(super) async fn plan<'a>(
             client.put_processor(entry.name, document).await.map(drop).map_err(|error| entry.rejection(error))
         });
     }
-    if context.prune.is_empty() {
-        return Ok(());
-    }
-    for Processor { name, query, .. } in client.processors().await? {
-        if query.is_none() && context.prunes("processors", &name) {
-            plan.delete("processor", &name.clone(), async move { client.delete_processor(&name, false).await });
-        }
+    for processor in client.processors().await? {
+        report_failure(&processor, plan);
+        let Processor { name, query: None, .. } = processor else { continue };
+        let fate = context.fate_of(sql, "processors", &name);
+        plan.add_surplus(fate, "processor", &name.clone(), async move { client.delete_processor(&name, false).await });
     }
     Ok(())
 }
@@ -61,12 +60,29 @@ pub(super) async fn plan<'a>(
 /// A document stays JSON, which keeps its digits and its nulls.
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
     for Processor { name, query, document, .. } in client.processors().await? {
-        if query.is_none() && folder.takes(&name) {
+        if query.is_none() && folder.takes(DefinitionKind::Processor, &name) {
             let file = folder.add_file("processors", &name, "json", format!("{}\n", document.get()).into());
             folder.add_entry("processors", Some(&name), &json!({ "file": file }));
         }
     }
     Ok(())
+}
+
+/// A query or a processor of the files that has failed no longer gives their rows.
+fn report_failure(processor: &Processor, plan: &mut Plan<'_>) {
+    if !matches!(processor.state, ProcessorState::Failed) {
+        return;
+    }
+    let name = processor.query.as_ref().and_then(|query| query.stages.last()).unwrap_or(&processor.name);
+    let change = plan.changes.iter_mut().find(|change| {
+        change.name == *name && ["stream", "table", "query", "processor"].contains(&change.kind.as_str())
+    });
+    if let Some(change) = change.filter(|change| change.action == ChangeAction::Keep && change.unresolved.is_empty()) {
+        let reason = processor.failure.as_ref().map(|failure| format!(": {}", failure.reason)).unwrap_or_default();
+        change
+            .unresolved
+            .push(format!("it has failed{reason}; mend the cause, and use `levada processor resume {name}`"));
+    }
 }
 
 fn document(entry: &Entry<'_>) -> anyhow::Result<Box<RawValue>> {

@@ -1,25 +1,23 @@
 //! The queues of a project and their webhooks: `[queues.NAME]` and `[webhooks.QUEUE]`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use levada_api::strict::pointer_token;
-use levada_api::{ChangeAction, PutQueue, PutWebhook, Queue, SqlPlan, Webhook};
+use levada_api::{ChangeAction, PlannedChange, PutQueue, PutWebhook, Queue, SqlPlan, Webhook};
 use levada_client::Client;
 use levada_model::limits::{WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_TIMEOUT_MS_DEFAULT};
-use levada_model::{GroupName, QueueConfig, TopicName};
+use levada_model::{DefinitionKind, GroupName, QueueConfig, TopicName};
 use levada_webhooks::{WebhookError, check_document};
 use serde_json::{Value, json};
 
 use super::manifest::Entry;
 use super::new_folder::{NewFolder, variable};
-use super::plan::{Context, Plan, compare};
+use super::plan::{Context, Plan};
 use super::topics::setting_error;
 use crate::output::{note, plain};
 
-/// The members of a webhook's description that no request has.
-const REPORTED: [&str; 4] = ["queue", "owner", "has_headers", "last_error"];
-/// A longer word in the path of a URL may be a token.
-const WORD_BYTES_MAX: usize = 15;
+/// For `--check`, in place of a URL that it cannot read.
+const UNKNOWN_URL: &str = "https://unknown.invalid/";
 
 pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
     let Context { client, manifest, .. } = *context;
@@ -40,15 +38,16 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
     }
     for Queue { name, topic, has_webhook, .. } in queues {
         // Kafka's clients create the queues without a topic.
-        if topic.is_none() || !context.prunes("webhooks", &name) {
+        if topic.is_none() || manifest.has("webhooks", &name) {
             continue;
         }
-        if context.prunes("queues", &name) {
-            let queue = name.clone();
-            plan.delete("queue", &name, async move { client.delete_queue(&queue).await });
-        }
+        let queue = name.clone();
+        plan.add_surplus(context.fate_of(sql, "queues", &name), "queue", &name, async move {
+            client.delete_queue(&queue).await
+        });
         if has_webhook {
-            plan.delete("webhook", &name.clone(), async move { client.delete_webhook(&name).await });
+            let fate = context.fate_of(sql, "webhooks", &name);
+            plan.add_surplus(fate, "webhook", &name.clone(), async move { client.delete_webhook(&name).await });
         }
     }
     Ok(())
@@ -56,20 +55,26 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
 
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
     for Queue { name, topic, mut config, has_webhook, .. } in client.queues().await? {
-        let (Some(topic), true) = (topic, folder.takes(&name)) else { continue };
-        let defaults = QueueConfig::for_topic(&TopicName::new(&topic)?, BTreeMap::new());
-        let defaults = defaults.map(|config| config.effective()).unwrap_or_default();
-        config.retain(|setting, value| defaults.get(setting) != Some(value));
-        folder.add_entry("queues", Some(&name), &json!({ "topic": topic, "config": config }));
-        if has_webhook {
+        let Some(topic) = topic else { continue };
+        if folder.takes(DefinitionKind::Queue, &name) {
+            let defaults = QueueConfig::for_topic(&TopicName::new(&topic)?, BTreeMap::new());
+            let defaults = defaults.map(|config| config.effective()).unwrap_or_default();
+            config.retain(|setting, value| defaults.get(setting) != Some(value));
+            folder.add_entry("queues", Some(&name), &json!({ "topic": topic, "config": config }));
+        }
+        if has_webhook && folder.takes(DefinitionKind::Webhook, &name) {
             let webhook = client.webhook(&name).await?;
-            let secrets = if webhook.has_headers { "secret and its headers" } else { "secret" };
-            note(format!("for another broker, give [webhooks.{name}] references to its {secrets}"));
-            let mut members = members_of(&webhook);
-            if !has_plain_path(&webhook.url) {
-                members["url"] = variable(&format!("WEBHOOK_{name}_URL"));
-                note(format!("the URL of {name} may have a token: set it as {}", plain(&members["url"]["env"])));
+            let mut members = json!(request_of(&webhook));
+            members["url"] = variable(&format!("WEBHOOK_{name}_URL"));
+            let mut variables = vec![plain(&members["url"]["env"])];
+            for header in &webhook.header_names {
+                members["headers"][header] = variable(&format!("WEBHOOK_{name}_HEADER_{header}"));
+                variables.push(plain(&members["headers"][header]["env"]));
             }
+            note(format!(
+                "[webhooks.{name}] needs {}; for another broker, also give it a secret",
+                variables.join(", ")
+            ));
             folder.add_entry("webhooks", Some(&name), &members);
         }
     }
@@ -90,7 +95,7 @@ fn plan_queue<'a>(
     let config = QueueConfig::for_topic(&entry.at("/topic", TopicName::new(&put.topic))?, put.config.clone());
     let config = config.map_err(|error| setting_error(&entry, &error))?.effective();
     let old = old.filter(|old| old.topic.is_some()).map(|old| json!(old.config));
-    plan.add(compare("queue", entry.name, old.as_ref(), &json!(config)), async move {
+    plan.add(PlannedChange::between("queue", entry.name, old.as_ref(), &json!(config)), async move {
         client.put_queue(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
     });
     Ok(())
@@ -103,11 +108,16 @@ fn plan_webhook<'a>(
     old: Option<Webhook>,
     plan: &mut Plan<'a>,
 ) -> anyhow::Result<()> {
-    let put = read_webhook(context, &mut entry)?;
+    let mut put = read_webhook(context, &mut entry, old.as_ref())?;
     let url = check_document(&put, topic).map_err(|error| match &error {
         WebhookError::Document(fields) if !fields.is_empty() => entry.error(&fields[0].0, &fields[0].1),
         _ => entry.error("", &error),
     })?;
+    // Without the member, the broker would keep the stored headers.
+    let headers = put.headers.get_or_insert_default();
+    let has_headers = !headers.is_empty();
+    let mut names: Vec<_> = headers.keys().map(|name| name.to_lowercase()).collect();
+    names.sort_unstable();
     let mut new = json!(PutWebhook {
         url,
         concurrency: put.concurrency.or(Some(WEBHOOK_CONCURRENCY_DEFAULT)),
@@ -116,17 +126,22 @@ fn plan_webhook<'a>(
         secret: None,
         ..put.clone()
     });
-    if let (Some(old), Some(headers)) = (&old, &put.headers)
-        && old.has_headers == headers.is_empty()
-    {
-        new["headers"] = true.into();
-    }
-    let mut change = compare("webhook", entry.name, old.as_ref().map(members_of).as_ref(), &new);
+    new["headers"] = json!(names);
+    let stored = old.as_ref().map(|old| {
+        let mut stored = json!(request_of(old));
+        stored["headers"] = json!(old.header_names.iter().map(|name| name.to_lowercase()).collect::<BTreeSet<_>>());
+        // A node of an older release only says whether it has any.
+        if old.has_headers && old.header_names.is_empty() {
+            stored["headers"] = if has_headers { json!(names) } else { Value::Null };
+        }
+        stored
+    });
+    let mut change = PlannedChange::between("webhook", entry.name, stored.as_ref(), &new);
     if old.is_none() && put.secret.is_none() {
         change.notes.push("its secret is random, and is not printed: to check signatures, give it a secret".to_owned());
     }
     // No response shows secrets, so each run sends them.
-    if change.action != ChangeAction::Keep || put.secret.is_some() || put.headers.is_some() {
+    if change.action != ChangeAction::Keep || put.secret.is_some() || has_headers {
         let client = context.client;
         plan.add_work(
             async move { client.put_webhook(entry.name, &put).await.map(drop).map_err(|it| entry.rejection(it)) },
@@ -136,11 +151,14 @@ fn plan_webhook<'a>(
     Ok(())
 }
 
-fn read_webhook(context: &Context<'_>, entry: &mut Entry<'_>) -> anyhow::Result<PutWebhook> {
+fn read_webhook(context: &Context<'_>, entry: &mut Entry<'_>, old: Option<&Webhook>) -> anyhow::Result<PutWebhook> {
     entry.resolve_json("steps")?;
     entry.resolve_secret("/secret", context.needs_secrets)?;
     if entry.members["url"].is_object() {
-        entry.resolve_secret("/url", true)?;
+        entry.resolve_secret("/url", context.needs_secrets)?;
+        if entry.members["url"].is_null() {
+            entry.members["url"] = old.map_or(UNKNOWN_URL, |old| &old.url).into();
+        }
     }
     for (name, value) in entry.members["headers"].as_object().cloned().unwrap_or_default() {
         if value.is_object() || name.eq_ignore_ascii_case("authorization") {
@@ -157,17 +175,18 @@ fn read_webhook(context: &Context<'_>, entry: &mut Entry<'_>) -> anyhow::Result<
     Ok(put)
 }
 
-/// Whether a URL has only words after its origin, as in `/v1/new-orders`.
-fn has_plain_path(url: &str) -> bool {
-    let path = url.splitn(4, '/').nth(3).unwrap_or_default();
-    path.split(['/', '-', '_', '.']).all(|word| {
-        let letters = word.strip_suffix(|it: char| it.is_ascii_digit()).unwrap_or(word);
-        word.len() <= WORD_BYTES_MAX && letters.bytes().all(|it| it.is_ascii_lowercase())
-    })
-}
-
-fn members_of(webhook: &Webhook) -> Value {
-    let mut members = json!(webhook).as_object().cloned().unwrap_or_default();
-    members.retain(|name, value| !REPORTED.contains(&name.as_str()) && *value != json!([]));
-    members.into()
+/// The document that makes a webhook again, without its secret and its headers.
+fn request_of(webhook: &Webhook) -> PutWebhook {
+    PutWebhook {
+        url: webhook.url.clone(),
+        concurrency: Some(webhook.concurrency),
+        timeout_ms: Some(webhook.timeout_ms),
+        steps: webhook.steps.clone(),
+        body: webhook.body,
+        reply_topic: webhook.reply_topic.clone(),
+        reply_with_record: webhook.reply_with_record,
+        reply_statuses: webhook.reply_statuses.clone(),
+        headers: None,
+        secret: None,
+    }
 }

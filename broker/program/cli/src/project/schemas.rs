@@ -1,9 +1,9 @@
 //! The schemas of a project: `[schemas.SUBJECT]`. The broker's dry run says which ones are new.
 
 use levada_api::registry::{AlterRegistryConfig, RegistryConfig, SubjectSchema};
-use levada_api::{AssumedSchema, ChangeAction, PlannedChange, SqlPlan};
+use levada_api::{AssumedSchema, ChangeAction, Fate, PlannedChange, SqlPlan};
 use levada_client::{Client, ClientError, SchemaQuery};
-use levada_model::{Compatibility, SchemaReference, SchemaType, Subject};
+use levada_model::{Compatibility, DefinitionKind, SchemaReference, SchemaType, Subject};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -48,6 +48,21 @@ pub(super) fn read(manifest: &Manifest) -> anyhow::Result<Vec<AssumedSchema>> {
     Ok(ordered)
 }
 
+/// The versions for the dry run. A subject that loses its own level is checked with that of the registry.
+pub(super) async fn with_default_levels(
+    client: &Client,
+    schemas: &[AssumedSchema],
+) -> anyhow::Result<Vec<AssumedSchema>> {
+    let mut schemas = schemas.to_vec();
+    for version in &mut schemas {
+        if version.compatibility.is_none() && own_level(client, &version.subject).await?.is_some() {
+            let config: Option<RegistryConfig> = client.registry_config(None).await?;
+            version.compatibility = config.and_then(|config| config.compatibility_level);
+        }
+    }
+    Ok(schemas)
+}
+
 pub(super) async fn plan<'a>(
     context: &Context<'a>,
     schemas: Vec<AssumedSchema>,
@@ -58,19 +73,30 @@ pub(super) async fn plan<'a>(
     for versions in schemas.chunk_by(|a, b| a.subject == b.subject) {
         let subject = &versions[0].subject;
         let change = sql.changes.iter().find(|change| change.kind == "schema" && change.name == *subject).cloned();
-        let change = change.unwrap_or_else(|| PlannedChange::new(ChangeAction::Keep, "schema", subject));
+        let mut change = change.unwrap_or_else(|| PlannedChange::new(ChangeAction::Keep, "schema", subject));
+        let level = versions.last().and_then(|latest| latest.compatibility);
+        let old = json!({ "compatibility": own_level(client, subject).await? });
+        let of_level = PlannedChange::between("schema", subject, Some(&old), &json!({ "compatibility": level }));
+        if change.action != ChangeAction::Create && of_level.action != ChangeAction::Keep {
+            change = of_level;
+        }
         plan.add(change, register(client, versions.to_vec()));
     }
-    if context.prune.is_empty() {
+    if context.options.prune.is_empty() && context.options.project.is_none() {
         return Ok(());
     }
     for SubjectSchema { subject, .. } in client.schemas(SchemaQuery { latest_only: true, ..ALL_VERSIONS }).await? {
         // Producers and statements register schemas too, and the records of a topic need them.
         let topic = Subject::new(&subject)?.topic().to_string();
-        let is_needed = !context.prunes("topics", &topic) || context.is_used(sql, &topic);
-        if context.prunes("schemas", &subject) && !is_needed && !context.manifest.mentions(&subject) {
+        let exists = context.manifest.has("topics", &topic) || context.topics.iter().any(|known| known.name == topic);
+        let is_needed =
+            (exists && context.fate_of(sql, "topics", &topic) == Fate::Stays) || context.is_used(sql, &topic);
+        if !is_needed && !context.manifest.mentions(&subject) {
+            let fate = context.fate_of(sql, "schemas", &subject);
             let name = subject.clone();
-            plan.delete("schema", &name, async move { client.delete_versions(&subject, None, false).await.map(drop) });
+            plan.add_surplus(fate, "schema", &name, async move {
+                client.delete_versions(&subject, None, false).await.map(drop)
+            });
         }
     }
     Ok(())
@@ -78,7 +104,7 @@ pub(super) async fn plan<'a>(
 
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
     let mut all = client.schemas(ALL_VERSIONS).await?;
-    all.retain(|version| folder.takes(&version.subject));
+    all.retain(|version| folder.takes(DefinitionKind::Schema, &version.subject));
     for versions in all.chunk_by(|a, b| a.subject == b.subject) {
         let subject = &versions[0].subject;
         if versions.iter().zip(1..).any(|(it, number)| it.version != number) {
@@ -86,8 +112,7 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         }
         let mut earlier: Vec<_> = versions.iter().map(|version| export_version(version, folder)).collect();
         let mut latest = earlier.pop().unwrap_or_default();
-        let config: Option<RegistryConfig> = client.registry_config(Some(subject)).await?;
-        latest["compatibility"] = json!(config.and_then(|config| config.compatibility_level));
+        latest["compatibility"] = json!(own_level(client, subject).await?);
         if !earlier.is_empty() {
             latest["earlier"] = earlier.into();
         }
@@ -115,16 +140,33 @@ fn add_versions(
 
 async fn register(client: &Client, versions: Vec<AssumedSchema>) -> anyhow::Result<()> {
     for AssumedSchema { subject, schema, schema_type, references, compatibility } in versions {
-        if let Some(level) = compatibility {
-            set_level(client, &subject, level).await?;
-        }
+        set_level(client, &subject, compatibility).await?;
         client.register_schema(&subject, &schema_body(schema, schema_type, references)).await?;
     }
     Ok(())
 }
 
-async fn set_level(client: &Client, subject: &str, level: Compatibility) -> Result<(), ClientError> {
-    let change = AlterRegistryConfig { compatibility: Some(level.to_string()), ..AlterRegistryConfig::default() };
+async fn own_level(client: &Client, subject: &str) -> Result<Option<Compatibility>, ClientError> {
+    let config: Option<RegistryConfig> = client.registry_config(Some(subject)).await?;
+    Ok(config.and_then(|config| config.compatibility_level))
+}
+
+/// Without a level, the subject follows the registry again.
+async fn set_level(client: &Client, subject: &str, level: Option<Compatibility>) -> Result<(), ClientError> {
+    let mut change =
+        AlterRegistryConfig { compatibility: level.map(|level| level.to_string()), ..AlterRegistryConfig::default() };
+    if level.is_none() {
+        let old: Option<RegistryConfig> = client.registry_config(Some(subject)).await?;
+        let Some(old) = old.filter(|old| old.compatibility_level.is_some()) else { return Ok(()) };
+        // Only the whole config can be removed, so its other settings are set again.
+        client.set_registry_config(Some(subject), None).await?;
+        change.compatibility_policy = old.compatibility_policy.map(|policy| policy.to_string());
+        change.normalize = old.normalize;
+        change.validate_new_schemas = old.validate_new_schemas;
+    }
+    if change == AlterRegistryConfig::default() {
+        return Ok(());
+    }
     client.set_registry_config(Some(subject), Some(&change)).await
 }
 

@@ -3,13 +3,15 @@
 use levada_api::strict::pointer_token;
 use levada_api::{ApplySql, Assumed, ChangeAction, FieldError, SqlFile, SqlLine, SqlPlan, SqlRequest};
 use levada_client::{Client, ClientError};
+use levada_model::DefinitionKind;
 use levada_sql::Position;
-use levada_sql::syntax::terminated;
+use levada_sql::syntax::{split_statements, terminated};
 use serde::Deserialize;
 
 use super::folder::TextFile;
 use super::new_folder::NewFolder;
 use super::plan::{Context, Plan};
+use super::processors::Documents;
 use crate::output::note;
 use crate::rebuild::follow;
 use crate::sql::caret;
@@ -25,20 +27,28 @@ pub(super) struct Statements<'a> {
 #[derive(Deserialize)]
 struct Definition {
     name: String,
+    kind: String,
     statement: String,
 }
 
 impl<'a> Statements<'a> {
-    pub(super) fn new(context: &'a Context<'a>, files: &'a [TextFile], options: ApplySql) -> Self {
+    pub(super) fn new(context: &'a Context<'a>, files: &'a [TextFile]) -> Self {
         let texts = files.iter().map(|file| SqlFile { name: file.path.display().to_string(), sql: file.text.clone() });
-        Self { context, files, request: ApplySql { files: texts.collect(), ..options } }
+        Self { context, files, request: ApplySql { files: texts.collect(), ..context.options.clone() } }
     }
 
     /// If it `waits`, the plan is that after the rebuild which an interrupted run has left.
-    pub(super) async fn dry_run(&self, assume: &Assumed, waits: bool) -> anyhow::Result<SqlPlan> {
-        let request = ApplySql { dry_run: true, assume: assume.clone(), ..self.request.clone() };
+    pub(super) async fn dry_run(&mut self, assume: &Assumed, waits: bool) -> anyhow::Result<SqlPlan> {
         loop {
-            let plan = self.send(&request).await?;
+            let request = ApplySql { dry_run: true, assume: assume.clone(), ..self.request.clone() };
+            let plan = match self.context.client.apply_sql(&request).await {
+                // A node of version 0.2.0 does not know the field.
+                Err(error) if request.rebuild_processors && is_about(&error, "/rebuild_processors") => {
+                    self.request.rebuild_processors = false;
+                    continue;
+                }
+                plan => plan.map_err(|error| self.explain(&request, error))?,
+            };
             let Some(query) = plan.rebuilding.first() else { return Ok(plan) };
             note(format!("an earlier rebuild of {query} is still running"));
             if !waits {
@@ -51,8 +61,11 @@ impl<'a> Statements<'a> {
     /// After a module or a schema has changed, nothing else would show that its queries differ.
     pub(super) fn announce(&self, assume: &Assumed, sql: &SqlPlan, plan: &mut Plan<'a>) {
         let has_cause = !assume.modules.is_empty() || sql.changes.iter().any(|change| change.kind == "schema");
-        if has_cause && sql.changes.iter().any(|it| matches!(it.action, ChangeAction::Rebuild | ChangeAction::Replace))
-        {
+        let has_change =
+            sql.changes.iter().any(|change| matches!(change.action, ChangeAction::Rebuild | ChangeAction::Replace));
+        // The notes of a processor say that its sink gets or loses a mark.
+        let marks_sink = sql.changes.iter().any(|change| change.kind == "processor" && !change.notes.is_empty());
+        if (has_cause && has_change) || marks_sink {
             let request = ApplySql { announce: true, assume: assume.clone(), ..self.request.clone() };
             let client = self.context.client;
             plan.add_first(async move { Ok(client.apply_sql(&request).await.map(drop)?) });
@@ -60,7 +73,12 @@ impl<'a> Statements<'a> {
     }
 
     /// The work runs after the user has confirmed `sql`. The broker rejects a loss that has come up since then.
-    pub(super) fn plan(mut self, sql: &SqlPlan, plan: &mut Plan<'a>) {
+    pub(super) fn plan(mut self, processors: &Documents, sql: &SqlPlan, plan: &mut Plan<'a>) {
+        let rebuilt =
+            sql.changes.iter().filter(|change| change.kind == "processor" && change.action == ChangeAction::Rebuild);
+        self.request.assume.processors =
+            rebuilt.map(|change| (change.name.clone(), processors[&change.name].clone())).collect();
+        let rest = self.request.clone();
         let own = sql.changes.iter().filter(|change| !["schema", "processor"].contains(&change.kind.as_str()));
         for change in own.clone() {
             self.request.accept_repeats |= !change.repeats.is_empty();
@@ -72,7 +90,6 @@ impl<'a> Statements<'a> {
         plan.add_work(async move {
             let Some(query) = self.send(&self.request).await?.rebuilding.into_iter().next() else { return Ok(()) };
             follow(self.context.client, &query).await?;
-            let rest = ApplySql { accept_loss: Vec::new(), accept_repeats: false, ..self.request.clone() };
             if let Some(query) = self.send(&rest).await?.rebuilding.first() {
                 follow(self.context.client, query).await?;
             }
@@ -80,9 +97,20 @@ impl<'a> Statements<'a> {
         });
     }
 
+    /// The entries exist only after the other work, so they join the project with a last request. The first grant may
+    /// have turned the login on.
+    pub(super) fn store_members(self, plan: &mut Plan<'a>) {
+        if !self.request.members.is_empty() && plan.changes.iter().any(|change| change.action != ChangeAction::Keep) {
+            plan.add_work(async move { Ok(self.context.logged_in.apply_sql(&self.request).await.map(drop)?) });
+        }
+    }
+
     async fn send(&self, request: &ApplySql) -> anyhow::Result<SqlPlan> {
-        let plan = self.context.client.apply_sql(request).await;
-        plan.map_err(|error| self.locate(request, &error).unwrap_or_else(|| error.into()))
+        self.context.client.apply_sql(request).await.map_err(|error| self.explain(request, error))
+    }
+
+    fn explain(&self, request: &ApplySql, error: ClientError) -> anyhow::Error {
+        self.locate(request, &error).unwrap_or_else(|| error.into())
     }
 
     fn locate(&self, request: &ApplySql, error: &ClientError) -> Option<anyhow::Error> {
@@ -110,11 +138,19 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
     let mut lines = client.sql(&SqlRequest::new("SHOW CREATE ALL")).await?;
     while let Some(line) = lines.next().await? {
         let SqlLine::Row { row, .. } = line else { continue };
-        let Definition { name, statement } = serde_json::from_str(row.get())?;
-        if !folder.takes(&name) {
+        let Definition { name, kind, statement } = serde_json::from_str(row.get())?;
+        let kind = match kind.as_str() {
+            "function" => DefinitionKind::Function,
+            "query" => DefinitionKind::Processor,
+            _ => DefinitionKind::Declaration,
+        };
+        if !folder.takes(kind, &name) {
             continue;
         }
         let path = folder.add_file("sql", &name, "sql", format!("{}\n", terminated(&statement)).into());
+        if split_statements(&statement).iter().any(|text| text.parameters > 0) {
+            note(format!("warning: the query {name} is stored without the values of its ?: write them into {path}"));
+        }
         if statement.to_uppercase().contains("_SCHEMA_ID") {
             note(format!(
                 "warning: {path} names the id of a schema; `levada schema import` keeps ids at another broker"
@@ -122,4 +158,8 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         }
     }
     Ok(())
+}
+
+fn is_about(error: &ClientError, pointer: &str) -> bool {
+    error.problem().is_some_and(|problem| problem.errors.iter().any(|field| field.pointer == pointer))
 }

@@ -1,11 +1,13 @@
 //! The topics of a project. A statement creates its own topic, and `[topics.NAME]` adds settings to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
-use levada_api::{AlterTopic, AssumedTopic, ChangeAction, CreateTopic, PlannedChange, SqlPlan, Topic};
+use levada_api::{
+    AlterTopic, AssumedTopic, ChangeAction, CreateTopic, Fate, PlannedChange, ProcessorDocument, SqlPlan, Topic,
+};
 use levada_client::Client;
-use levada_model::{ConfigError, ConfigKey, TierConfig, TopicConfig};
+use levada_model::{CleanupPolicy, ConfigError, DefinitionKind, ProjectMember, TierConfig, TopicConfig};
 use serde_json::{Value, json};
 
 use super::manifest::{Entry, Manifest};
@@ -14,9 +16,10 @@ use super::plan::{Context, Plan};
 use crate::output::plain;
 
 const POLICY: &str = "cleanup.policy";
+const REPLICAS: &str = "replication.factor";
 const RETENTION: &str = TopicConfig::RETENTION;
 /// The broker can add these settings, so a file that lacks one does not reset it.
-const ADDED_BY_BROKER: [&str; 3] = [TierConfig::ENABLE, "replication.factor", "iceberg.schema"];
+const ADDED_BY_BROKER: [&str; 3] = [TierConfig::ENABLE, REPLICAS, "iceberg.schema"];
 /// A lower value of one of these deletes records. A negative value is no limit.
 const RETENTIONS: [&str; 3] = [RETENTION, "retention.bytes", "iceberg.retention.ms"];
 
@@ -34,53 +37,56 @@ pub(super) async fn default_retention(client: &Client) -> anyhow::Result<Value> 
 pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
     let client = context.client;
     for entry in context.manifest.entries("topics") {
-        let AssumedTopic { partitions, mut config } = parse(&entry)?;
-        let implied = sql.topics.iter().find(|topic| topic.name == entry.name);
-        if let Some(implied) = implied
-            && !config.contains_key(POLICY)
-        {
-            config = implied.config.clone().into_iter().chain(config).collect();
-        }
+        let AssumedTopic { partitions, config } = parse(&entry)?;
+        let config = with_implied(sql, entry.name, config);
         let Some(old) = context.topics.iter().find(|topic| topic.name == entry.name) else {
-            let partitions = partitions.or(implied.map(|topic| topic.partitions)).unwrap_or(1);
+            let partitions = partitions.or(implied(sql, entry.name).map(|topic| topic.partitions)).unwrap_or(1);
             plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
-                client.create_topic(entry.name, partitions, config).await.map(drop).map_err(|it| entry.rejection(it))
+                client
+                    .create_topic(entry.name, partitions, config)
+                    .await
+                    .map(drop)
+                    .map_err(|error| entry.rejection(error))
             });
             continue;
         };
         let (change, alter) =
-            compare(context, old, partitions, config).map_err(|error| setting_error(&entry, &error))?;
+            compare(context, sql, old, partitions, config).map_err(|error| setting_error(&entry, &error))?;
         plan.add(change, async move {
             client.alter_topic(entry.name, &alter, None).await.map(drop).map_err(|error| entry.rejection(error))
         });
     }
-    for old in context.topics.iter().filter(|it| !it.internal && !context.manifest.has("topics", &it.name)) {
-        match sql.topics.iter().find(|topic| topic.name == old.name) {
-            // The `RETENTION` of a window is a setting of its topic.
-            Some(CreateTopic { config, .. }) if config.contains_key(RETENTION) => {
-                let (change, alter) =
-                    compare(context, old, None, old.config.clone().into_iter().chain(config.clone()).collect())?;
-                plan.add(change, async move { Ok(client.alter_topic(&old.name, &alter, None).await.map(drop)?) });
+    for old in context.topics.iter().filter(|topic| !topic.internal && !context.manifest.has("topics", &topic.name)) {
+        if let Some(config) = settings_without_entry(context, sql, old) {
+            let (change, alter) = compare(context, sql, old, None, config)?;
+            plan.add(change, async move { Ok(client.alter_topic(&old.name, &alter, None).await.map(drop)?) });
+        } else if !context.is_used(sql, &old.name) {
+            let fate = context.fate_of(sql, "topics", &old.name);
+            if let Some(change) = plan.add_surplus(fate, "topic", &old.name, client.delete_topic(&old.name))
+                && has_records(old)
+            {
+                change.losses.push("its records are deleted".to_owned());
             }
-            _ if context.prunes("topics", &old.name) && !context.is_used(sql, &old.name) => {
-                let change = plan.delete("topic", &old.name, client.delete_topic(&old.name));
-                if old.partitions.iter().any(|it| it.high_watermark > it.log_start_offset || it.unavailable.is_some()) {
-                    change.losses.push("its records are deleted".to_owned());
-                }
-            }
-            _ => {}
         }
     }
     Ok(())
 }
 
-/// Each entry has its `cleanup.policy`, so that no statement adds settings to it.
+/// Each entry has its `cleanup.policy`, and a stored stream its retention, so that no statement adds settings to it.
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
+    let queries = client.processors().await?.into_iter().filter(|processor| processor.query.is_some());
+    let documents = queries.filter_map(|stage| serde_json::from_str::<ProcessorDocument>(stage.document.get()).ok());
+    let results: BTreeSet<_> = documents.map(|document| document.sink.topic).collect();
     for Topic { name, internal, partition_count, mut config, effective_config, .. } in client.topics().await? {
-        if internal || !folder.takes(&name) {
+        if internal || !folder.takes(DefinitionKind::TopicSettings, &name) {
             continue;
         }
-        config.extend(effective_config.into_iter().filter(|(setting, _)| setting == POLICY));
+        let is_stored_stream = results.contains(&name) && !CleanupPolicy::of(&config).compact;
+        config.extend(
+            effective_config
+                .into_iter()
+                .filter(|(setting, _)| setting == POLICY || (is_stored_stream && setting == RETENTION)),
+        );
         config.retain(|setting, value| setting != TierConfig::ENABLE || *value != true);
         folder.add_entry("topics", Some(&name), &json!({ "partitions": partition_count, "config": config }));
     }
@@ -99,45 +105,109 @@ fn parse(entry: &Entry<'_>) -> anyhow::Result<AssumedTopic> {
     Ok(topic)
 }
 
+/// The topic as a statement of the files would create it.
+fn implied<'a>(sql: &'a SqlPlan, name: &str) -> Option<&'a CreateTopic> {
+    sql.topics.iter().find(|topic| topic.name == name)
+}
+
+/// Adds the settings of a statement to those of an entry. Beside a `cleanup.policy`, only an inherited retention is
+/// added.
+fn with_implied(sql: &SqlPlan, name: &str, config: Settings) -> Settings {
+    let mut settings = implied(sql, name).map(|topic| topic.config.clone()).unwrap_or_default();
+    if config.contains_key(POLICY) {
+        settings.retain(|setting, _| setting == RETENTION && sql.stored_streams.contains_key(name));
+    }
+    settings.extend(config);
+    settings
+}
+
+/// The settings that the topic of a statement shall have; none if the files decide none of them. Those that were set by
+/// hand stay, unless the project has had an entry for the topic.
+fn settings_without_entry(context: &Context<'_>, sql: &SqlPlan, old: &Topic) -> Option<Settings> {
+    let mut stated = implied(sql, &old.name)?.config.clone();
+    let entry = ProjectMember::new(DefinitionKind::TopicSettings, &old.name);
+    if context.options.owns(&sql.projects, &entry)
+        && context.options.fate_with(&sql.projects, &entry, false) != Fate::Stays
+    {
+        return Some(stated);
+    }
+    let has_window = sql.windowed_tables.contains(&old.name);
+    let decided: &[&str] = if has_window { &[REPLICAS, POLICY, RETENTION] } else { &[REPLICAS] };
+    stated.retain(|setting, _| decided.contains(&setting.as_str()));
+    if stated.is_empty() {
+        return None;
+    }
+    let mut settings = old.config.clone();
+    settings.retain(|setting, _| !decided.contains(&setting.as_str()));
+    settings.extend(stated);
+    (settings != old.config).then_some(settings)
+}
+
 fn compare(
     context: &Context<'_>,
+    sql: &SqlPlan,
     old: &Topic,
     partitions: Option<u32>,
     mut config: Settings,
 ) -> Result<(PlannedChange, AlterTopic), ConfigError> {
+    let mut change = PlannedChange::new(ChangeAction::Keep, "topic", &old.name);
     for (name, value) in old.config.iter().filter(|(name, _)| ADDED_BY_BROKER.contains(&name.as_str())) {
         config.entry(name.clone()).or_insert_with(|| value.clone());
     }
+    if let Some(inherited) = sql.stored_streams.get(&old.name)
+        && let Some(retention) = old.config.get(RETENTION)
+        && !config.contains_key(RETENTION)
+        && is_shorter(&context.default_retention, retention)
+    {
+        config.insert(RETENTION.to_owned(), retention.clone());
+        if *retention != *inherited {
+            change.notes.push(format!("it keeps {RETENTION} {retention}, although a new topic would get {inherited}"));
+        }
+    }
     let cleanup = TopicConfig::check_change(Some(&old.config), &config)?.cleanup;
     let old_cleanup = TopicConfig::new(&old.config)?.cleanup;
-    let mut change = PlannedChange::new(ChangeAction::Keep, "topic", &old.name);
     let mut alter =
-        AlterTopic { partitions: partitions.filter(|it| *it != old.partition_count), ..AlterTopic::default() };
+        AlterTopic { partitions: partitions.filter(|count| *count != old.partition_count), ..AlterTopic::default() };
     if let Some(count) = alter.partitions {
-        let list = if count < old.partition_count { &mut change.losses } else { &mut change.notes };
-        list.push(format!("partitions change from {} to {count}", old.partition_count));
+        let moves_keys = old_cleanup.compact && has_records(old);
+        let list = if count < old.partition_count || moves_keys { &mut change.losses } else { &mut change.notes };
+        let effect = if moves_keys {
+            ": keys move to other partitions, so a consumer's copy can keep an old row or lose one"
+        } else {
+            ""
+        };
+        list.push(format!("partitions change from {} to {count}{effect}", old.partition_count));
     }
     let mut effective = TopicConfig::effective(&config);
     if !config.contains_key(RETENTION) {
         effective.insert(RETENTION.to_owned(), context.default_retention.clone());
     }
-    for name in ConfigKey::all().iter().map(|key| key.name) {
-        let before = old.effective_config.get(name).unwrap_or(&Value::Null);
-        let after = &effective[name];
-        if old.config.get(name) == config.get(name) || before == after {
-            continue;
-        }
+    // Some defaults depend on the topic, so a setting that is not touched keeps the value that the broker reports.
+    effective.retain(|name, _| old.config.get(name) != config.get(name));
+    let before = json!(old.effective_config);
+    let after = json!(old.effective_config.clone().into_iter().chain(effective).collect::<Settings>());
+    for name in PlannedChange::different_members(&before, &after) {
         let loses = match name {
             POLICY => (cleanup.delete && !old_cleanup.delete) || (cleanup.compact && !old_cleanup.compact),
-            TierConfig::ENABLE => *after == false,
-            _ => RETENTIONS.contains(&name) && after.as_u64().unwrap_or(u64::MAX) < before.as_u64().unwrap_or(u64::MAX),
+            TierConfig::ENABLE => after[name] == false,
+            // Without `delete` in its policy, a topic ignores its retention.
+            RETENTION if !cleanup.delete => false,
+            _ => RETENTIONS.contains(&name) && is_shorter(&after[name], &before[name]),
         };
         let list = if loses { &mut change.losses } else { &mut change.notes };
-        list.push(format!("{name} changes from {} to {}", plain(before), plain(after)));
+        list.push(format!("{name} changes from {} to {}", plain(&before[name]), plain(&after[name])));
         alter.config.insert(name.to_owned(), config.get(name).cloned());
     }
     if alter.partitions.is_some() || !alter.config.is_empty() {
         change.action = ChangeAction::Replace;
     }
     Ok((change, alter))
+}
+
+fn has_records(topic: &Topic) -> bool {
+    topic.partitions.iter().any(|part| part.high_watermark > part.log_start_offset || part.unavailable.is_some())
+}
+
+fn is_shorter(retention: &Value, other: &Value) -> bool {
+    retention.as_u64().unwrap_or(u64::MAX) < other.as_u64().unwrap_or(u64::MAX)
 }

@@ -2,6 +2,7 @@
 
 mod exports;
 pub(crate) mod manifests;
+mod readers;
 mod statements;
 
 use std::fs;
@@ -59,7 +60,9 @@ impl Project {
         command
             .current_dir(self.folder.path())
             .env("LEVADA_DATA_DIR", &self.server.dir)
-            .env("INLET_DOOR_SECRET", SECRET);
+            .env("INLET_DOOR_SECRET", SECRET)
+            .env("WEBHOOK_T_MAIL_URL", "http://127.0.0.1:1/mail")
+            .env("WEBHOOK_T_MAIL_HEADER_AUTHORIZATION", SECRET);
         command
     }
 

@@ -23,7 +23,8 @@ use crate::registry::processors::Processors;
 pub struct StatementChange {
     /// A topic to create. The caller has checked it, and the permission for it.
     pub topic: Option<CreateTopic>,
-    /// [`Command::Declare`] or [`Command::DeclareFunction`]. The caller has checked the permission for it.
+    /// [`Command::Declare`], [`Command::DeclareFunction`] or [`Command::ChangeProject`]. The caller has checked the
+    /// permission for it.
     pub declaration: Option<Command>,
     /// The schemas to register. The caller has checked them, and the permissions for them.
     pub schemas: Option<PreparedSchemas>,
@@ -108,6 +109,7 @@ impl Processors {
         let mut commands: Vec<_> = create.into_iter().chain(change.declaration.clone()).collect();
         commands.extend(change.schemas.iter().flat_map(PreparedSchemas::commands).cloned());
         commands.extend(change.deleted.iter().map(|name| delete_command(known, name.clone(), false)));
+        commands.extend(change.topic.iter().filter_map(|topic| known.mark_of_new_topic(&topic.name)));
         commands.extend(mark_commands(known, &change.marks));
         let Some((query, _)) = change.stages.last() else { return Ok(commands) };
         change.check_states(known)?;

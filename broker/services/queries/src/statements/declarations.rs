@@ -1,6 +1,8 @@
 //! `CREATE` and `DROP` of streams and tables. The name N needs the permission for the topic N, and for each topic that differs from
 //! N only by case, so that it cannot hide the topic of another principal.
 
+use std::collections::BTreeMap;
+
 use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
@@ -46,6 +48,7 @@ impl Attempt<'_> {
             self.image.nodes.require(Feature::Schemas).map_err(ProcessorError::from)?;
         }
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
+        let retention_ms = self.inherited_retention(query.iter(), &BTreeMap::new());
         let mut change = match query {
             Some(query) => self.query_change(&name, query, span)?,
             None => StatementChange::default(),
@@ -56,6 +59,11 @@ impl Attempt<'_> {
             Err(QueryCause::Topic(TopicError::Exists(_))) => return Ok(None),
             missing => missing?,
         };
+        if let Some(topic) = &mut change.topic
+            && !declaration.is_table()
+        {
+            self.set_retention(topic, retention_ms);
+        }
         done.topic = Some(declaration.topic);
         done.processors = change.stages.iter().map(|(name, _)| name.to_string()).collect();
         self.apply(change, done).await

@@ -6,15 +6,20 @@
 mod assumed;
 mod comparison;
 mod definitions;
+mod dependants;
+mod edited_queries;
 mod imagined;
+mod members;
+mod processors;
 mod pruning;
 mod report;
+mod streams;
 
 use std::collections::BTreeSet;
 
-use levada_api::{ApplySql, ChangeAction, SqlPlan};
-use levada_metadata::{Flaw, Image, ProcessorSpec, QuerySpec, ResultMark};
-use levada_model::{Feature, Principal, TopicName};
+use levada_api::{ApplySql, Assumed, ChangeAction, SqlDone, SqlPlan};
+use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultMark};
+use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_processors::{Confirmations, ProcessorError, StatementChange};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
@@ -22,6 +27,7 @@ use levada_threads::boxed;
 use self::comparison::{Comparison, Step, with_dependencies};
 use self::definitions::Definition;
 use super::Attempt;
+use super::declarations::user_topic;
 use crate::error::{ApplyError, QueryCause};
 use crate::service::QueryService;
 
@@ -32,7 +38,10 @@ pub(crate) async fn apply_files(
     who: &Principal,
     request: ApplySql,
 ) -> Result<SqlPlan, ApplyError> {
-    if !request.dry_run && !request.announce && !request.assume.is_empty() {
+    let Assumed { modules, schemas, topics, .. } = &request.assume;
+    let has_only_processors = modules.is_empty() && schemas.is_empty() && topics.is_empty();
+    let assumes_changes = if request.rebuild_processors { !has_only_processors } else { !request.assume.is_empty() };
+    if !request.dry_run && !request.announce && assumes_changes {
         let reason = "it needs dry_run or announce: make these changes first, and leave it out".to_owned();
         return Err(QueryCause::Field { field: "assume", reason }.into());
     }
@@ -41,33 +50,49 @@ pub(crate) async fn apply_files(
     let definitions = real.read_files(&request.files, &stored).await?;
     let mut plan = SqlPlan::default();
     let mut comparison = Comparison::new(&real, &request, &stored);
-    comparison.pruned = real.pruned(&request.prune, &stored, &definitions)?;
+    comparison.projects = real.visible_projects();
+    comparison.select_pruned(&definitions)?;
     comparison.base = real.assume(&request.assume, &definitions, &mut plan).await?;
+    comparison.take_processors();
     let (steps, imagined) = comparison.steps(definitions).await?;
     real.compare_processors(&request.assume, &imagined, &mut plan).await?;
+    let processor_marks = comparison.report_processors(&mut plan).await;
     comparison.report(&steps, &mut plan).await?;
+    comparison.check_edited_queries(&steps, &mut plan)?;
+    let project = comparison.project(&steps, &mut plan).await?;
     if request.dry_run || !plan.rebuilding.is_empty() {
         return Ok(plan);
     }
     if request.announce {
-        real.mark(steps.iter().filter_map(|step| comparison.announcement(step)).collect()).await?;
+        real.mark(steps.iter().filter_map(|step| comparison.announcement(step)).chain(processor_marks).collect())
+            .await?;
         return Ok(plan);
     }
     check_confirmed(&plan, &request)?;
     plan.rebuilding = comparison.carry_out(steps).await.map_err(ApplyError::partial)?;
+    if let Some(project) = &project {
+        real.store_members(project).await.map_err(|cause| ApplyError::from(cause).partial())?;
+    }
     Ok(plan)
 }
 
 impl<'a> Attempt<'a> {
-    /// The changes that compute a query again from its stored text, with all writers of its topic and all that depend on it.
+    /// The changes that compute a query or another processor again from its stored text, with all queries that write
+    /// its topic and all that depend on it.
     #[boxed]
-    pub(super) async fn replan(&self, query: &QuerySpec) -> Result<Vec<StatementChange>, QueryCause> {
+    pub(super) async fn replan(&self, name: &ProcessorName) -> Result<Vec<StatementChange>, QueryCause> {
         let stored = self.stored_texts().await;
         let request = ApplySql::default();
-        let mut comparison = Comparison::new(self, &request, &stored);
-        comparison.rebuilt.extend(self.image.processors.get(query.name()).map(|it| it.spec.sink.clone()));
+        let mut comparison = Comparison { needs_all_readers: true, ..Comparison::new(self, &request, &stored) };
+        if let Some(ProcessorImage { spec, .. }) = self.image.processors.get(name).map(|processor| &**processor) {
+            comparison.rebuilt.extend(spec.sinks().cloned());
+            if spec.sql.query.is_none() {
+                comparison.processors.push((name.clone(), spec.clone()));
+            }
+        }
+        comparison.take_project_of(name);
         // As a mere dependant, it would be left out while its owner lacks a permission.
-        let own = stored.iter().filter(|text| text.query.as_ref() == Some(query));
+        let own = stored.iter().filter(|text| text.query.as_ref().is_some_and(|query| query.name() == name));
         let own = own.map(Definition::of_stored).collect::<Result<_, _>>().map_err(|error| error.at(self.span))?;
         let (steps, _) = comparison.steps(own).await.map_err(|failure| match failure.error.cause {
             QueryCause::Sql(error) => error.at(self.span).into(),
@@ -93,8 +118,23 @@ impl<'a> Attempt<'a> {
     async fn run_definition(&self, definition: &Definition) -> Result<(), QueryCause> {
         loop {
             let planned = self.plan_in(&self.service.engine.image(), definition).await?;
-            if super::run(self.service, self.who, planned, &definition.text, definition.statement.span).await?.is_some()
+            if super::run(self.service, self.who, planned, definition.own_text(), definition.statement.span)
+                .await?
+                .is_some()
             {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Stores a view or a declaration in the place of one of another kind, which no statement does. Its readers are no
+    /// obstacle, because with any reader the change is a part of a rebuild.
+    async fn convert(&self, definition: &Definition) -> Result<(), QueryCause> {
+        loop {
+            let now = Self::at_present(self.service, self.who).await?;
+            let mut change = now.draft(&now.image, definition).await?.change;
+            change.deleted = now.writers(&user_topic(definition.name(), self.span)?);
+            if now.apply(change, SqlDone::default()).await?.is_some() {
                 return Ok(());
             }
         }
@@ -122,16 +162,30 @@ impl Comparison<'_> {
         Some((self.sink_of(query)?.clone(), mark))
     }
 
+    /// The marks that end the warnings of results which lack records, if the request accepts that. A rebuild does so by
+    /// itself.
+    fn accepted_losses(&self, steps: &[Step]) -> Vec<(TopicName, ResultMark)> {
+        let marks = steps.iter().filter(|step| !step.is_rebuilt).filter_map(|step| {
+            let query = step.query()?;
+            let is_accepted = self.request.accept_loss.iter().any(|name| name == query.writes.as_str())
+                && (step.action == ChangeAction::Create
+                    || self.real.authorize(Operation::Alter, Resource::Processor(query.name())).is_ok());
+            is_accepted.then_some((step.sink()?.clone(), ResultMark::Remove(Flaw::LacksRecords)))
+        });
+        marks.collect()
+    }
+
     /// Returns the queries whose rebuild has begun.
     #[boxed]
     async fn carry_out(&self, steps: Vec<Step>) -> Result<Vec<String>, ApplyError> {
         let in_rebuild = self.in_rebuild(&steps);
-        let has_rebuild = in_rebuild.contains(&true);
+        let has_rebuild = in_rebuild.contains(&true) || self.rebuilt_processors().next().is_some();
+        let accepted = self.accepted_losses(&steps);
         let is_early = with_dependencies(&steps, &|step| !has_rebuild || step.keeps_state());
         let mut remaining = Vec::new();
         for (index, step) in steps.into_iter().enumerate() {
             if is_early[index] && step.action != ChangeAction::Keep {
-                self.real.run_definition(&step.definition).await.map_err(|cause| step.definition.failure(cause))?;
+                self.run_step(&step).await.map_err(|cause| step.definition.failure(cause))?;
                 if step.keeps_state() {
                     self.real
                         .mark(Vec::from_iter(step.sink().map(|sink| (sink.clone(), ResultMark::AcceptMixed))))
@@ -141,24 +195,40 @@ impl Comparison<'_> {
                 remaining.push(step.definition);
             }
         }
+        self.real.mark(accepted).await?;
         if has_rebuild {
             return self.start_rebuild(remaining).await;
         }
-        self.real.drop_all(&self.pruned).await?;
+        let dropped: Vec<_> = self.pruned.iter().copied().filter(|text| !self.is_converted(text)).collect();
+        self.real.drop_all(&dropped).await?;
         Ok(Vec::new())
+    }
+
+    async fn run_step(&self, step: &Step) -> Result<(), QueryCause> {
+        self.real.create_inheriting_topic(step).await?;
+        if !step.definition.is_function() && self.converted.contains(step.definition.name()) {
+            self.real.convert(&step.definition).await
+        } else {
+            self.real.run_definition(&step.definition).await
+        }
     }
 
     /// Plans the definitions again, because new schemas and the code of functions get their numbers only now.
     async fn start_rebuild(&self, definitions: Vec<Definition>) -> Result<Vec<String>, ApplyError> {
         let Attempt { service, who, .. } = *self.real;
-        let losses = self.request.accept_loss.iter().cloned().collect();
-        let confirmed = Confirmations { repeats: self.request.accept_repeats, losses };
+        let confirmed = Confirmations {
+            repeats: self.request.accept_repeats,
+            losses: self.request.accept_loss.iter().cloned().collect(),
+            errors: self.request.accept_errors.iter().cloned().collect(),
+        };
         loop {
             let real = Attempt::at_present(service, who).await?;
             let stored = real.stored_texts().await;
             let mut comparison = Comparison {
                 pruned: self.pruned.clone(),
+                projects: self.projects.clone(),
                 rebuilt: self.rebuilt.clone(),
+                processors: self.processors.clone(),
                 stores_code: true,
                 ..Comparison::new(&real, self.request, &stored)
             };
@@ -174,9 +244,10 @@ impl Comparison<'_> {
                 &confirmed,
             );
             if started.await.map_err(QueryCause::from)? {
-                let mut queries: Vec<_> = steps.iter().filter(|step| step.is_rebuilt).filter_map(Step::query).collect();
-                queries.sort_by_key(|query| !real.image.processors.contains_key(query.name()));
-                return Ok(queries.iter().map(|query| query.name().to_string()).collect());
+                let queries = steps.iter().filter(|step| step.is_rebuilt).filter_map(Step::query).map(QuerySpec::name);
+                let mut names: Vec<_> = queries.chain(self.rebuilt_processors().map(|(name, _)| name)).collect();
+                names.sort_by_key(|name| !real.image.processors.contains_key(*name));
+                return Ok(names.iter().map(ToString::to_string).collect());
             }
         }
     }
@@ -188,7 +259,8 @@ fn has_same_modules(steps: &[Step], before: &Image, after: &Image) -> bool {
 }
 
 fn check_confirmed(plan: &SqlPlan, request: &ApplySql) -> Result<(), QueryCause> {
-    for change in &plan.changes {
+    // The client resets a processor itself.
+    for change in plan.changes.iter().filter(|change| change.kind != "processor") {
         let name = &change.name;
         let detail = match (change.repeats.first(), change.losses.first()) {
             (Some(repeat), _) if !request.accept_repeats => format!("{repeat}: confirm that with accept_repeats"),

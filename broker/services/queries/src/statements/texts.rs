@@ -6,6 +6,7 @@ use levada_sql::plan::ObjectKind;
 use levada_sql::syntax::{Name, with_partitions, with_property};
 use serde_json::{Value, json};
 
+use super::declarations::is_own;
 use super::lists::List;
 use super::{Answer, Attempt};
 use crate::catalog::Catalog;
@@ -88,6 +89,12 @@ fn list(catalog: &Catalog<'_>, mut queries: Vec<QuerySpec>) -> Vec<StoredText> {
         texts.push(StoredText { kind: None, name, query: Some(query), statement });
     }
     texts
+}
+
+/// The statement that replaces a stored query with itself, whoever may see it.
+pub(super) fn statement_of(image: &Image, query: &QuerySpec) -> String {
+    let text = query_text(image, query);
+    if is_own(query, &query.writes) { text } else { with_property(&text, "QUERY_ID", query.name().as_str()) }
 }
 
 /// The statement, with the properties that `SET` or the fields of its request have given to the query.

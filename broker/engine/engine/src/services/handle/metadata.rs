@@ -52,6 +52,12 @@ impl EngineHandle {
         &self.topics
     }
 
+    /// The `retention.ms` of a topic that is created without one.
+    #[must_use]
+    pub fn new_topic_retention_ms(&self) -> i64 {
+        self.context.default_retention_ms.unwrap_or(levada_model::TopicConfig::RETENTION_MS_DEFAULT)
+    }
+
     /// Waits until the image and the topics have every change that any node had completed before the call.
     #[boxed]
     pub async fn catch_up(&self) -> Result<(), ClusterError> {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::manifests::{ALLOW, MANIFEST};
-use super::{PIPELINE, Project, assert_has};
+use super::{PIPELINE, Project, SECRET, assert_has};
 use crate::program::{Server, slowly};
 
 const STATEMENTS: &str = r#"
@@ -27,19 +27,11 @@ fn each_kind_of_definition_is_exported() {
     project.sql(STATEMENTS);
     project.levada("topic alter copy --partitions 2").ok();
     assert_has(&project.levada("export .").failed(2), "name another folder");
-    assert_export_is_equal(project);
-}
-
-#[test]
-fn a_url_with_a_token_is_exported_as_a_reference() {
-    let project = Project::new(&[ALLOW]);
-    project.write("a.sql", PIPELINE);
-    project.write("project.toml", MANIFEST.replace("/mail", "/mail/x7Kq92"));
-    project.apply("");
-    project.levada("export out").ok();
-    let exported = std::fs::read_to_string(project.folder.path().join("out/project.toml")).expect("it is written");
+    project.levada("export .secrets").ok();
+    let exported = std::fs::read_to_string(project.folder.path().join(".secrets/project.toml")).expect("it is written");
     assert_has(&exported, r#"url = { env = "WEBHOOK_T_MAIL_URL" }"#);
-    assert!(!exported.contains("x7Kq92"), "{exported}");
+    assert!(!exported.contains("/mail") && !exported.contains(SECRET), "{exported}");
+    assert_export_is_equal(project);
 }
 
 #[test]

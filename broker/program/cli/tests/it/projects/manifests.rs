@@ -25,7 +25,7 @@ config = { retry.backoff.ms = 5 }
 url = "http://127.0.0.1:1/mail"
 steps = '[{"filter": {"json": "/to", "not_equals": null}}]'
 secret = { env = "INLET_DOOR_SECRET" }
-
+headers = { Authorization = { env = "INLET_DOOR_SECRET" } }
 [inlets.door]
 topic = "sales"
 preset = "github"
@@ -54,6 +54,7 @@ fn entries_are_created_changed_and_pruned_and_losses_need_a_confirmation() {
         ("/shop", "/total", "--yes --accept-loss t_count", "its state is reset"),
         ("backoff.ms = 5", "backoff.ms = 6", "", "replace queue t_mail\n  changes retry.backoff.ms"),
         ("/mail", "", "", "replace webhook t_mail\n  changes url"),
+        ("headers = {", "# headers = {", "", "replace webhook t_mail\n  changes headers"),
         (
             "{ env = \"INLET_DOOR_SECRET\" }\n\n[[",
             "{ file = 'secret' }\n[[",
@@ -73,6 +74,80 @@ fn entries_are_created_changed_and_pruned_and_losses_need_a_confirmation() {
     let plan = project.apply("--prune t_ --prune door");
     for deleted in ["topic t_jobs", "processor t_count", "queue t_mail", "inlet door", "grant write on topic t_*"] {
         assert_has(&plan, &format!("delete {deleted}"));
+    }
+}
+
+#[test]
+fn a_project_with_a_name_reports_and_prunes_each_kind_that_has_left_its_files() {
+    let project = Project::new(&[ALLOW]);
+    project.write("a.sql", PIPELINE);
+    project.write("s.avsc", r#""string""#);
+    project.write(
+        "project.toml",
+        format!("name = 'shop'\n[schemas.word]\nfile = 's.avsc'\n[queues.again]\ntopic = 'sales'\n{MANIFEST}"),
+    );
+    project.apply("");
+    project.levada("export .out --project shop").ok();
+    project.edit(".out/project.toml", "WEBHOOK_T_MAIL_URL", "UNSET");
+    project.levada("apply .out --check").ok();
+    project.write(".other/project.toml", "name = 'other'\n[topics.t_jobs]");
+    assert_has(
+        &project.levada("apply .other").failed(1),
+        "2:9: topics.t_jobs: the topic t_jobs belongs to the project shop",
+    );
+    project.levada("queue delete again --yes").ok();
+    project.levada("queue create again --topic sales").ok();
+    project.sql(super::SALES);
+
+    project.write("project.toml", "name = 'shop'");
+    assert_has(&project.levada("apply .").ok(), "replace topic sums\n  max.message.bytes changes from 500000");
+    project.edit("a.sql", "CREATE TABLE sums", "-- CREATE TABLE sums");
+    let checked = project.levada("apply . --check");
+    assert_eq!(checked.code, Some(1));
+    let plan = project.levada("apply .").ok();
+    let left = [
+        "table sums",
+        "schema word",
+        "topic t_jobs",
+        "processor t_count",
+        "queue t_mail",
+        "webhook t_mail",
+        "inlet door",
+    ];
+    for definition in left.into_iter().chain(["grant read on topic t_* to everyone"]) {
+        assert_has(&plan, &format!("keep {definition}\n  unresolved: it has left the files"));
+    }
+    assert!(!plan.contains("again"), "{plan}");
+    project.assert_fails("--prune-removed", "--accept-loss sums");
+    let plan = project.apply("--prune-removed --accept-loss sums --forget t_counts");
+    for definition in left.into_iter().chain(["topic sums", "grant read,write on topic t_*"]) {
+        assert_has(&plan, &format!("delete {definition}"));
+    }
+    assert_eq!(project.apply(""), "0 changes, 2 unchanged\n");
+    project.levada("topic describe t_counts").ok();
+}
+
+#[test]
+fn what_a_file_no_longer_has_gets_its_default_and_an_inherited_retention_stays() {
+    let project = Project::new(&[]);
+    let hourly = "CREATE TABLE hourly AS SELECT shop, COUNT(*) AS n FROM paid WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 HOURS) GROUP BY shop;
+        CREATE STREAM own AS SELECT * FROM paid; CREATE STREAM last AS SELECT * FROM own";
+    project.write("a.sql", format!("{PIPELINE}{hourly}"));
+    project.write("s.avsc", r#""string""#);
+    let manifest = "[topics.sales]\nconfig.retention.ms = -1\n[topics.paid]\npartitions = 2\n[topics.own]\nconfig.retention.ms = 9_000_000_000
+        [schemas.word]\nfile = 's.avsc'\ncompatibility = 'NONE'";
+    project.write("project.toml", manifest);
+    project.apply("");
+    project.edit("a.sql", ", RETENTION 2 HOURS", "");
+    project.edit("project.toml", "compatibility = 'NONE'", "");
+    project.edit("project.toml", "-1", "8_000_000_000");
+    let plan = project.apply("--accept-loss sales");
+    assert_has(&plan, "replace schema word\n  changes compatibility");
+    assert_has(&plan, "replace topic hourly\n  cleanup.policy changes from compact,delete to compact");
+    assert!(!project.sql("SHOW CREATE TABLE hourly").contains("RETENTION"));
+    for (topic, expected) in [("paid", -1_i64), ("own", 9_000_000_000), ("last", 9_000_000_000)] {
+        let described = project.levada(&format!("topic describe {topic} --output json")).json();
+        assert_eq!(described["effective_config"]["retention.ms"], expected, "{topic}");
     }
 }
 
@@ -143,8 +218,10 @@ pub(crate) fn new_code_rebuilds_its_queries_and_a_rolled_back_version_stays_inac
     // This run stops after the activation, and before the rebuild.
     project.edit("project.toml", "'m.js'", "'m.js'\nrecord_ms = 999_999_999");
     project.assert_fails("", "the plan has stopped");
-    project.edit("project.toml", "record_ms = 999_999_999", "");
+    project.edit("project.toml", "999_999_999", "500");
     project.apply("");
+    project.edit("project.toml", "record_ms = 500", "");
+    assert_has(&project.apply(""), "replace module constant\n  changes record_ms");
     assert_eq!(project.server.select("* FROM scaled ORDER BY 1"), ["a,36", "b,96"]);
 
     project.edit("check.js", "true", "null.x");

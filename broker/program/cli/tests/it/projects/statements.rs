@@ -1,7 +1,7 @@
 //! Changes of `*.sql` files.
 
 use super::{PIPELINE, Project, SALES, assert_has};
-use crate::program::run;
+use crate::program::{run, slowly};
 
 #[test]
 fn a_changed_query_is_rebuilt_with_its_dependants_after_a_confirmation() {
@@ -30,6 +30,9 @@ fn a_changed_query_is_rebuilt_with_its_dependants_after_a_confirmation() {
 #[test]
 fn a_loss_needs_its_own_flag_and_keep_state_avoids_it() {
     let project = Project::running(PIPELINE);
+    project.write("project.toml", "[topics.sums]\npartitions = 2");
+    project.assert_fails("--yes", "add --accept-loss sums");
+    project.write("project.toml", "");
     project.levada("topic truncate paid --before 0:1").ok();
     project.edit("a.sql", "FROM paid GROUP", "FROM paid WHERE total < 20 GROUP");
     project.assert_fails("--yes", "add --accept-loss sums");
@@ -133,6 +136,14 @@ fn new_schemas_of_files_and_of_results_are_planned_together() {
 }
 
 #[test]
+fn a_query_that_has_failed_is_a_difference() {
+    let project = Project::running(&PIPELINE.replace("STREAM paid AS", "STREAM paid WITH (ON_ERROR='pause') AS"));
+    project.server.pipe(&["produce", "sales"], "no JSON").ok();
+    slowly().block_until("the query has failed", || project.levada("apply . --check").code == Some(1));
+    assert_has(&project.levada("apply .").ok(), "keep stream paid\n  unresolved: it has failed");
+}
+
+#[test]
 fn a_bad_statement_has_its_place_and_changes_nothing() {
     let project = Project::new(&[]);
     project.write("a.sql", PIPELINE);
@@ -178,6 +189,12 @@ fn a_team_changes_its_own_queries_and_learns_nothing_of_others() {
 
     project.sql("CREATE STREAM hidden AS SELECT shop FROM sold");
     project.edit("a.sql", "'test'", "'other'");
+    let plan = run(&mut apply, b"").ok();
+    assert!(plan.contains("is not computed again") && !plan.contains("hidden"), "{plan}");
+    assert_has(&project.levada("processor describe hidden").ok(), "doubled rows");
+    project.edit("a.sql", "sold AS SELECT shop,", "sold AS SELECT shop AS store,");
+    project.edit("a.sql", "SELECT shop, SUM", "SELECT store, SUM");
+    project.edit("a.sql", "BY shop", "BY store");
     let error = run(&mut apply, b"").failed(1);
     assert!(error.contains("a query that you may not see") && !error.contains("hidden"), "{error}");
 }

@@ -167,9 +167,8 @@ impl Attempt<'_> {
                     SqlError::name_conflict(self.span, format!("{name} belongs to a query: use another name")).into()
                 );
             }
-            let is_same =
-                serde_json::from_str::<ProcessorDocument>(&old.document).is_ok_and(|old| json!(old) == json!(document));
-            change.action = if is_same { ChangeAction::Keep } else { ChangeAction::Replace };
+            let stored = json!(serde_json::from_str::<ProcessorDocument>(&old.document).ok());
+            change = PlannedChange::between("processor", name.as_str(), Some(&stored), &json!(document));
             let conflict = match self.image.states.get(&name) {
                 Some(state) if !state.is_empty => state.conflict(&spec),
                 Some(_) => None,

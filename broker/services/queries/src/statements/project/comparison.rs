@@ -1,25 +1,26 @@
 //! Decides what happens to each definition. The stored text and the new one are planned by the same planner, each with its own
 //! catalog. So an upgrade is no difference, and a changed view is one for each query that reads the view.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_api::{ApplySql, ChangeAction, ProcessorDocument};
-use levada_metadata::{Command, Flaw, Image, ProcessorSpec, QuerySpec};
+use levada_api::{ApplySql, ChangeAction, Fate, ProcessorDocument, Projects};
+use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
 use levada_model::{ModuleName, ModuleRef, Operation, Resource, TopicName};
 use levada_processors::{StatementChange, gives_same_rows, is_same_plan};
-use levada_sql::plan::{Catalog as _, Declaration, FunctionDeclaration, FunctionScript, ObjectKind, normalize_columns};
+use levada_sql::plan::{Declaration, FunctionDeclaration, FunctionScript, ObjectKind, normalize_columns};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
-use super::conflict;
 use super::definitions::Definition;
 use super::imagined::{Draft, imagine_change};
+use super::members::member_of;
+use super::processors::NamedSpec;
 use crate::catalog::{is_same_definition, stored_declaration};
 use crate::error::{ApplyError, QueryCause};
 use crate::sample::sample_if_readable;
 use crate::statements::persistent::in_clauses;
-use crate::statements::texts::StoredText;
+use crate::statements::texts::{StoredText, kind_word};
 use crate::statements::{Attempt, checked_name};
 
 /// The stored definitions, and what a request does to them.
@@ -28,10 +29,21 @@ pub(super) struct Comparison<'a> {
     pub(super) request: &'a ApplySql,
     pub(super) stored: &'a [StoredText],
     pub(super) pruned: Vec<&'a StoredText>,
+    /// Those that the caller may see.
+    pub(super) projects: Projects,
+    /// The names of the views that become streams or tables, or the other way round.
+    pub(super) converted: BTreeSet<String>,
+    /// See [`SqlPlan::stored_streams`](levada_api::SqlPlan::stored_streams).
+    pub(super) stored_streams: BTreeMap<String, i64>,
     /// The metadata before the first statement.
     pub(super) base: Arc<Image>,
     /// The topics whose rows are computed again.
     pub(super) rebuilt: BTreeSet<TopicName>,
+    /// The processors without a query that are computed again if their sinks are.
+    pub(super) processors: Vec<NamedSpec>,
+    /// Whether a reader that the caller may not alter stops a rebuild. Otherwise it continues if its plan stays, and
+    /// the rebuild marks its result. Only a plan can name that beforehand, so `REBUILD` needs all readers.
+    pub(super) needs_all_readers: bool,
     /// Whether the code of functions in JavaScript is stored, so that the plans have its version.
     pub(super) stores_code: bool,
 }
@@ -54,7 +66,20 @@ pub(super) struct Step {
 impl<'a> Comparison<'a> {
     pub(super) fn new(real: &'a Attempt<'a>, request: &'a ApplySql, stored: &'a [StoredText]) -> Self {
         let base = real.image.clone();
-        Self { real, request, stored, pruned: Vec::new(), base, rebuilt: BTreeSet::new(), stores_code: false }
+        Self {
+            real,
+            request,
+            stored,
+            pruned: Vec::new(),
+            projects: Projects::new(),
+            converted: BTreeSet::new(),
+            stored_streams: BTreeMap::new(),
+            base,
+            rebuilt: BTreeSet::new(),
+            processors: Vec::new(),
+            needs_all_readers: false,
+            stores_code: false,
+        }
     }
 
     /// The steps for these definitions and for the stored ones that they affect, and the metadata after them.
@@ -65,14 +90,16 @@ impl<'a> Comparison<'a> {
             let mut image = Image::clone(&self.base);
             let mut steps = Vec::new();
             for (definition, needs) in self.real.in_order(&definitions)? {
+                definition.check_values()?;
                 let step = self.step(&mut image, definition.clone(), needs).await;
                 steps.push(step.map_err(|cause| definition.failure(cause))?);
             }
-            definitions.extend(self.affected(&steps)?);
+            self.follow_streams(&image);
+            definitions.extend(self.affected(&steps, &image).await?);
             if known == (self.rebuilt.len(), definitions.len()) {
                 self.check_pruned(&steps)?;
                 self.check_twins(&steps)?;
-                self.check_edited_inserts(&steps)?;
+                self.stored_streams = self.inherit_retentions(&mut steps);
                 return Ok((steps, image));
             }
         }
@@ -80,7 +107,7 @@ impl<'a> Comparison<'a> {
 
     /// Which steps belong to the rebuild. Replaced views, functions and declarations take effect together with its rows.
     pub(super) fn in_rebuild(&self, steps: &[Step]) -> Vec<bool> {
-        let has_rebuild = steps.iter().any(|step| step.is_rebuilt);
+        let has_rebuild = steps.iter().any(|step| step.is_rebuilt) || self.rebuilt_processors().next().is_some();
         let needed =
             with_dependencies(steps, &|step| step.is_rebuilt || (has_rebuild && step.action == ChangeAction::Replace));
         let flags = steps.iter().zip(needed).map(|(step, is_needed)| {
@@ -95,7 +122,7 @@ impl<'a> Comparison<'a> {
     /// Empty if nothing is rebuilt.
     pub(super) fn rebuild_changes(&self, steps: &[Step]) -> Vec<StatementChange> {
         let own = steps.iter().zip(self.in_rebuild(steps)).filter(|(_, is_part)| *is_part);
-        let mut changes: Vec<_> = own.map(|(step, _)| step.draft.change.clone()).collect();
+        let mut changes = self.with_processors(own.map(|(step, _)| step.draft.change.clone()).collect());
         if !changes.is_empty() {
             let ended = self.pruned.iter().filter_map(|text| text.query.as_ref());
             changes.extend(
@@ -109,12 +136,9 @@ impl<'a> Comparison<'a> {
         self.pruned.iter().any(|text| text.query.as_ref() == Some(query))
     }
 
-    /// The `INSERT` queries that continue although no file has them.
-    pub(super) fn surplus_inserts<'s>(&'s self, steps: &'s [Step]) -> impl Iterator<Item = &'s QuerySpec> {
-        let surplus = self.stored.iter().filter(move |text| {
-            text.kind.is_none() && !steps.iter().any(|it| it.definition.file.is_some() && it.definition.replaces(text))
-        });
-        surplus.filter_map(|text| text.query.as_ref()).filter(move |query| !self.is_pruned(query))
+    /// For a stored definition that no file has.
+    pub(super) fn fate_of(&self, text: &StoredText) -> Fate {
+        self.request.fate_of(&self.projects, &member_of(text.kind, &text.name))
     }
 
     pub(super) fn sink_of(&self, query: &QuerySpec) -> Option<&TopicName> {
@@ -133,8 +157,10 @@ impl<'a> Comparison<'a> {
         let (Some(query), Some(sink)) = (step.query(), step.sink()) else { return false };
         let stages = &step.draft.change.stages;
         image.query_of(query.name()).is_some_and(|old| old.stages == query.stages && self.sink_of(old) == Some(sink))
+            && self.exists(sink)
             && !step.renames_column
-            && image.flaws_of(sink).all(|flaw| flaw.is_mixture() || *flaw == Flaw::LacksRecords)
+            && !query.reads.iter().any(|name| self.converted.contains(name.as_str()))
+            && image.flaws_of(sink).all(|flaw| flaw.is_mixture() || flaw.is_of_sources())
             && stages
                 .iter()
                 .all(|(name, spec)| image.states.get(name).map_or(!spec.has_state(), |it| it.conflict(spec).is_none()))
@@ -163,11 +189,43 @@ impl<'a> Comparison<'a> {
             }
             step.action = if self.is_same(old, &step).await? { ChangeAction::Keep } else { ChangeAction::Replace };
         }
+        let other_kind = self.converted_by(&step.definition);
+        if other_kind.is_some() {
+            self.converted.insert(step.definition.name().to_owned());
+            step.action = ChangeAction::Replace;
+        }
         self.decide_query(&mut step).await;
+        if let Some(other) = other_kind {
+            step.cause = Some(format!("it takes the place of the {} with its name", kind_word(other.kind)));
+        } else if old.is_some_and(|old| self.has_stale_text(old, &step)) {
+            step.action = ChangeAction::Replace;
+            step.cause = Some("only its stored text changes".to_owned());
+        }
         if step.action != ChangeAction::Keep {
             self.check(image, &mut step).await?;
         }
         Ok(step)
+    }
+
+    /// The stored view that a stream or table replaces, or the pruned stream or table that a view replaces.
+    fn converted_by(&self, definition: &Definition) -> Option<&'a StoredText> {
+        let mut same_name = self.stored.iter().filter(|text| text.name == definition.name());
+        same_name.find(|text| match (text.kind, definition.outline.kind) {
+            (Some(ObjectKind::View), Some(ObjectKind::Stream | ObjectKind::Table)) => true,
+            (Some(ObjectKind::Stream | ObjectKind::Table), Some(ObjectKind::View)) => {
+                self.fate_of(text) == Fate::Deleted
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether a query keeps its plan, but its stored text has a `?` or another `RETENTION`.
+    fn has_stale_text(&self, stored: &StoredText, step: &Step) -> bool {
+        step.action == ChangeAction::Keep
+            && self.can_keep_state(step)
+            && Definition::of_stored(stored).is_ok_and(|old| {
+                old.statement.parameters > 0 || old.outline.retention_ms != step.definition.outline.retention_ms
+            })
     }
 
     /// The stored and the new declaration of what a query writes.
@@ -196,6 +254,9 @@ impl<'a> Comparison<'a> {
             .is_some_and(|query| image.is_outdated(query.name()) && !gives_same_rows(image, query.name(), &new.stages));
         if new.topic.is_some() || is_outdated {
             return Ok(false);
+        }
+        if old.statement.parameters > 0 {
+            return Ok(step.query().is_some_and(|query| gives_same_rows(image, query.name(), &new.stages)));
         }
         match self.real.draft(image, &old).await {
             Ok(Draft { change: old, .. }) => {
@@ -231,6 +292,9 @@ impl<'a> Comparison<'a> {
 
     /// Why the rows of a running query are not those of its step.
     fn difference(&self, step: &Step, sink: &TopicName) -> Option<String> {
+        if !self.exists(sink) && self.real.image.writers_of(sink).next().is_some() {
+            return Some(format!("its topic {sink} was deleted"));
+        }
         if step.action == ChangeAction::Replace {
             return Some("its plan has changed".to_owned());
         }
@@ -244,7 +308,7 @@ impl<'a> Comparison<'a> {
             return Some(format!("{sink} has the records of the deleted query {}", query.name()));
         }
         step.definition.file?;
-        self.real.image.flaws_of(sink).find(|flaw| **flaw != Flaw::LacksRecords).map(ToString::to_string)
+        self.real.image.flaws_of(sink).find(|flaw| !flaw.is_of_sources()).map(ToString::to_string)
     }
 
     /// Why a new query cannot just add its rows to its topic.
@@ -270,7 +334,11 @@ impl<'a> Comparison<'a> {
         let span = definition.outline.name.span;
         if let (Some(Command::Declare { name, .. }), Some(kind)) = (&draft.change.declaration, definition.outline.kind)
         {
-            attempt.check_name(name, kind, draft.topic.as_ref().map_or(name, |topic| &topic.name), span)?;
+            if self.converted.contains(name.as_str()) {
+                attempt.authorize(Operation::Alter, Resource::Topic(name))?;
+            } else {
+                attempt.check_name(name, kind, draft.topic.as_ref().map_or(name, |topic| &topic.name), span)?;
+            }
         }
         if let Some(function) = &draft.function {
             draft.change.declaration = Some(self.check_function(&attempt, function.clone()).await?);
@@ -325,63 +393,6 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// An `INSERT` without a name that gains a join or a view counts as a new query, and would run beside its earlier text.
-    fn check_edited_inserts(&self, steps: &[Step]) -> Result<(), ApplyError> {
-        let is_new = |step: &&Step| !self.stored.iter().any(|text| step.definition.replaces(text));
-        for step in steps.iter().filter(|step| step.definition.is_unnamed).filter(is_new) {
-            let Some(new) = step.query() else { continue };
-            let shares_source = |old: &QuerySpec| old.topics.iter().any(|topic| new.topics.contains(topic));
-            if let Some(old) = self.surplus_inserts(steps).find(|old| old.writes == new.writes && shares_source(old)) {
-                let detail = format!(
-                    "the query {name} is in no file, and also writes a source of this INSERT to {}, so records could be doubled: \
-                     to replace it, add WITH (QUERY_ID='{name}') or prune it; to run both, use another QUERY_ID",
-                    old.writes,
-                    name = old.name()
-                );
-                return Err(step.definition.failure(SqlError::name_conflict(Span::default(), detail).into()));
-            }
-        }
-        Ok(())
-    }
-
-    /// The stored queries and views without a step that use what the steps change.
-    fn affected(&self, steps: &[Step]) -> Result<Vec<Definition>, ApplyError> {
-        let catalog = self.real.catalog();
-        let changed = steps.iter().filter(|step| step.action != ChangeAction::Keep).map(|step| &step.definition);
-        let names: BTreeSet<_> = changed.clone().filter(|it| !it.is_function()).map(Definition::name).collect();
-        let functions = changed.filter(|it| it.is_function()).filter_map(|it| catalog.function(it.name()));
-        let modules: BTreeSet<_> = functions.map(|function| function.module).collect();
-        let mut affected = Vec::new();
-        for query in self.real.queries().filter(|query| !self.is_pruned(query)) {
-            let stages = query.stages.iter().filter_map(|stage| self.real.image.processors.get(stage));
-            let is_affected = query.topics.iter().chain(self.sink_of(query)).any(|topic| self.rebuilt.contains(topic))
-                || query.reads.iter().chain([&query.writes]).any(|name| names.contains(name.as_str()))
-                || stages.flat_map(|stage| stage.spec.modules()).any(|module| modules.contains(&module.to_string()));
-            if is_affected && query.topics.iter().all(|topic| self.real.may_still(query, Operation::Read, topic)) {
-                let text = self.stored.iter().find(|text| text.query.as_ref() == Some(query));
-                affected.push(text.ok_or_else(|| {
-                    conflict(
-                        "a query that you may not see depends on this change: ask an operator to make it".to_owned(),
-                    )
-                })?);
-            }
-        }
-        for (name, _) in catalog.views().filter(|(_, view)| view.reads.iter().any(|name| names.contains(name.as_str())))
-        {
-            let is_pruned = self.pruned.iter().any(|text| text.name == name.as_str());
-            affected.extend(
-                self.stored
-                    .iter()
-                    .find(|it| !is_pruned && it.kind == Some(ObjectKind::View) && it.name == name.as_str()),
-            );
-        }
-        affected.retain(|text| !steps.iter().any(|step| step.definition.replaces(text)));
-        affected
-            .into_iter()
-            .map(|text| Definition::of_stored(text).map_err(|error| QueryCause::from(error).into()))
-            .collect()
-    }
-
     fn exists(&self, topic: &TopicName) -> bool {
         self.real.image.topics.contains_key(topic)
     }
@@ -417,7 +428,7 @@ pub(super) fn with_dependencies(steps: &[Step], is_selected: &dyn Fn(&Step) -> b
 }
 
 /// A new column of a source changes no query that does not use it.
-fn documents(change: &StatementChange) -> impl Iterator<Item = String> {
+pub(super) fn documents(change: &StatementChange) -> impl Iterator<Item = String> {
     change.stages.iter().map(|(_, spec)| {
         let mut document: ProcessorDocument = serde_json::from_str(&spec.document).expect("the planner has written it");
         normalize_columns(&mut document);

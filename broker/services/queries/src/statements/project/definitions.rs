@@ -104,8 +104,31 @@ impl Attempt<'_> {
 
 impl Definition {
     pub(super) fn of_stored(stored: &StoredText) -> Result<Self, SqlError> {
-        let definition = Self::parse(None, &Arc::from(stored.statement.as_str()))?.pop();
-        definition.ok_or_else(|| SqlError::syntax(Span::default(), format!("{} has no stored text", stored.name)))
+        Self::of_text(&stored.name, &stored.statement)
+    }
+
+    pub(super) fn of_text(name: &str, statement: &str) -> Result<Self, SqlError> {
+        let definition = Self::parse(None, &Arc::from(statement))?.pop();
+        definition.ok_or_else(|| SqlError::syntax(Span::default(), format!("{name} has no stored text")))
+    }
+
+    /// Checks that its text has all values. Releases up to feature level 16 have stored queries with their `?`.
+    pub(super) fn check_values(&self) -> Result<(), ApplyError> {
+        if self.statement.parameters == 0 {
+            return Ok(());
+        }
+        let detail = match (self.file, self.outline.kind) {
+            (Some(_), _) => format!("a file has no parameters: in {}, write the value in place of ?", self.name()),
+            (None, kind) => format!(
+                "the {} {name} is stored with ? and without its values, so it cannot be planned again: run its statement once more \
+                 with {}, which keeps its rows, or add it to the files with the values",
+                kind_word(kind),
+                if kind.is_some() { "OR REPLACE".to_owned() } else { format!("WITH (QUERY_ID='{}')", self.name()) },
+                name = self.name()
+            ),
+        };
+        let cause = QueryCause::from(SqlError::invalid(Span::default(), detail));
+        Err(if self.file.is_some() { self.failure(cause) } else { cause.into() })
     }
 
     pub(super) fn name(&self) -> &str {

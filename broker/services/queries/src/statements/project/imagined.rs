@@ -7,15 +7,17 @@ use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
 use levada_model::{Feature, ModuleName, ProcessorName, Resource, TopicId, TopicName};
 use levada_processors::{ProcessorError, StatementChange};
-use levada_sql::plan::{CreatePlan, FunctionDeclaration, IfExists, ObjectKind, Plan, Settings, topics_to_sample};
+use levada_sql::plan::{CreatePlan, FunctionDeclaration, ObjectKind, Plan, Settings, topics_to_sample};
 use levada_sql::{Span, SqlError};
 use levada_threads::{boxed, random_id};
+use serde_json::value::RawValue;
 
 use super::definitions::Definition;
 use crate::catalog::{self, Catalog, Planned, stored_kind};
 use crate::error::QueryCause;
 use crate::sample::sample_if_readable;
-use crate::statements::declarations::{check_existing, to_create, user_topic};
+use crate::statements::declarations::{to_create, user_topic};
+use crate::statements::texts::kind_word;
 use crate::statements::{Attempt, checked_name};
 
 /// What a definition would store.
@@ -43,8 +45,15 @@ impl Attempt<'_> {
         let (engine, who, image, statement) = inputs;
         let planned = slices.run(move || {
             let has_older_node = !image.nodes.has(Feature::RowOptions);
-            let settings =
-                Settings { now_ms: engine.now().0, sampled_fields: &fields, has_older_node, ..Settings::default() };
+            // A stored text with `?` is only compared with itself, so any value does.
+            let params = vec![RawValue::NULL.to_owned(); statement.parameters];
+            let settings = Settings {
+                params: &params,
+                now_ms: engine.now().0,
+                sampled_fields: &fields,
+                has_older_node,
+                ..Settings::default()
+            };
             catalog::plan_with(&engine, &who, &image, &statement, &settings)
         });
         planned.await
@@ -106,7 +115,16 @@ impl Attempt<'_> {
         let old = stored_kind(&self.image, name);
         self.service.engine.authorize_put(self.who, Resource::Topic(name), old.is_some())?;
         match old {
-            Some(old) => check_existing(name, [old, kind], IfExists::Replace, span)?,
+            Some(old @ (ObjectKind::Stream | ObjectKind::Table)) if old != kind => {
+                let remedy = match kind {
+                    ObjectKind::View => format!("prune it in the same apply, as with --prune {name}"),
+                    _ => "use another name, and prune the old one".to_owned(),
+                };
+                let detail =
+                    format!("the {} {name} exists, and its topic has its rows: {remedy}", kind_word(Some(old)));
+                return Err(SqlError::name_conflict(span, detail).into());
+            }
+            Some(_) => {}
             None if kind == ObjectKind::View => self.check_new_view(name, span)?,
             None => self.check_case(name, span).and_then(|()| self.check_hidden_topics(name, topic, span))?,
         }

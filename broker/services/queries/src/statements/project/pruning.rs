@@ -1,29 +1,22 @@
 //! Drops the definitions that no file has. Their topics stay.
 
-use levada_model::{ModuleName, Operation, Resource};
+use levada_api::Fate;
+use levada_model::{DefinitionKind, ModuleName, Operation, Resource};
 use levada_sql::Span;
 use levada_sql::plan::ObjectKind;
 
 use super::comparison::{Comparison, Step};
 use super::conflict;
 use super::definitions::Definition;
+use super::members::member_of;
 use crate::error::{ApplyError, QueryCause};
 use crate::statements::declarations::user_topic;
 use crate::statements::texts::StoredText;
 use crate::statements::{Attempt, checked_name};
 
 impl Attempt<'_> {
-    /// Selects them, and checks the permissions.
-    pub(super) fn pruned<'s>(
-        &self,
-        prefixes: &[String],
-        stored: &'s [StoredText],
-        definitions: &[Definition],
-    ) -> Result<Vec<&'s StoredText>, QueryCause> {
-        let surplus = stored.iter().filter(|text| !definitions.iter().any(|definition| definition.replaces(text)));
-        let pruned: Vec<_> =
-            surplus.filter(|text| prefixes.iter().any(|prefix| text.name.starts_with(prefix))).collect();
-        for StoredText { kind, name, query, .. } in &pruned {
+    fn authorize_drops(&self, pruned: &[&StoredText]) -> Result<(), QueryCause> {
+        for StoredText { kind, name, query, .. } in pruned {
             match kind {
                 Some(ObjectKind::Function) => {
                     self.authorize(
@@ -38,7 +31,7 @@ impl Attempt<'_> {
                 self.authorize(Operation::Delete, Resource::Processor(stage))?;
             }
         }
-        Ok(pruned)
+        Ok(())
     }
 
     /// The queries end first, so that the order of the declarations does not matter.
@@ -68,9 +61,22 @@ impl Attempt<'_> {
 }
 
 impl Comparison<'_> {
+    /// Selects them, and checks the permissions.
+    pub(super) fn select_pruned(&mut self, definitions: &[Definition]) -> Result<(), QueryCause> {
+        let surplus = self.stored.iter().filter(|text| !definitions.iter().any(|definition| definition.replaces(text)));
+        self.pruned = surplus.filter(|text| self.fate_of(text) == Fate::Deleted).collect();
+        self.real.authorize_drops(&self.pruned)
+    }
+
+    /// Whether a definition of another kind takes the name of a stored one.
+    pub(super) fn is_converted(&self, text: &StoredText) -> bool {
+        member_of(text.kind, &text.name).kind == DefinitionKind::Declaration && self.converted.contains(&text.name)
+    }
+
     /// Checks that nothing which stays uses a pruned definition.
     pub(super) fn check_pruned(&self, steps: &[Step]) -> Result<(), ApplyError> {
-        for StoredText { name, .. } in self.pruned.iter().filter(|text| text.kind.is_some()) {
+        for StoredText { name, .. } in self.pruned.iter().filter(|text| text.kind.is_some() && !self.is_converted(text))
+        {
             let step = steps.iter().find(|step| step.draft.change.used_names.contains(&name.to_lowercase()));
             let mut others = self.real.queries().filter(|query| {
                 !self.is_pruned(query) && steps.iter().filter_map(Step::query).all(|new| new.name() != query.name())

@@ -1,13 +1,15 @@
 //! The plan as its client gets it: causes, warnings, and what needs a confirmation.
 
-use levada_api::{ChangeAction, CreateTopic, PlannedChange, ProcessorDocument, RowKindWord, SqlPlan};
+use levada_api::{ChangeAction, CreateTopic, Fate, PlannedChange, ProcessorDocument, RowKindWord, SqlPlan};
 use levada_metadata::ProcessorSpec;
 use levada_model::{ProcessorName, Resource};
-use levada_processors::RebuildEffect;
-use levada_sql::plan::reads_clock;
+use levada_processors::{RebuildEffect, shortened_warnings};
+use levada_sql::plan::{ObjectKind, reads_clock};
 
 use super::comparison::{Comparison, Step};
+use super::members::member_of;
 use crate::error::QueryCause;
+use crate::statements::Attempt;
 use crate::statements::texts::kind_word;
 
 impl Comparison<'_> {
@@ -15,9 +17,15 @@ impl Comparison<'_> {
         let real = self.real;
         for step in steps {
             if step.definition.file.is_some() || step.action != ChangeAction::Keep {
-                plan.changes.push(self.describe(step));
+                let mut change = self.describe(step);
+                change.notes.extend(self.shortened_notes(step).await);
+                plan.changes.push(change);
             }
             let topic = step.draft.topic.clone();
+            let outline = &step.definition.outline;
+            if step.definition.file.is_some() && outline.kind == Some(ObjectKind::Table) && outline.has_window {
+                plan.windowed_tables.extend(outline.topic.clone());
+            }
             plan.topics.extend(topic.map(|it| CreateTopic {
                 name: it.name.to_string(),
                 partitions: it.partitions,
@@ -26,15 +34,62 @@ impl Comparison<'_> {
             let running = step.query().filter(|query| real.image.rebuild_of(query.name()).is_some());
             plan.rebuilding.extend(running.map(|query| query.name().to_string()));
         }
+        plan.stored_streams.clone_from(&self.stored_streams);
+        plan.projects.clone_from(&self.projects);
         self.add_surplus(steps, plan);
+        let running = self.rebuilt_processors().filter(|(name, _)| real.image.rebuild_of(name).is_some());
+        plan.rebuilding.extend(running.map(|(name, _)| name.to_string()));
         self.add_used(steps, plan);
         let changes = self.rebuild_changes(steps);
         if !changes.is_empty() && plan.rebuilding.is_empty() {
             for effect in real.service.processors.assess_rebuild(real.who, &real.image, &changes).await? {
-                add_effect(effect, plan);
+                self.add_effect(effect, steps, plan);
             }
         }
         Ok(())
+    }
+
+    /// The stored streams whose first records a new query cannot read.
+    async fn shortened_notes(&self, step: &Step) -> Vec<String> {
+        let Some(name) = step.query().map(|query| &query.writes) else { return Vec::new() };
+        if step.action != ChangeAction::Create || self.request.accept_loss.contains(&name.to_string()) {
+            return Vec::new();
+        }
+        let Attempt { service, who, image, .. } = self.real;
+        let mut warnings = shortened_warnings(&service.engine, who, image, &step.draft.change.stages).await;
+        warnings.retain(|(topic, _)| !self.rebuilt.contains(topic));
+        let notes = warnings.into_iter().map(|(_, warning)| {
+            format!("warning: {warning}, and its readers are warned, unless you add --accept-loss {name}")
+        });
+        notes.collect()
+    }
+
+    fn add_effect(&self, effect: RebuildEffect, steps: &[Step], plan: &mut SqlPlan) {
+        let RebuildEffect { name, topic, is_table, repeats, readers, losses } = effect;
+        let change = change_of(plan, if is_table { "table" } else { "stream" }, name.as_str());
+        // A result that only `INSERT` queries or processors write.
+        if change.action == ChangeAction::Keep {
+            change.action = ChangeAction::Rebuild;
+        }
+        if repeats {
+            change.repeats.push(format!("its readers get records again{}", readers.list()));
+            change.repeats.extend(readers.consequences);
+        }
+        let mut edited = steps.iter().filter(|step| step.action == ChangeAction::Rebuild && !self.follows_source(step));
+        if readers.repeats_jobs && edited.clone().next().is_some() && edited.all(|step| self.can_keep_state(step)) {
+            change.notes.push("with --keep-state, no queue or webhook gets a record again".to_owned());
+        }
+        let mut writers = steps.iter().filter(|step| step.sink() == Some(&topic) && !self.follows_source(step));
+        if is_table && !losses.is_empty() && writers.any(|step| !self.can_keep_state(step)) {
+            change.notes.push(format!(
+                "--keep-state cannot keep its rows: to keep them, leave the query of {name} as it is, and give the new one another name"
+            ));
+        }
+        change.losses = losses;
+    }
+
+    fn follows_source(&self, step: &Step) -> bool {
+        step.query().is_some_and(|query| query.topics.iter().any(|topic| self.rebuilt.contains(topic)))
     }
 
     fn describe(&self, step: &Step) -> PlannedChange {
@@ -44,9 +99,8 @@ impl Comparison<'_> {
             return change;
         }
         change.notes.extend(step.cause.clone());
-        let follows_source = step.query().is_some_and(|query| query.topics.iter().any(|it| self.rebuilt.contains(it)));
         let offer = match (step.action, self.request.keep_state, self.can_keep_state(step)) {
-            _ if follows_source => None,
+            _ if self.follows_source(step) => None,
             (ChangeAction::Replace, true, true) => Some("it keeps its state, and its earlier rows stay"),
             (ChangeAction::Rebuild, false, true) => Some("--keep-state would apply the change only to new records"),
             (ChangeAction::Rebuild, true, false) => Some("it cannot keep its state"),
@@ -63,17 +117,28 @@ impl Comparison<'_> {
         change
     }
 
-    /// The pruned definitions, and the `INSERT` queries that no file has although they write a stream of the files.
+    /// The definitions that are pruned or have left the files, and other `INSERT` queries that write a stream of the
+    /// files.
     fn add_surplus(&self, steps: &[Step], plan: &mut SqlPlan) {
         let own = steps.iter().map(|step| &step.definition).filter(|definition| definition.file.is_some());
-        for query in self.surplus_inserts(steps) {
-            if own.clone().any(|it| it.outline.name.text.eq_ignore_ascii_case(query.writes.as_str())) {
+        for text in self.stored.iter().filter(|text| self.fate_of(text) == Fate::Unresolved && !self.is_converted(text))
+        {
+            if !own.clone().any(|definition| definition.replaces(text)) {
+                let removed = PlannedChange::removed(kind_word(text.kind), &text.name);
+                change_of(plan, &removed.kind, &removed.name).unresolved = removed.unresolved;
+            }
+        }
+        for (text, query) in self.surplus_queries(steps) {
+            if text.kind.is_none()
+                && self.fate_of(text) == Fate::Stays
+                && own.clone().any(|it| it.outline.name.text.eq_ignore_ascii_case(query.writes.as_str()))
+            {
                 let note =
                     format!("no file has it, and it still writes {}: --prune {} ends it", query.writes, query.name());
                 change_of(plan, "query", query.name().as_str()).notes.push(note);
             }
         }
-        for text in &self.pruned {
+        for text in self.pruned.iter().filter(|text| text.kind != Some(ObjectKind::View) || !self.is_converted(text)) {
             let mut change = PlannedChange::new(ChangeAction::Delete, kind_word(text.kind), &text.name);
             if let Some(query) = &text.query
                 && self.sink_of(query).is_some_and(|sink| !self.rebuilt.contains(sink))
@@ -97,7 +162,12 @@ impl Comparison<'_> {
             stays && catalog.sees(Resource::Processor(name))
         });
         plan.used.extend(steps.iter().flat_map(Step::specs).chain(others.map(|(_, it)| &*it.spec)).flat_map(names_in));
+        let views = steps
+            .iter()
+            .map(|step| &step.definition)
+            .filter(|definition| definition.outline.kind == Some(ObjectKind::View));
         let reads = steps.iter().flat_map(|step| &step.definition.outline.reads).map(|name| name.text.clone());
+        let reads = reads.filter(|name| !views.clone().any(|view| view.name() == name));
         plan.used.extend(reads.chain(plan.topics.iter().map(|topic| topic.name.clone())));
         plan.used.extend(catalog.declarations().filter(|it| !gone.contains(&it.name.as_str())).map(|it| it.topic));
         let functions = catalog.functions().filter(|it| !gone.contains(&it.name.as_str()));
@@ -110,7 +180,7 @@ impl Comparison<'_> {
     /// Whether the client neither replaces nor prunes a processor.
     fn leaves_alone(&self, name: &ProcessorName) -> bool {
         !self.request.assume.processors.contains_key(name.as_str())
-            && !self.request.prune.iter().any(|prefix| name.as_str().starts_with(prefix))
+            && self.request.fate_of(&self.projects, &member_of(None, name.as_str())) != Fate::Deleted
     }
 }
 
@@ -128,19 +198,6 @@ pub(super) fn change_of<'a>(plan: &'a mut SqlPlan, kind: &str, name: &str) -> &'
         plan.changes.push(PlannedChange::new(ChangeAction::Keep, kind, name));
     }
     &mut plan.changes[index]
-}
-
-fn add_effect(RebuildEffect { name, is_table, repeats, readers, losses, .. }: RebuildEffect, plan: &mut SqlPlan) {
-    let change = change_of(plan, if is_table { "table" } else { "stream" }, name.as_str());
-    // A stream that only `INSERT` queries write.
-    if change.action == ChangeAction::Keep {
-        change.action = ChangeAction::Rebuild;
-    }
-    if repeats {
-        let known = if readers.is_empty() { String::new() } else { format!(" ({})", readers.join(", ")) };
-        change.repeats.push(format!("its readers get records again{known}"));
-    }
-    change.losses = losses;
 }
 
 fn time_dependencies(spec: &ProcessorSpec) -> Vec<&'static str> {

@@ -1,6 +1,9 @@
 //! Rebuilds: what readers get, the confirmations, permissions and quotas, and what a failure leaves. Not here: kills (`seeded`).
 
+mod files;
+mod losses;
 mod others;
+mod readers;
 mod seeded;
 
 use levada_access::AccessChange;
@@ -110,7 +113,7 @@ fn a_table_gets_only_its_differences_and_a_stream_begins_after_its_old_records()
 }
 
 #[test]
-fn lost_source_records_and_rows_of_other_writers_need_a_confirmation_and_mark_the_result() {
+fn lost_source_records_and_rows_of_other_writers_need_a_confirmation_which_leaves_no_warning() {
     on_one_node(async |node| {
         start_shop(&node).await;
         node.sql("INSERT INTO sums VALUES ('z', 1)").await;
@@ -119,9 +122,9 @@ fn lost_source_records_and_rows_of_other_writers_need_a_confirmation_and_mark_th
         node.truncate_topic(&me(), &name("paid"), vec![(p(0), Offset(1))]).await.expect("it is truncated");
         assert_says(node.error("REBUILD sums").await, "paid has lost its first records");
         node.sql("REBUILD sums ACCEPT LOSS OF sums").await;
-        let (totals, warning) = sums(&node).await;
-        assert_eq!(totals, json!([30, 7]));
-        assert_says(warning, "lack");
+        assert_eq!(sums(&node).await, (json!([30, 7]), String::new()));
+        node.sql("INSERT INTO sums VALUES ('z', 1); REBUILD sums ACCEPT LOSS OF sums").await;
+        assert_eq!(sums(&node).await, (json!([30, 7]), String::new()));
         node.sql("REBUILD paid ACCEPT REPEATS").await;
         assert_eq!(sums(&node).await, (json!([10, 30, 7]), String::new()));
     });

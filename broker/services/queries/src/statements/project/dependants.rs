@@ -1,0 +1,100 @@
+//! The stored queries and views that no file has, and that a change of the files reaches.
+
+use std::collections::BTreeSet;
+
+use levada_api::ChangeAction;
+use levada_metadata::{Image, QuerySpec};
+use levada_model::{Operation, Resource};
+use levada_sql::plan::{Catalog as _, ObjectKind};
+use levada_threads::boxed;
+
+use super::comparison::{Comparison, Step, documents};
+use super::conflict;
+use super::definitions::Definition;
+use crate::error::{ApplyError, QueryCause};
+use crate::statements::Attempt;
+use crate::statements::texts::statement_of;
+
+impl Comparison<'_> {
+    /// Those without a step that use what the steps change. `after` has the effects of the steps.
+    #[boxed]
+    pub(super) async fn affected(&self, steps: &[Step], after: &Image) -> Result<Vec<Definition>, ApplyError> {
+        let changed = steps.iter().filter(|step| step.action != ChangeAction::Keep).map(|step| &step.definition);
+        let (functions, sources): (Vec<_>, Vec<_>) = changed.partition(|definition| definition.is_function());
+        let names: BTreeSet<_> = sources.into_iter().map(Definition::name).collect();
+        let functions = functions.into_iter().filter_map(|definition| self.real.catalog().function(definition.name()));
+        let modules: BTreeSet<_> = functions.map(|function| function.module).collect();
+        let mut affected = Vec::new();
+        let queries: Vec<_> = self.real.queries().filter(|query| !self.is_pruned(query)).collect();
+        for query in queries {
+            let text = self.stored.iter().find(|text| text.query.as_ref() == Some(query));
+            let writes_rebuilt = self.sink_of(query).is_some_and(|sink| self.rebuilt.contains(sink));
+            let reads_rebuilt = query.topics.iter().any(|topic| self.rebuilt.contains(topic));
+            let must_follow = writes_rebuilt || (reads_rebuilt && (self.needs_all_readers || self.may_alter(query)));
+            if !(writes_rebuilt || reads_rebuilt || self.uses(query, &names, &modules))
+                || text.is_some_and(|text| steps.iter().any(|step| step.definition.replaces(text)))
+                || !query.topics.iter().all(|topic| self.real.may_still(query, Operation::Read, topic))
+                || (!must_follow && self.keeps_plan(query, after).await?)
+            {
+                continue;
+            }
+            affected.push(text.ok_or_else(|| {
+                conflict("a query that you may not see depends on this change: ask an operator to make it".to_owned())
+            })?);
+        }
+        let catalog = self.real.catalog();
+        for (name, _) in catalog.views().filter(|(_, view)| view.reads.iter().any(|name| names.contains(name.as_str())))
+        {
+            let is_settled = self.pruned.iter().any(|text| text.name == name.as_str())
+                || steps.iter().any(|step| !step.definition.is_function() && step.definition.name() == name.as_str());
+            if !is_settled {
+                affected.extend(
+                    self.stored.iter().find(|text| text.kind == Some(ObjectKind::View) && text.name == name.as_str()),
+                );
+            }
+        }
+        affected
+            .into_iter()
+            .map(|text| Definition::of_stored(text).map_err(|error| QueryCause::from(error).into()))
+            .collect()
+    }
+
+    fn may_alter(&self, query: &QuerySpec) -> bool {
+        self.real
+            .service
+            .engine
+            .check_access(self.real.who, Operation::Alter, Resource::Processor(query.name()))
+            .is_ok()
+    }
+
+    /// Whether a query reads or writes one of these names, or calls one of these modules.
+    fn uses(&self, query: &QuerySpec, names: &BTreeSet<&str>, modules: &BTreeSet<String>) -> bool {
+        let stages = query.stages.iter().filter_map(|stage| self.real.image.processors.get(stage));
+        query.reads.iter().chain([&query.writes]).any(|name| names.contains(name.as_str()))
+            || stages.flat_map(|stage| stage.spec.modules()).any(|module| modules.contains(&module.to_string()))
+    }
+
+    /// It plans as the owner of the query, because the caller may not see what the query uses. The caller learns
+    /// nothing of that plan.
+    async fn keeps_plan(&self, query: &QuerySpec, after: &Image) -> Result<bool, QueryCause> {
+        let before = &self.real.image;
+        let owner = self.real.service.engine.owner(&before.processors[query.name()].owner);
+        let attempt = Attempt { who: &owner, image: before.clone(), used_names: BTreeSet::new(), ..*self.real };
+        let Ok(definition) = Definition::of_text(query.name().as_str(), &statement_of(before, query)) else {
+            return Ok(false);
+        };
+        let mut plans = Vec::new();
+        for image in [&**before, after] {
+            match attempt.draft(image, &definition).await {
+                Ok(draft) => plans.push((documents(&draft.change).collect::<Vec<_>>(), draft.change.declaration)),
+                Err(cause) if cause.is_temporary() => {
+                    return Err(QueryCause::Busy(
+                        "a query that depends on this change cannot be planned now; retry".to_owned(),
+                    ));
+                }
+                Err(_) => return Ok(false),
+            }
+        }
+        Ok(plans[0] == plans[1])
+    }
+}

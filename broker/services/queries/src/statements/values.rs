@@ -1,0 +1,73 @@
+//! A persistent query is stored with the values of its `?`, because a rebuild and an export have only its text.
+
+use std::sync::Arc;
+
+use levada_sql::plan::{PersistentQuery, Plan, with_values};
+use levada_sql::syntax::{Statement, parse_statements, split_statements};
+use levada_threads::{CpuWork, boxed, run_for};
+use serde_json::json;
+
+use super::Answer;
+use crate::catalog::Planned;
+use crate::error::QueryCause;
+use crate::script::Script;
+use crate::service::QueryService;
+
+const KEEPS_MARKS: &str = "a value of ? would have another meaning in the text, so the query cannot be rebuilt or exported: \
+                           write the values in place of ?";
+
+/// Runs a statement of a request, as [`run`](super::run) does.
+pub(crate) async fn run_in_script(
+    service: &QueryService,
+    script: &Script,
+    statement: &Statement,
+    planned: Planned,
+) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
+    let mut text = script.text_of(statement).to_owned();
+    let mut warning = None;
+    if let Some(query) = query_of(&planned.plan)
+        && statement.parameters > 0
+    {
+        match text_with_values(service, script, statement, query).await {
+            Some(written) => text = written,
+            None => warning = Some(KEEPS_MARKS.to_owned()),
+        }
+    }
+    let mut answer = super::run(service, &script.who, planned, &text, statement.span).await?;
+    if let Some((_, warnings)) = &mut answer {
+        warnings.extend(warning);
+    }
+    Ok(answer)
+}
+
+/// The query of a `CREATE` or an `INSERT`.
+pub(super) fn query_of(plan: &Plan) -> Option<&PersistentQuery> {
+    match plan {
+        Plan::Create(plan) => plan.query.as_ref(),
+        Plan::InsertQuery { query, .. } => Some(query),
+        _ => None,
+    }
+}
+
+/// None unless that text has the same plan.
+#[boxed]
+async fn text_with_values(
+    service: &QueryService,
+    script: &Script,
+    statement: &Statement,
+    query: &PersistentQuery,
+) -> Option<String> {
+    let request = script.request.clone();
+    let span = statement.span;
+    let write = move || {
+        let before = split_statements(&request.sql[..span.start as usize]);
+        let params = &request.params[before.iter().map(|earlier| earlier.parameters).sum::<usize>()..];
+        let text = with_values(&request.sql[span.start as usize..span.end as usize], params).ok()?;
+        Some((parse_statements(&text).ok()?.pop()?, text))
+    };
+    let (written, text) = run_for(&script.who, CpuWork::Unpack, script.request.sql.len(), write).await?;
+    let (planned, _) = service.plan_with_own_image(script, &Arc::new(written)).await.ok()?;
+    let [old, new] =
+        [query, query_of(&planned.plan)?].map(|query| query.stages.iter().map(|stage| json!(stage.document)));
+    old.eq(new).then_some(text)
+}
