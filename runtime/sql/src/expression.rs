@@ -17,8 +17,10 @@ use crate::error::Span;
 use crate::faults::{Faults, READ_BYTES_PER_BYTE};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
+use crate::mixed_kinds::ValueUse;
 use crate::syntax::Operator;
 use crate::types::Type;
+use crate::unchanged_values::check_for_mark;
 use crate::value::{Failure, Members, Value};
 
 /// What one operation in a lambda adds to the work for a record, beside the size of its value.
@@ -64,6 +66,8 @@ pub(crate) enum Node {
     },
     Arithmetic(Arithmetic, Box<[Bound; 2]>),
     Convert(Box<Bound>, Conversion),
+    /// The part of a join's key with this index. It only notes the kinds of its values.
+    JoinKey(Box<Bound>, usize, ValueUse),
     Like(Box<Bound>, LikePattern),
     /// A field of a struct, by its position.
     Field(Box<Bound>, usize),
@@ -112,6 +116,7 @@ impl Node {
             | Self::IsNull(one)
             | Self::InSet(one, _)
             | Self::Convert(one, _)
+            | Self::JoinKey(one, ..)
             | Self::Like(one, _)
             | Self::Field(one, _)
             | Self::Member { object: one, .. } => vec![one],
@@ -182,6 +187,15 @@ impl Bound {
             Some(value) => value.clone(),
             None => Context { row, variables: &mut Vec::new(), faults }.value(self),
         }
+    }
+
+    /// What stands for its value in `ORDER BY`.
+    pub(crate) fn sort_key<'a>(&'a self, row: &[Value<'a>], faults: &mut Faults) -> Value<'a> {
+        let value = self.evaluate(row, faults);
+        if self.ty == Type::Json {
+            faults.note_kind(std::ptr::from_ref(self).addr(), &self.label, &value, ValueUse::Order);
+        }
+        value.into_sort_key()
     }
 
     /// Writes the JSON of its value.
@@ -263,19 +277,36 @@ impl<'a, 'r> Context<'a, 'r> {
                 let value = self.some(operand)?;
                 conversion.run(&bound.label, &value, self.faults)
             }
+            Node::JoinKey(operand, part, value_use) => {
+                let value = self.value(operand);
+                self.faults.note_kind(*part, "the key of a join", &value, *value_use);
+                value
+            }
             Node::Like(text, pattern) => match self.value(text) {
                 Value::String(text) => Value::Boolean(pattern.matches(&text, self.faults)?),
                 _ => Value::Null,
             },
             Node::Field(value, index) => match self.value(value) {
-                Value::Struct(fields) => fields.get(*index).ok_or(Failure::Null)?.1.clone(),
+                Value::Struct(fields) => self.read_part(fields.get(*index).ok_or(Failure::Null)?.1.clone()),
                 _ => Value::Null,
             },
-            Node::Member { object, name, is_exact } => member(self.some(object)?, name, *is_exact)?,
-            Node::Index(operands) => element(self.some(&operands[0])?, self.some(&operands[1])?.plain())?,
+            Node::Member { object, name, is_exact } => {
+                let value = member(self.some(object)?, name, *is_exact)?;
+                self.read_part(value)
+            }
+            Node::Index(operands) => {
+                let value = element(self.some(&operands[0])?, self.some(&operands[1])?.plain())?;
+                self.read_part(value)
+            }
             Node::Array(list) => self.call(&array, list, &bound.ty)?,
             Node::Call(body, list) => self.call(body, list, &bound.ty)?,
         })
+    }
+
+    #[inline]
+    fn read_part(&mut self, value: Value<'a>) -> Value<'a> {
+        check_for_mark(&value, self.faults);
+        value
     }
 
     fn some(&mut self, bound: &'a Bound) -> Result<Value<'a>, Failure> {

@@ -7,6 +7,7 @@ use std::fmt::{self, Write};
 use levada_model::{Offset, Timestamp, cancellation_point_now};
 
 use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
+use crate::mixed_kinds::{SeenKinds, ValueUse};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -28,6 +29,8 @@ pub struct Faults {
     too_large: Option<String>,
     entries: Vec<Entry>,
     pub(crate) stated_times: StatedTimes,
+    /// By the numbers that [`note_kind`](Self::note_kind) gets.
+    kinds: Vec<(usize, SeenKinds)>,
 }
 
 /// The records with one cause.
@@ -82,6 +85,7 @@ impl Faults {
             too_large: None,
             entries: Vec::new(),
             stated_times: StatedTimes::default(),
+            kinds: Vec::new(),
         }
     }
 
@@ -143,6 +147,23 @@ impl Faults {
     /// Counts a record whose value is used, but is probably not what was meant. The cause is "with `subject` `reason`".
     pub(crate) fn doubt(&mut self, subject: &str, reason: &str, value: &Value<'_>) {
         self.count(FaultKind::Doubtful, subject, reason, value);
+    }
+
+    /// Warns once if the values with one `id` are numbers and texts.
+    pub(crate) fn note_kind(&mut self, id: usize, subject: &str, value: &Value<'_>, value_use: ValueUse) {
+        let index = self.kinds.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
+            self.kinds.push((id, SeenKinds::default()));
+            self.kinds.len() - 1
+        });
+        if let Some(text) = self.kinds[index].1.add(value, value_use) {
+            self.warn_of_text(subject, &text, value_use);
+        }
+    }
+
+    /// Counts a record in which `subject` has met this text and a number.
+    #[cold]
+    pub(crate) fn warn_of_text(&mut self, subject: &str, text: &Value<'_>, value_use: ValueUse) {
+        self.doubt(&format!("a text among the numbers of {subject}"), value_use.consequence(), text);
     }
 
     /// Adds to the work for the record. All work that the size of the record does not bound must pass here.

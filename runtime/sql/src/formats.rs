@@ -3,6 +3,7 @@
 pub(crate) mod delimited;
 pub(crate) mod encoded;
 pub(crate) mod kafka;
+mod key_columns;
 mod keys;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, ValueFormatWord};
@@ -13,6 +14,7 @@ use crate::syntax::{ColumnDefinition, ColumnRole, PartParser};
 use crate::types::Type;
 use crate::value::Value;
 
+pub use key_columns::KeyColumns;
 pub(crate) use keys::{KeyLayout, format_name, read_text_key, read_window, write_partition_key, write_text_key};
 
 pub(crate) const NEEDS_COLUMNS: &str = "only a JSON object can have fields without a declaration: name the columns";

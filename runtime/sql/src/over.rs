@@ -189,7 +189,7 @@ impl OverPlan {
     pub(crate) fn order_key(&self, values: &[Value<'_>], faults: &mut Faults) -> Vec<u8> {
         let mut key = Vec::new();
         for (value, order) in &self.order {
-            write_order_key(&value.evaluate(values, faults).into_sort_key(), *order, &mut key);
+            write_order_key(&value.sort_key(values, faults), *order, &mut key);
         }
         key
     }

@@ -31,7 +31,7 @@ pub use chain::{Columns, RowChain};
 pub(crate) use fields::RowDecoder;
 pub use group_rows::{GroupRow, GroupRows};
 pub use joins::RowJoin;
-pub(crate) use joins::bind_key;
+pub(crate) use joins::bind_checked_key;
 pub use outcome::{RowOutcome, RowOutput, RowRejection};
 pub use program::RowProgram;
 pub(crate) use routing::time_ms;

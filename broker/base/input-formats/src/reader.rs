@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
             None => None,
             Some(Values::Lines(source)) => read_line(source, &self.options)?,
             Some(Values::Json(values)) => values.read(&mut self.notes)?.map(Entry::of_json),
-            Some(Values::Table(table)) => table.read()?.map(Entry::of_json),
+            Some(Values::Table(table)) => table.read(&mut self.notes)?.map(Entry::of_json),
             Some(Values::Whole(value)) => {
                 value.take().transpose()?.map(|value| Entry { line: 1, key: None, value, timestamp: None })
             }

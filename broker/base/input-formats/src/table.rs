@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 use self::cells::Numbers;
 use self::columns::Column;
 use self::layout::Layout;
+use self::notes::Notes;
 use self::rows::{Row, Rows};
 use crate::source::Source;
 use crate::{InputError, Options};
@@ -26,6 +27,7 @@ pub(crate) struct Table<'a> {
     layout: Layout,
     columns: Vec<Column>,
     numbers: Numbers,
+    notes: Notes,
 }
 
 impl<'a> Table<'a> {
@@ -43,20 +45,20 @@ impl<'a> Table<'a> {
             .filter(|(column, _)| !matches!(column.kind, CellKind::Text | CellKind::Nested))
             .map(|(column, cell)| (&column.name, cell));
         let numbers = Numbers::detect(options.csv.decimal, layout.delimiter, typed);
-        notes.extend(notes::of_rows(&data, &columns, &numbers, layout.delimiter)?);
+        let mut of_cells = Notes::of_sample(&data, &columns, &numbers, layout.delimiter)?;
+        notes.append(&mut of_cells.new);
         let rows = Rows::new(source, layout.delimiter, options.csv.quoting, options.value_bytes_max);
-        Ok(Self { rows, layout, columns, numbers })
+        Ok(Self { rows, layout, columns, numbers, notes: of_cells })
     }
 
     /// The next row, with the line in which it begins.
-    pub(crate) fn read(&mut self) -> Result<Option<(u64, Box<RawValue>)>, InputError> {
+    pub(crate) fn read(&mut self, notes: &mut Vec<String>) -> Result<Option<(u64, Box<RawValue>)>, InputError> {
         loop {
             match self.rows.read() {
                 Ok(Some(row)) if self.layout.is_data(&row) => {
-                    return Ok(Some((
-                        row.line,
-                        self.object(&row).map_err(|error| error.at(row.line).about(&row.bytes))?,
-                    )));
+                    let object = self.object(&row).map_err(|error| error.at(row.line).about(&row.bytes));
+                    notes.append(&mut self.notes.new);
+                    return Ok(Some((row.line, object?)));
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(None),
@@ -75,7 +77,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn object(&self, row: &Row) -> Result<Box<RawValue>, InputError> {
+    fn object(&mut self, row: &Row) -> Result<Box<RawValue>, InputError> {
         let width = self.columns.iter().rposition(|column| column.has_name).map_or(0, |last| last + 1);
         if row.cells.len() < width || row.width() > self.columns.len() {
             let cause = format!("expected {width} cells in the row, found {}", row.cells.len());
@@ -83,7 +85,7 @@ impl<'a> Table<'a> {
             return Err(InputError::value(cause).and(hint));
         }
         let mut json = String::from("{");
-        for (column, cell) in self.columns.iter().zip(&row.cells) {
+        for (index, (column, cell)) in self.columns.iter().zip(&row.cells).enumerate() {
             let text = if self.layout.is_padded { cell.text.trim() } else { &cell.text };
             let text = if matches!(column.kind, CellKind::Text | CellKind::TextOr { .. } | CellKind::Guessed) {
                 text
@@ -98,7 +100,11 @@ impl<'a> Table<'a> {
                 (true, Absence::Omitted, _) => continue,
                 (true, Absence::Forbidden, CellKind::Text | CellKind::TextOr { .. }) => json_string(text),
                 (true, ..) => "null".to_owned(),
-                (false, ..) => self.numbers.read(text, column)?.unwrap_or_else(|| json_string(text)),
+                (false, ..) => {
+                    let json = self.numbers.read(text, column)?;
+                    self.notes.check_kind(index, column, (row.line, text), json.as_deref());
+                    json.unwrap_or_else(|| json_string(text))
+                }
             };
             let comma = if json.len() > 1 { "," } else { "" };
             write!(json, "{comma}{}:{value}", column.json_name).expect("a string accepts all");

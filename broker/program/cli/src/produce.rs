@@ -230,9 +230,14 @@ fn is_about_one_record(error: &ClientError) -> bool {
 
 /// Why one record was rejected. The line's number replaces the field that the problem names.
 fn reason_of(error: &ClientError) -> String {
-    match error.problem().map(|problem| problem.errors.as_slice()) {
+    let reason = match error.problem().map(|problem| problem.errors.as_slice()) {
         Some([only]) => only.detail.clone(),
         _ => error.to_string(),
+    };
+    if error.problem().is_some_and(|problem| problem.code == ErrorCode::KeyRequired) {
+        format!("{reason}; take the key from a column or a field, as with --key-pointer /id")
+    } else {
+        reason
     }
 }
 

@@ -13,6 +13,7 @@ mod document;
 mod error;
 mod fields;
 mod kinds;
+mod local_tombstones;
 mod page_times;
 mod parts;
 mod rules_config;
@@ -51,6 +52,7 @@ mod tests;
 
 pub use changes::flaws::{flaw_warnings, statement_marks};
 pub use changes::plans::{gives_same_rows, is_same_plan};
+pub use changes::sources::{has_had_records, shortened_warnings};
 pub use changes::statements::StatementChange;
 pub use document::permissions::owner_absence;
 pub use document::{START_RULE, decodes_connect_types, named_start, reads_stored, to_spec, to_steps};
@@ -66,12 +68,16 @@ pub use levada_metadata::{
     WindowSpec,
 };
 pub use levada_streams::{PendingRows, StateEntry, StateQuery};
+pub use local_tombstones::{is_local_tombstone, make_local};
 pub use options::ProcessorOptions;
 pub use page_times::PageTimes;
 pub use rebuild::effects::{Confirmations, RebuildEffect};
+pub use rebuild::readers::ReaderEffects;
+pub use rebuild::start::is_table_topic;
 pub use record_steps::{RecordSteps, StepsFailure};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;
+pub use status::lost_rows::lost_rows;
 pub use status::omissions::Freshness;
 pub use status::omissions::rebuilds::old_rows_warning;
 pub use status::writers::WriterLag;

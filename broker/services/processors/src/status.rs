@@ -3,6 +3,7 @@
 pub(crate) mod description;
 pub(crate) mod double_counts;
 mod forecast;
+pub(crate) mod lost_rows;
 pub(crate) mod omissions;
 pub(crate) mod state_reads;
 pub(crate) mod writers;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{ApplySql, DryRunSchema, SchemaDryRun, SqlPlan, SqlRequest};
-use levada_engine::{FetchError, Fetched};
+use levada_engine::FetchError;
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::Plan;
@@ -13,7 +13,7 @@ use levada_threads::{CpuWork, boxed, run_for};
 
 use crate::error::{ApplyError, QueryCause, QueryError};
 use crate::lines::SqlLines;
-use crate::lookup::look_up;
+use crate::lookup::{LookedUp, look_up};
 use crate::script::{Script, check_fields, check_order};
 use crate::service::QueryService;
 use crate::statements::QueryCosts;
@@ -58,7 +58,7 @@ impl QueryService {
         topic: &TopicName,
         key: &[u8],
         wait: Duration,
-    ) -> Result<Option<Fetched>, QueryError> {
+    ) -> Result<LookedUp, QueryError> {
         let topic = self.engine.readable_topic(who, topic).await.map_err(QueryCause::from)?;
         let found = async {
             if !wait.is_zero() {
@@ -145,12 +145,10 @@ impl QueryService {
                         }
                     }
                     Plan::Set { start } => script.set(start),
-                    _ => {
-                        match statements::run(self, &script.who, planned, &script.request.sql, statement.span).await? {
-                            Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
-                            None => continue,
-                        }
-                    }
+                    _ => match statements::run_in_script(self, script, &statement, planned).await? {
+                        Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
+                        None => continue,
+                    },
                 }
                 break;
             }

@@ -24,10 +24,11 @@ use std::time::Duration;
 
 use levada_engine::{Topic, refresh_marks};
 use levada_extension::CallSection;
-use levada_model::Principal;
+use levada_metadata::Image;
+use levada_model::{Principal, TopicName};
 use levada_processors::{ProcessorService, ReadSize};
 use levada_sql::RouteValue;
-use levada_sql::limits::SQL_INDEXED_COLUMNS_MAX;
+use levada_sql::limits::{SQL_INDEX_WAIT_MS, SQL_INDEXED_COLUMNS_MAX};
 use levada_state_file::PagedFile;
 use levada_streams::FileError;
 use levada_threads::{boxed, run_blocking, run_to_completion, spawn_task};
@@ -38,10 +39,10 @@ use tokio::time::timeout;
 
 use crate::error::QueryCause;
 use crate::memory::{Memory, Share};
-pub(crate) use entries::{KeyHash, KeyHasher, Place};
+pub(crate) use entries::{FoundPlaces, KeyHash, KeyHasher, Place};
 use file::{FileScan, IndexFile};
 use form::read_routes;
-pub(crate) use form::{IndexForm, KeyForm};
+pub(crate) use form::{IndexForm, KeyForm, Spelling};
 pub(crate) use index::IndexedPartition;
 use index::KeyIndex;
 pub(crate) use stream::{RecordSelection, TimeSelection};
@@ -92,8 +93,7 @@ pub(crate) enum WantedRows<'a> {
 
 /// What an index had at one moment.
 pub(crate) struct Snapshot {
-    /// The last records of the keys that are not deleted, in the order of partitions and offsets.
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: FoundPlaces,
     /// The places after those, for all keys of an index with a file.
     pub(crate) pages: Option<PlacePages>,
     /// The records themselves in place of their places, if the index has copies: a section for each partition.
@@ -134,13 +134,29 @@ impl KeyIndexes {
         }
     }
 
+    /// The same for some keys, for a request that does not wait for a long build.
+    pub(crate) async fn find_keys(
+        self: &Arc<Self>,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        form: &KeyForm,
+        keys: &[KeyHash],
+    ) -> Result<Snapshot, QueryCause> {
+        let form = IndexForm::of_keys(form.clone());
+        let found =
+            timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), self.find(who, topic, &form, WantedRows::Keys(keys)));
+        found
+            .await
+            .map_err(|_| QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())))?
+    }
+
     /// The next places of a snapshot, perhaps none of them. An error empties the index.
     pub(crate) async fn next_page(
         &self,
         who: &Principal,
         topic: &Topic,
         pages: &mut PlacePages,
-    ) -> Result<Vec<Place>, QueryCause> {
+    ) -> Result<FoundPlaces, QueryCause> {
         let count = (self.list_places_max() / 4).clamp(1, PAGE_PLACES_MAX);
         let mut scan = pages.scan.clone();
         let (places, scan) = self.processors.slices(who).run(move || (scan.read(count), scan)).await;
@@ -398,6 +414,22 @@ impl PlacePages {
     pub(crate) fn has_ended(&self) -> bool {
         self.scan.has_ended()
     }
+}
+
+/// The warning about a [hidden](FoundPlaces::hidden) value.
+pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: Place) -> String {
+    // An offset would tell the holder of a ticket how much others write.
+    let example = if who.acts_for_ticket() {
+        String::new()
+    } else {
+        format!(" (an older value is at offset {} of partition {})", place.offset, place.partition)
+    };
+    let remedy = if image.writers_of(topic).any(|writer| image.query_of(writer).is_some()) {
+        "REBUILD the table"
+    } else {
+        "DELETE the key, and write its row again with one partitioner"
+    };
+    format!("{topic} has a key in two partitions, so a replaced or deleted row can come back{example}: {remedy}")
 }
 
 /// Drops only an index that the same principal has built, so that none takes the columns of the others.

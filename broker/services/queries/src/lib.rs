@@ -40,4 +40,5 @@ pub use error::{ApplyError, QueryCause, QueryError};
 pub use feed::{FedRead, FeedNews, FeedSubscription, Feeds};
 pub use holder::{HolderError, HolderLines};
 pub use lines::SqlLines;
+pub use lookup::LookedUp;
 pub use service::{QueryService, QueryStats};

@@ -6,22 +6,29 @@ use std::time::Duration;
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
 use levada_model::{Principal, RecordPart, json};
-use levada_sql::limits::SQL_INDEX_WAIT_MS;
+use levada_processors::{is_table_topic, lost_rows};
 use levada_threads::run_schema_work;
-use tokio::time::timeout;
 
 use crate::error::QueryCause;
-use crate::key_index::{IndexForm, KeyForm, Place, WantedRows};
+use crate::key_index::{FoundPlaces, KeyForm, Place, hidden_value_warning};
 use crate::service::QueryService;
 
-/// The last committed record of a key, as a read of one record; none if the key is missing or deleted. A key with a schema may be
-/// given as its text, or as its stored bytes.
+/// The result of a look-up.
+#[derive(Debug)]
+pub struct LookedUp {
+    /// The last committed record of the key, as a read of one record; none if the key is missing or deleted.
+    pub record: Option<Fetched>,
+    /// About the key and the retention of its table. What the writers of the topic have left out is not among them.
+    pub warnings: Vec<String>,
+}
+
+/// A key with a schema may be given as its text, or as its stored bytes.
 pub(crate) async fn look_up(
     service: &QueryService,
     who: &Principal,
     topic: &Arc<Topic>,
     key: &[u8],
-) -> Result<Option<Fetched>, QueryCause> {
+) -> Result<LookedUp, QueryCause> {
     let form = KeyForm::decoded(&service.engine, topic);
     let mut own = form.clone();
     let given = key.to_vec();
@@ -31,10 +38,16 @@ pub(crate) async fn look_up(
         json::write_compact(record, &mut compact);
     }
     let has_space = !compact.is_empty() && compact != key;
-    match find(service, who, topic, &form, key).await? {
-        None if has_space => find(service, who, topic, &form, compact).await,
-        found => Ok(found),
+    let mut found = find(service, who, topic, &form, key).await?;
+    if found.record.is_none() && has_space {
+        found = find(service, who, topic, &form, compact).await?;
     }
+    found.warnings.extend(lost_rows(&service.engine, topic.name()).map(|lost| lost.text));
+    // A look-up also finds the last event of a key in a stream, whose older events are no fault.
+    if !found.warnings.is_empty() && !is_table_topic(&service.engine.image(), topic.name()) {
+        found.warnings.clear();
+    }
+    Ok(found)
 }
 
 async fn find(
@@ -43,22 +56,22 @@ async fn find(
     topic: &Arc<Topic>,
     form: &KeyForm,
     key: Vec<u8>,
-) -> Result<Option<Fetched>, QueryCause> {
+) -> Result<LookedUp, QueryCause> {
     let keys = [service.indexes.hasher.hash(&key)];
-    let of_index = IndexForm::of_keys(form.clone());
     let mut removed = None;
     loop {
-        let found = timeout(
-            Duration::from_millis(SQL_INDEX_WAIT_MS),
-            service.indexes.find(who, topic, &of_index, WantedRows::Keys(&keys)),
-        );
-        let Ok(found) = found.await else {
-            return Err(QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())));
-        };
+        let FoundPlaces { mut rows, hidden } = service.indexes.find_keys(who, topic, form, &keys).await?.places;
+        let warnings = hidden
+            .iter()
+            .take(1)
+            .map(|place| hidden_value_warning(&service.engine.image(), who, topic.name(), *place))
+            .collect();
         // If the index names a removed record again, the key has no later one.
-        let Some(place) = found?.places.pop().filter(|place| Some(*place) != removed) else { return Ok(None) };
+        let Some(place) = rows.pop().filter(|place| Some(*place) != removed) else {
+            return Ok(LookedUp { record: None, warnings });
+        };
         if let Some(fetched) = read(service, who, topic, place, form.clone(), key.clone()).await? {
-            return Ok(Some(fetched));
+            return Ok(LookedUp { record: Some(fetched), warnings });
         }
         removed = Some(place);
     }

@@ -1,12 +1,13 @@
 //! Notices new causes for which topics lack records, once for all push queries on these topics: records that a writer has left out,
-//! and a writer that is stopped. Not here: the warnings, which depend on the permissions of each query (`query::omissions`).
+//! rows that retention has deleted, and a writer that is stopped. Not here: the warnings, which depend on the
+//! permissions of each query (`query::omissions`).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::{Principal, TopicName};
-use levada_processors::{Freshness, ProcessorService, WriterLag};
+use levada_processors::{Freshness, ProcessorService, WriterLag, lost_rows};
 use levada_threads::spawn_task;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -54,7 +55,8 @@ impl OmissionWatches {
             let mut causes = BTreeSet::new();
             for topic in topics.iter() {
                 let omissions = processors.topic_omissions(&Principal::broker(), topic, Freshness::Recent).await;
-                causes.extend(omissions.into_iter().map(|omission| (omission.key, omission.record_keys)));
+                let omissions = omissions.into_iter().chain(lost_rows(processors.engine(), topic));
+                causes.extend(omissions.map(|omission| (omission.key, omission.record_keys)));
             }
             let stopped_writer = processors.find_stopped_writer(&topics).await;
             // A node that does not answer is a cause too. So the queries also ask when it answers again.

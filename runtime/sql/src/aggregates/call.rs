@@ -12,6 +12,7 @@ use crate::expression::Bound;
 use crate::faults::{Fault, FaultKind, Faults};
 use crate::functions::{Aggregate, Statistic};
 use crate::limits::SQL_VALUE_BYTES_MAX;
+use crate::mixed_kinds::{ValueUse, text_beside_number};
 use crate::scaled::Scaled;
 use crate::syntax::SortOrder;
 use crate::time_order::warn_of_text_order;
@@ -196,6 +197,13 @@ impl AggregateCall {
                 if self.is_extreme && item.may_be_time_in_text() && state.lists[list].misplaces_time(&item, rule)? {
                     warn_of_text_order(&self.label, &item, faults);
                 }
+                if self.is_extreme
+                    && matches!(item, Value::Json(_))
+                    && let Some((_, first)) = state.lists[list].first(rule)?
+                    && let Some(text) = text_beside_number(&first, &item)
+                {
+                    faults.warn_of_text(&self.label, text, ValueUse::Order);
+                }
                 match rule.keeps_all() {
                     true => state.whole_list(list, layout, tails).add(&item, 1),
                     false => state.lists[list].add(&item, offset, rule),
@@ -288,9 +296,9 @@ impl ListCall {
         }
         let mut key = Vec::with_capacity(48);
         for (bound, order) in &self.sort_keys {
-            match bound.evaluate(row, faults) {
+            match bound.sort_key(row, faults) {
                 Value::Null if self.nulls == Nulls::IgnoredAlsoInSortKeys => return None,
-                value => write_order_key(&value.into_sort_key(), *order, &mut key),
+                value => write_order_key(&value, *order, &mut key),
             }
         }
         let names = KEYED_FIELDS.map(Cow::Borrowed);

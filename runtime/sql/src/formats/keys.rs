@@ -18,7 +18,7 @@ use crate::value::{Failure, Value};
 const NULL_KEY: &str = "\u{FFFE}";
 
 /// The columns of a key, and their format.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct KeyLayout {
     pub(crate) format: KeyFormatWord,
     delimiter: u8,

@@ -16,6 +16,7 @@ use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::expression::{Bound, Node};
 use crate::faults::Faults;
+use crate::mixed_kinds::{SeenKinds, ValueUse};
 use crate::syntax::Operator;
 use crate::time_order::warn_of_text_order;
 use crate::types::Type;
@@ -256,6 +257,10 @@ fn sort(call: &mut Call<'_>) -> Result<Function, SqlError> {
         });
         if let Some(pair) = order.windows(2).find(|pair| keys[pair[0]].is_misordered_as_text(&keys[pair[1]])) {
             warn_of_text_order(&label, &values[pair[0]], args.faults());
+        }
+        let mut kinds = SeenKinds::default();
+        if let Some(text) = values.iter().find_map(|value| kinds.add(value, ValueUse::Order)) {
+            args.faults().warn_of_text(&label, &text, ValueUse::Order);
         }
         Ok(Value::Array(order.into_iter().map(|index| values[index].clone()).collect()))
     }))

@@ -7,6 +7,7 @@ use crate::call::{Call, Function};
 use crate::conversion::Conversion;
 use crate::error::SqlError;
 use crate::faults::Faults;
+use crate::mixed_kinds::{SeenKinds, ValueUse};
 use crate::syntax::parse_type;
 use crate::time_order::warn_of_text_order;
 use crate::types::Type;
@@ -143,7 +144,11 @@ pub(super) fn extreme_of<'a>(
     faults: &mut Faults,
 ) -> Value<'a> {
     let mut best: Option<(Value<'_>, Value<'_>)> = None;
+    let mut kinds = SeenKinds::default();
     for value in values.filter(|value| !value.is_null()) {
+        if let Some(text) = kinds.add(&value, ValueUse::Order) {
+            faults.warn_of_text(label, &text, ValueUse::Order);
+        }
         let key = value.clone().into_sort_key();
         if let Some((best_key, _)) = &best {
             if matches!(key, Value::String(_)) && key.is_misordered_as_text(best_key) {

@@ -8,6 +8,8 @@ use levada_model::json;
 
 use super::{OnceRow, Operator, Step};
 use crate::error::SqlError;
+use crate::faults::Faults;
+use crate::mixed_kinds::ValueUse;
 use crate::syntax::SortOrder;
 use crate::time_order::TEXT_ORDER;
 use crate::time_units::Doubts;
@@ -62,9 +64,12 @@ impl Sort {
         Self { plan: plan.clone(), end, ..Self::default() }
     }
 
-    fn keep(&mut self, row: &OnceRow) {
+    fn keep(&mut self, row: &OnceRow, faults: &mut Faults) {
         let Ok(text) = str::from_utf8(&row.value) else { return };
         let (shown, values) = self.read(text);
+        for (index, value) in values.iter().enumerate().filter(|(_, value)| matches!(value, Value::Json(_))) {
+            faults.note_kind(index, "ORDER BY", value, ValueUse::Order);
+        }
         if self.is_cut && compare(&self.plan.keys, &values, &self.rows[self.end - 1].values).is_ge() {
             self.has_misordered_times |= are_misordered(&values, &self.rows[self.end - 1].values);
             return;
@@ -129,7 +134,7 @@ impl Operator for Sort {
         levada_model::cancellation_point();
         match rows.pop_front() {
             Some(row) if self.plan.keys.is_empty() || self.end == 0 => self.pass(row, step),
-            Some(row) => self.keep(&row),
+            Some(row) => self.keep(&row, step.faults),
             None => (),
         }
         Ok(())

@@ -120,6 +120,7 @@ impl<'a> Planner<'a> {
     fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
         self.wish = wish;
+        self.notes.needs.get_mut().merge(query.needs);
         self.ticket = self.settings.page_params.map(|page_params| TicketValues::new(query, page_params));
         let mut select = self.resolve(&Arc::new(query.clone()))?;
         select.add_partition_columns()?;

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use levada_model::{Feature, Needs};
+
 use super::catalog::Catalog;
 use super::types::{Plan, Settings, ViewPlan};
 use super::{queries, windows};
@@ -21,11 +23,12 @@ pub(super) struct Expansion<'a> {
     /// The views whose queries are being written out, from the outermost.
     open: Vec<String>,
     selects: usize,
+    needs: Needs,
 }
 
 impl<'a> Expansion<'a> {
     pub(super) fn new(catalog: &'a dyn Catalog) -> Self {
-        Self { catalog, used: Vec::new(), open: Vec::new(), selects: 0 }
+        Self { catalog, used: Vec::new(), open: Vec::new(), selects: 0, needs: Needs::default() }
     }
 
     /// The statement with only stored sources and inner queries. `DESCRIBE` of a view gets a query that reads the view.
@@ -40,6 +43,7 @@ impl<'a> Expansion<'a> {
             self.query(query, 1)?;
             query.check_limits()?;
             query.views = self.used.iter().map(|(view, _)| view.clone()).collect();
+            query.needs = self.needs;
         }
         Ok(Cow::Owned(expanded))
     }
@@ -67,6 +71,9 @@ impl<'a> Expansion<'a> {
         }
         query.inner_queries_mut().into_iter().try_for_each(|inner| self.query(inner, depth + 1))?;
         query.sources_mut().try_for_each(|source| self.source(source, depth + 1))?;
+        if query.sources_mut().any(|source| source.window.as_ref().is_some_and(|function| function.is_qualified)) {
+            self.needs.add(Feature::SqlQualifiedTimes);
+        }
         windows::write_out(query, self.catalog)
     }
 

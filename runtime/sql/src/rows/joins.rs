@@ -12,8 +12,9 @@ use crate::binder::{Scope, bind};
 use crate::coercion::{Operand, comparison_type};
 use crate::conversion::Conversion;
 use crate::error::SqlError;
-use crate::expression::Bound;
+use crate::expression::{Bound, Node};
 use crate::formats::{KeyLayout, invalid};
+use crate::mixed_kinds::ValueUse;
 use crate::syntax::{Expr, Name, PartParser};
 use crate::types::Type;
 
@@ -82,7 +83,8 @@ impl RowJoin {
             chain.reader.key = Some(key);
             return Ok(chain.into_objects(KeyEnd::Unchanged, group));
         };
-        let keys = on.iter().zip(&self.key_types).map(|(expr, to)| bind_key(expr, to, &mut chain));
+        let parts = on.iter().zip(&self.key_types).enumerate();
+        let keys = parts.map(|(index, (expr, to))| bind_checked_key(expr, to, (index, on.len()), &mut chain));
         let keys = keys.collect::<Result<_, _>>()?;
         let slots = chain.compute(keys);
         Ok(chain.into_objects(KeyEnd::Unchanged, GroupEnd::Slots(slots)))
@@ -113,11 +115,32 @@ impl RowJoin {
 
 /// Binds one part of a join key, which is compared in this type.
 pub(crate) fn bind_key(value: &Expr, to: &Type, scope: &mut dyn Scope) -> Result<Bound, SqlError> {
-    let mut operand = Operand { bound: bind(value, scope)?, span: value.span };
+    Ok(convert_key(Operand { bound: bind(value, scope)?, span: value.span }, to))
+}
+
+/// The same for the part with this index among so many. It warns of numbers and texts that mean the same, and are no
+/// partners.
+pub(crate) fn bind_checked_key(
+    value: &Expr,
+    to: &Type,
+    (index, count): (usize, usize),
+    scope: &mut dyn Scope,
+) -> Result<Bound, SqlError> {
+    let mut bound = bind(value, scope)?;
+    if matches!((bound.ty(), to), (_, Type::Json) | (Type::Json, Type::String)) {
+        let value_use = if count > 1 && *to == Type::Json { ValueUse::JoinKeyPart } else { ValueUse::JoinKey };
+        let ty = bound.ty().clone();
+        let label = bound.label().to_owned();
+        bound = Bound::new(ty, Node::JoinKey(bound.into(), index, value_use), label);
+    }
+    Ok(convert_key(Operand { bound, span: value.span }, to))
+}
+
+fn convert_key(mut operand: Operand, to: &Type) -> Bound {
     if let Some(to) = needed_type(operand.ty(), to) {
         operand.convert(Conversion::Implicit(to.clone()), to);
     }
-    Ok(operand.bound)
+    operand.bound
 }
 
 fn own_key_types<'a>(key: &'a KeyLayout, bounds: &'a [WindowBoundWord]) -> impl Iterator<Item = &'a Type> {

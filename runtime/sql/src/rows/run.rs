@@ -25,6 +25,7 @@ use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::time_pattern::TimePattern;
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
+use crate::unchanged_values::{check_for_mark, contains_mark, warn_of_mark};
 use crate::value::{Failure, Value};
 
 const JOIN_KEY: &str = "the key of the join";
@@ -53,6 +54,8 @@ pub(super) struct Run<'a> {
     cells: Vec<Cell<'a>>,
     key_values: Vec<Value<'a>>,
     slots: Vec<Value<'a>>,
+    /// Whether an object that it returns whole can have Debezium's mark.
+    may_return_mark: bool,
     pub(super) faults: Faults,
     pub(super) outputs: Outputs,
     pub(super) outcome: RowOutcome,
@@ -65,6 +68,9 @@ impl RowProgram {
     /// If the batch is not in the format of a log.
     pub fn run(&self, batch: &CallBatch) -> Result<RowOutcome, MalformedRecord> {
         let mut run = Run::new(self, batch.moment.time);
+        // The rows of a group or a join are checked after their operator, which may not use the marked value.
+        run.may_return_mark = matches!(self.group, GroupEnd::None)
+            && batch.sections.iter().any(|section| contains_mark(&section.records));
         run.outputs.bytes.reserve(batch.sections.iter().map(|section| section.records.len()).sum());
         match self.group_rows.is_some() {
             true => run.outputs.group_rows.reserve(batch.record_count()),
@@ -101,6 +107,7 @@ impl<'a> Run<'a> {
             cells: Vec::new(),
             key_values: Vec::new(),
             slots: vec![Value::Null; program.slots],
+            may_return_mark: false,
             faults: Faults::new(now),
             outputs: Outputs::default(),
             outcome: RowOutcome { passed, ..RowOutcome::default() },
@@ -222,6 +229,7 @@ impl<'a> Run<'a> {
                 Operation::Load(slot, load) => {
                     self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| self.load_rest(load, failure));
                     self.warn_of_cut_times(load);
+                    check_for_mark(&self.slots[*slot], &mut self.faults);
                 }
                 Operation::AddExcess { slot, from, load } => {
                     self.slots[*slot] = match self.example(load) {
@@ -415,6 +423,9 @@ impl<'a> Run<'a> {
             ValueEnd::Unchanged => self.outputs.copy(self.input.value),
             end => self.outputs.part(|out| write_value(end, slots, out)),
         };
+        if self.may_return_mark && value.clone().is_some_and(|value| contains_mark(&self.outputs.bytes[value])) {
+            warn_of_mark(&mut self.faults);
+        }
         if let GroupEnd::Key(types, bounds) = &program.group {
             self.add_bounds(types.len() - bounds.len(), bounds);
             self.convert_key(types);

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use levada_api::EmitWord;
+use levada_model::Needs;
 
 use super::calls::{OverWindow, SortItem};
 use super::groups::{Groups, Window};
@@ -48,6 +49,8 @@ pub(crate) struct Query {
     pub(crate) is_function: bool,
     /// In the outermost query: the views that the planner has written out.
     pub(crate) views: Vec<String>,
+    /// In the same: the features of the window functions that it has written out.
+    pub(crate) needs: Needs,
 }
 
 /// `UNION`, `EXCEPT` or `INTERSECT`. Only a union has more than two operands.

@@ -7,7 +7,7 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use super::groups::{Window, WindowKind};
 use super::name::Name;
 use super::parser::Parser;
-use super::sources::Source;
+use super::sources::{Source, SourceInput};
 use super::tree::{Expr, ExprKind};
 use crate::calendar::Interval;
 use crate::error::{Span, SqlError};
@@ -29,6 +29,8 @@ pub(crate) struct SourceWindow {
     pub(crate) partition_by: Vec<Name>,
     /// Flink's form, with `DESCRIPTOR`, also adds the column `window_time`.
     pub(crate) has_window_time: bool,
+    /// Whether a column has the name of the source before it.
+    pub(crate) is_qualified: bool,
 }
 
 impl Window {
@@ -90,14 +92,15 @@ impl Parser<'_> {
         if is_enclosed {
             self.expect(")")?;
         }
+        let mut is_qualified = false;
         let has_partition = kind == WindowKind::Session && self.take("PARTITION BY");
-        let partition_by = if has_partition { self.session_key()? } else { Vec::new() };
+        let partition_by = if has_partition { self.session_key(&source, &mut is_qualified)? } else { Vec::new() };
         self.expect(",")?;
         self.argument_name("TIMECOL")?;
         let has_window_time = self.take("DESCRIPTOR (");
-        let time = self.name()?;
+        let time = self.column_of(&source, &mut is_qualified)?;
         if !self.is_at(",") && !self.is_at(")") {
-            let detail = "the time of a window is a column, without its source: compute another time in an inner query";
+            let detail = "the time of a window is a column: compute another time in an inner query";
             return Err(SqlError::syntax(self.since(time.span), detail));
         }
         if has_window_time {
@@ -116,7 +119,8 @@ impl Parser<'_> {
             self.expect(")")?;
         }
         window.span = self.since(start);
-        Ok(Source { window: Some(Box::new(SourceWindow { window, time, partition_by, has_window_time })), ..source })
+        let function = SourceWindow { window, time, partition_by, has_window_time, is_qualified };
+        Ok(Source { window: Some(Box::new(function)), ..source })
     }
 
     /// Arguments may have their names, but keep their order.
@@ -139,15 +143,40 @@ impl Parser<'_> {
         is_there
     }
 
-    fn session_key(&mut self) -> Result<Vec<Name>, SqlError> {
-        if self.is_at("(") {
-            return self.names_in_parentheses();
+    /// A column, perhaps after the name of the function's source.
+    fn column_of(&mut self, source: &Source, is_qualified: &mut bool) -> Result<Name, SqlError> {
+        let first = self.name()?;
+        if !self.take(".") {
+            return Ok(first);
         }
-        let mut names = vec![self.name()?];
-        while self.ahead(2).is(",") && !self.ahead(3).is("INTERVAL") && self.take(",") {
-            names.push(self.name()?);
+        let own = match &source.input {
+            SourceInput::Stored(name) => Some(name),
+            SourceInput::Query(_) | SourceInput::Set(_) => source.alias.as_ref(),
+        };
+        if own.is_none_or(|own| first.find([own.text.as_str()]) != Ok(Some(0))) {
+            let detail = format!("{first} is not the source of this window: write the column without it");
+            return Err(SqlError::syntax(first.span, detail));
+        }
+        *is_qualified = true;
+        self.name()
+    }
+
+    fn session_key(&mut self, source: &Source, is_qualified: &mut bool) -> Result<Vec<Name>, SqlError> {
+        let is_enclosed = self.take("(");
+        let mut names = vec![self.column_of(source, is_qualified)?];
+        while (is_enclosed || self.is_before_session_key()) && self.take(",") {
+            names.push(self.column_of(source, is_qualified)?);
+        }
+        if is_enclosed {
+            self.close(")")?;
         }
         Ok(names)
+    }
+
+    /// Whether the column after the next comma is not the time, which the gap follows.
+    fn is_before_session_key(&self) -> bool {
+        let end = if self.ahead(2).is(".") { 4 } else { 2 };
+        self.ahead(end).is(",") && !self.ahead(end + 1).is("INTERVAL")
     }
 }
 

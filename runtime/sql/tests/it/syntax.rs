@@ -126,7 +126,7 @@ fn an_error_names_its_place_and_a_remedy() {
         ("SELECT * FROM t, LATERAL (SELECT 1)", "LATERAL", "join it with ON"),
         ("SELECT * FROM t, LATERAL TABLE(f(a))", "LATERAL", "EXPLODE"),
         ("SELECT * FROM range(3)", "range", "other table functions"),
-        ("SELECT * FROM TUMBLE(t, t.at, INTERVAL '1' DAY)", "t", "without its source"),
+        ("SELECT * FROM TUMBLE(t, other.at, INTERVAL '1' DAY)", "other", "not the source"),
         ("CREATE STREAM s (a TIMESTAMP, WATERMARK FOR a AS a)", "WATERMARK", "TIMESTAMP='column'"),
         ("CREATE TABLE t (a INT UNIQUE)", "UNIQUE", "leave it out"),
         ("CREATE STREAM s (a AS PROCTIME())", "AS", "CREATE VIEW"),

@@ -1,6 +1,4 @@
-//! Notes on the first rows of a table, for cells that are read as they stand but are probably meant otherwise.
-
-use std::collections::HashSet;
+//! Notes on a table, for cells that are read as they stand but are probably meant otherwise.
 
 use levada_model::csv::CellKind;
 
@@ -16,48 +14,85 @@ const NOTES_MAX: usize = 10;
 /// What programs write for a missing value. Unlike `NULL` and `\N`, these are often meant as text: `NA` is also Namibia.
 const MISSING: [&str; 9] = ["NA", "N/A", "#N/A", "NaN", "None", "nil", "null", "(null)", "-"];
 
-/// The first note for each column.
-///
-/// # Errors
-/// If a number is ambiguous.
-pub(super) fn of_rows(
-    rows: &[&Row],
-    columns: &[Column],
-    numbers: &Numbers,
-    delimiter: u8,
-) -> Result<Vec<String>, InputError> {
-    let mut with_numbers = HashSet::new();
-    let mut texts = Vec::new();
-    for row in rows {
-        for (column, cell) in
-            columns.iter().zip(&row.cells).filter(|(column, cell)| !column.is_verbatim && !is_null(cell))
-        {
-            match numbers.read(&cell.text, column).map_err(|error| error.at(row.line).fatal())? {
-                Some(_) => _ = with_numbers.insert(&column.name),
-                None => texts.push((row.line, column, &*cell.text)),
+/// Gives the first note of each column.
+pub(super) struct Notes {
+    columns: Vec<ColumnNotes>,
+    count: usize,
+    /// Those that the reader has not taken.
+    pub(super) new: Vec<String>,
+}
+
+#[derive(Clone, Default)]
+struct ColumnNotes {
+    is_noted: bool,
+    /// The word for the first cell that is no text.
+    others: Option<&'static str>,
+    /// The first text, with its line.
+    text: Option<(u64, String)>,
+}
+
+impl Notes {
+    /// Begins with the first rows, which also get the checks that would slow all rows.
+    ///
+    /// # Errors
+    /// If a number is ambiguous.
+    pub(super) fn of_sample(
+        rows: &[&Row],
+        columns: &[Column],
+        numbers: &Numbers,
+        delimiter: u8,
+    ) -> Result<Self, InputError> {
+        let mut notes = Self { columns: vec![ColumnNotes::default(); columns.len()], count: 0, new: Vec::new() };
+        for row in rows {
+            for (index, (column, cell)) in columns.iter().zip(&row.cells).enumerate() {
+                if column.is_verbatim || is_null(cell) || cell.text.trim().is_empty() {
+                    continue;
+                }
+                let text = &*cell.text;
+                let json = numbers.read(text, column).map_err(|error| error.at(row.line).fatal())?;
+                if json.is_none() && column.kind == CellKind::Guessed && is_decorated_number(text) {
+                    notes.add(index, column, (row.line, text), "is no plain number, so it stays text");
+                } else if json.is_none() && joins_rows(text, delimiter, columns.len()) {
+                    notes.add(index, column, (row.line, text), "has several rows between its quotes, and is one cell");
+                }
+                notes.check_kind(index, column, (row.line, text), json.as_deref());
             }
         }
+        Ok(notes)
     }
-    let mut noted = HashSet::new();
-    let mut notes = Vec::new();
-    for (line, Column { name, kind, .. }, text) in texts {
-        let is_missing =
-            with_numbers.contains(name) && MISSING.iter().any(|word| word.eq_ignore_ascii_case(text.trim()));
-        let is_guessed = *kind == CellKind::Guessed;
-        let doubt = if is_guessed && is_decorated_number(text) {
-            "is no plain number, so it stays text"
-        } else if is_guessed && is_missing {
-            r"stays text; only an empty cell, and NULL or \N without quotes, are null"
-        } else if joins_rows(text, delimiter, columns.len()) {
-            "has several rows between its quotes, and is one cell"
+
+    /// Notes a column that gets texts and other values. `json` is the value of a cell that is no text.
+    pub(super) fn check_kind(&mut self, index: usize, column: &Column, (line, text): (u64, &str), json: Option<&str>) {
+        let known = &mut self.columns[index];
+        match json {
+            _ if known.is_noted || column.kind != CellKind::Guessed => return,
+            Some(json) if known.others.is_none() => {
+                known.others = Some(if json.starts_with(['t', 'f']) { "booleans" } else { "numbers" });
+            }
+            None if known.text.is_none() && !text.trim().is_empty() => known.text = Some((line, text.to_owned())),
+            Some(_) | None => return,
+        }
+        let Some(others) = known.others else { return };
+        let Some((line, text)) = known.text.take() else { return };
+        let remedy = if MISSING.iter().any(|word| word.eq_ignore_ascii_case(text.trim())) {
+            r"only an empty cell, and NULL or \N without quotes, are null"
         } else {
-            continue;
+            "--text-columns, or text_columns over HTTP, keeps all cells of a column as text"
         };
-        if notes.len() < NOTES_MAX && noted.insert(name) {
-            notes.push(format!("line {line}: {} in the column {} {doubt}", quoted(text), quoted(name)));
+        self.add(index, column, (line, &text), &format!("stays text, so the column has {others} and texts; {remedy}"));
+    }
+
+    fn add(&mut self, index: usize, column: &Column, (line, text): (u64, &str), doubt: &str) {
+        if std::mem::replace(&mut self.columns[index].is_noted, true) {
+            return;
+        }
+        self.count += 1;
+        if self.count <= NOTES_MAX {
+            self.new.push(format!("line {line}: {} in the column {} {doubt}", quoted(text), quoted(&column.name)));
+        } else if self.count == NOTES_MAX + 1 {
+            self.new.push(format!("further columns have such cells, first {}", quoted(&column.name)));
         }
     }
-    Ok(notes)
 }
 
 /// Two stray quotes in one column, such as an opening quote and an inch sign, make one valid cell of the rows between them. That

@@ -97,8 +97,24 @@ fn a_skipped_title_is_noted() {
 fn numbers_that_stay_text_are_noted_once_for_a_column() {
     let input = "a,b,c,d,e\n$5,(0.75),１２,007,a-\n$6,1,1,1,-\n";
     let notes = Reader::new(input.as_bytes(), options(Format::Csv)).unwrap().take_notes();
-    assert_eq!(notes.len(), 3, "{notes:?}");
+    assert_eq!(notes.len(), 4, "{notes:?}");
     assert_eq!(notes[0], "line 2: \"$5\" in the column \"a\" is no plain number, so it stays text");
+}
+
+#[test]
+fn a_column_with_numbers_and_texts_is_noted_also_after_the_first_rows() {
+    let name = "x".repeat(1_000);
+    let input = format!("code,name,n\n{}012,{name},\n013,{name},NULL\n", format!("120,{name},1\n").repeat(2_000));
+    for (text_columns, expected) in [(Vec::new(), 1), (vec!["code".to_owned()], 0)] {
+        let options = Options { csv: CsvOptions { text_columns, ..CsvOptions::default() }, ..options(Format::Csv) };
+        let mut reader = Reader::new(input.as_bytes(), options).unwrap();
+        assert_eq!(reader.take_notes(), [""; 0]);
+        assert_eq!(reader.by_ref().flatten().count(), 2_002);
+        let notes = reader.take_notes();
+        assert_eq!(notes.len(), expected, "{notes:?}");
+        let start = r#"line 2002: "012" in the column "code" stays text, so the column has numbers and texts"#;
+        assert!(notes.iter().all(|note| note.starts_with(start)), "{notes:?}");
+    }
 }
 
 #[test]

@@ -182,6 +182,7 @@ fn has_only_values(request: &ProduceRequest, own_key: Option<&Bytes>, own_header
         checks_repeats: _,
         fails_in_doubt: _,
         encoding: None,
+        is_erasure: false,
     } = request
     else {
         return false;

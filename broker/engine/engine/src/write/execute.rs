@@ -48,6 +48,8 @@ pub struct ExecuteRequest {
     pub key: Option<(String, [u8; 32])>,
     /// The schemas that the records name, by their index.
     pub encodings: BTreeMap<usize, [Option<PartEncoding>; 2]>,
+    /// As [`ProduceRequest::is_erasure`].
+    pub is_erasure: bool,
 }
 
 /// A record of a transaction of one request.
@@ -154,7 +156,7 @@ impl Executor {
 
     /// Refuses what can be refused before anything is stored.
     pub(crate) async fn check(&self, who: &Principal, request: ExecuteRequest) -> Result<Execution, TransactionError> {
-        let ExecuteRequest { records, group_offsets, accept, key, mut encodings } = request;
+        let ExecuteRequest { records, group_offsets, accept, key, mut encodings, is_erasure } = request;
         let group_offsets = group_offsets.filter(|offsets| !offsets.offsets.is_empty());
         let accept = match accept {
             // Otherwise a worker that has lost its receipts would store its outputs twice, without an error.
@@ -175,6 +177,7 @@ impl Executor {
                 Arc::make_mut(part.request.encoding.get_or_insert_default()).records.insert(part.indexes.len(), own);
             }
             part.indexes.push(index);
+            part.request.is_erasure = is_erasure;
             part.request.records.push(new.record);
         }
         if let Some(topic) = parts.keys().next().filter(|_| count > limits::REQUEST_RECORDS_MAX) {

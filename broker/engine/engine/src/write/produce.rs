@@ -307,7 +307,7 @@ impl RecordWriter {
         if request.expected_offset.is_some() && state.active_count > 1 {
             one_partition(&request.records, "an expected offset")?;
         }
-        let wrong = check_records(state, &request.records, now);
+        let wrong = check_records(state, request, now);
         if wrong.is_empty() { Ok(()) } else { Err(ProduceError::Records(wrong)) }
     }
 }

@@ -56,6 +56,7 @@ fn a_topic_is_compacted_and_shows_its_progress() {
 
     let error = server.pipe(&["produce", "t"], "1\n").failed(1);
     assert!(error.starts_with("line 1: ") && error.contains("every record needs one"), "{error}");
+    assert!(error.contains("--key-pointer"), "{error}");
     server.pipe(&["produce", "u"], "1\n").ok();
     let error = server.levada(&["topic", "compact", "u"]).failed(1);
     assert!(error.contains("not-compacted"), "{error}");

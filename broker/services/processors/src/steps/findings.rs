@@ -21,8 +21,15 @@ const REASON_CHARS_MAX: usize = 300;
 
 /// The only cause of failed records that have no dead letter.
 pub(crate) const SKIPPED_BY_RULE: &str = "failed, and skipped by on_error";
+/// The start of the causes of values that an error has made NULL.
+pub(crate) const GAVE_NULL: &str = "gave NULL";
 /// The cause of records that a result has, although their source does not.
 pub(crate) const TAKEN_BACK: &str = "processed, and then lost in an unclean election";
+
+/// The cause of rows that have no group.
+pub(super) const NULL_GROUP: &str = "skipped, because a column of GROUP BY is NULL";
+/// Counts those of these rows that their table has replaced or deleted since. No result lacks them.
+pub(super) const LEFT_NULL_GROUP: &str = "replaced while a column of GROUP BY was NULL";
 
 /// The findings for one version of a document. The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -47,13 +54,15 @@ struct OmittedKeys {
 
 /// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is shown wherever
 /// the result is read.
-const FATES: [(&str, Fate); 7] = [
+const FATES: [(&str, Fate); 9] = [
     ("late", Fate::Late),
     ("skipped", Fate::Skipped),
     ("failed", Fate::Failed),
     ("lost", Fate::Lost),
-    ("gave NULL", Fate::Misread),
+    (GAVE_NULL, Fate::Misread),
     ("with a time", Fate::Misread),
+    ("with a text", Fate::Misread),
+    ("with Debezium's", Fate::Misread),
     (TAKEN_BACK, Fate::Misread),
 ];
 
@@ -196,11 +205,14 @@ impl Findings {
         if std::mem::replace(&mut self.version, version) == version {
             return;
         }
-        for (cause, finding) in std::mem::take(&mut self.causes) {
-            if let Some(fate) = Fate::of(&cause) {
-                *self.earlier.entry(fate).or_default() += finding.count;
+        let mut earlier: BTreeMap<_, _> = self.earlier_counts().collect();
+        for (cause, _, count) in self.present() {
+            if let Some(fate) = Fate::of(cause) {
+                *earlier.entry(fate).or_default() += count;
             }
         }
+        self.earlier = earlier;
+        self.causes.clear();
     }
 
     /// Adds later findings, and takes their version.
@@ -226,21 +238,52 @@ impl Findings {
     }
 
     pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = Warning<'a>> {
-        let warnings = self.causes.iter().filter(move |(_, finding)| finding.is_warning(totals));
-        warnings.map(|(cause, finding)| Warning { cause, rule: finding.rule, text: finding.describe(cause) })
+        let warnings = self.present().filter(move |(_, finding, _)| finding.is_warning(totals));
+        warnings.map(|(cause, finding, count)| Warning {
+            cause,
+            rule: finding.rule,
+            text: finding.describe(cause, count),
+        })
     }
 
     /// All records that the result lacks, however few and old they are.
     pub(crate) fn omitted(&self) -> impl Iterator<Item = Omitted> {
-        let present = self.causes.iter().filter_map(|(cause, finding)| {
-            let text = finding.describe(cause);
-            Some(Omitted { fate: Fate::of(cause)?, count: finding.count, cause: cause.clone(), text })
+        let present = self.present().filter_map(|(cause, finding, count)| {
+            let text = finding.describe(cause, count);
+            Some(Omitted { fate: Fate::of(cause)?, count, cause: cause.to_owned(), text })
         });
-        let earlier = self.earlier.iter().map(|(&fate, &count)| {
+        let earlier = self.earlier_counts().map(|(fate, count)| {
             let cause = format!("{} before the last change of the document", fate.word());
             Omitted { fate, count, text: count_records(count, &cause), cause }
         });
         present.chain(earlier)
+    }
+
+    /// The causes of this version that still have records, with their numbers.
+    fn present(&self) -> impl Iterator<Item = (&str, &Finding, u64)> {
+        let counted = self.causes.iter().map(|(cause, finding)| {
+            let count = match cause.as_str() {
+                NULL_GROUP => finding.count.saturating_sub(self.count_of(LEFT_NULL_GROUP)),
+                LEFT_NULL_GROUP => 0,
+                _ => finding.count,
+            };
+            (cause.as_str(), finding, count)
+        });
+        counted.filter(|(.., count)| *count > 0)
+    }
+
+    /// The same for the earlier versions, which have skipped the other rows that have left the group NULL.
+    fn earlier_counts(&self) -> impl Iterator<Item = (Fate, u64)> {
+        let left = self.count_of(LEFT_NULL_GROUP).saturating_sub(self.count_of(NULL_GROUP));
+        let counted = self
+            .earlier
+            .iter()
+            .map(move |(&fate, &count)| (fate, if fate == Fate::Skipped { count.saturating_sub(left) } else { count }));
+        counted.filter(|(_, count)| *count > 0)
+    }
+
+    fn count_of(&self, cause: &str) -> u64 {
+        self.causes.get(cause).map_or(0, |finding| finding.count)
     }
 }
 
@@ -276,8 +319,8 @@ impl Fate {
 }
 
 impl Finding {
-    fn describe(&self, cause: &str) -> String {
-        format!("{} ({})", count_records(self.count, cause), self.example)
+    fn describe(&self, cause: &str, count: u64) -> String {
+        format!("{} ({})", count_records(count, cause), self.example)
     }
 
     fn is_warning(&self, Totals { records_in, steps_out, now }: Totals<'_>) -> bool {

@@ -12,6 +12,7 @@ use levada_model::{Offset, Record, Timestamp};
 use levada_sql::OverPlan;
 use levada_streams::{TIME_MS_MAX, group_key};
 
+use super::findings::{LEFT_NULL_GROUP, NULL_GROUP, WarningRule};
 use super::outcome::{BatchOutcome, Flaw, FlawKind, InputRecord, Output, RowRole};
 use crate::kinds::properties::TimeUse;
 
@@ -126,10 +127,19 @@ impl Changes {
             let Record { value, mut headers, .. } = stored.to_record()?;
             judged.inputs.push(InputRecord { offset, stored_at: time, time: Some(time) });
             let old = headers.pop().filter(|header| header.name == OLD_ROW).and_then(|header| header.value);
+            let had_old = old.is_some();
             let has_new = value.is_some();
             let [old, new] = [old, value].map(|row| row.and_then(|row| Some((self.group(&row)?, row))));
             if has_new && new.is_none() {
                 skip_null_group(offset, judged);
+            }
+            if had_old && old.is_none() {
+                // It is never true of all records, so no node shows it as a warning.
+                let rule = WarningRule::AllRead(0);
+                judged.note(FlawKind::LeftNullGroup, offset, || Flaw {
+                    rule,
+                    ..Flaw::new(LEFT_NULL_GROUP.to_owned(), "")
+                });
             }
             let stays = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.0 == new.0);
             for (role, row) in [(if stays { RowRole::Replaced } else { RowRole::Removed }, old), (RowRole::Row, new)] {
@@ -165,8 +175,8 @@ pub(crate) fn key_of<'a>(group: &'a str, buffer: &'a mut Vec<u8>) -> Option<&'a 
 }
 
 fn skip_null_group(offset: Offset, judged: &mut BatchOutcome) {
-    let cause = "skipped, because a column of GROUP BY is NULL";
-    judged.skip(FlawKind::NoGroup, offset, || Flaw::new(cause.to_owned(), "use COALESCE or LIVE to keep such rows"));
+    judged
+        .skip(FlawKind::NoGroup, offset, || Flaw::new(NULL_GROUP.to_owned(), "use COALESCE or LIVE to keep such rows"));
 }
 
 fn group_of(key: Bytes) -> Bytes {

@@ -57,6 +57,7 @@ pub(super) enum FlawKind {
         is_tombstone: bool,
     },
     NoGroup,
+    LeftNullGroup,
 }
 
 /// The records of a batch with one kind of flaw.

@@ -8,6 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 use hashbrown::HashTable;
 use levada_extension::CallRecord;
 use levada_model::{Offset, PartitionIndex, Timestamp};
+use levada_processors::is_local_tombstone;
 
 /// 128 bits of a key. No client knows the seed, so none can make two keys with one hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,6 +24,16 @@ pub(crate) struct Place {
     pub(crate) key: KeyHash,
     pub(crate) partition: PartitionIndex,
     pub(crate) offset: Offset,
+}
+
+/// The last records of some keys in each partition, without tombstones.
+#[derive(Default)]
+pub(crate) struct FoundPlaces {
+    /// Those of the rows, in the order of partitions and offsets.
+    pub(crate) rows: Vec<Place>,
+    /// The values that a later record of another partition hides. Compaction sees one partition, so it never removes
+    /// them.
+    pub(crate) hidden: Vec<Place>,
 }
 
 #[derive(Default)]
@@ -66,6 +77,12 @@ impl Place {
     }
 }
 
+impl FoundPlaces {
+    pub(super) fn add(&mut self, place: Place, is_row: bool) {
+        if is_row { self.rows.push(place) } else { self.hidden.push(place) }
+    }
+}
+
 impl Entries {
     pub(super) fn len(&self) -> usize {
         self.table.len()
@@ -96,6 +113,8 @@ impl Entries {
     /// Adds a record that is later than all others of its partition.
     pub(super) fn insert(&mut self, key: KeyHash, record: &CallRecord<'_>) {
         let CallRecord { partition, offset, timestamp, .. } = *record;
+        // It loses against the records of all other partitions.
+        let timestamp = if is_local_tombstone(record) { Timestamp(i64::MIN) } else { timestamp };
         let entry = self.table.entry(key.0, |it| it.key == key && it.partition == partition, |it| it.key.0);
         entry.insert(Entry { key, partition, offset, timestamp, is_tombstone: record.value.is_none() });
     }
@@ -110,22 +129,31 @@ impl Entries {
         self.kept = self.table.len();
     }
 
-    /// The last records of some keys or of all, without tombstones, in the order of partitions and offsets.
-    pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> Vec<Place> {
-        let mut places = Vec::new();
+    /// Of some keys, or of all.
+    pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> FoundPlaces {
+        let mut found = FoundPlaces::default();
         match keys {
-            Some(keys) => places.extend(keys.iter().filter_map(|key| self.last(*key, log_starts)?.place())),
+            Some(keys) => {
+                keys.iter()
+                    .flat_map(|key| self.of_key(*key))
+                    .for_each(|entry| self.add_place(entry, log_starts, &mut found));
+            }
             None => {
-                places.reserve_exact(self.table.len());
-                let entries = self.table.iter();
-                let last =
-                    entries.filter(|it| self.last(it.key, log_starts).is_some_and(|last| std::ptr::eq(last, *it)));
-                places.extend(last.filter_map(Entry::place));
-                places.shrink_to_fit();
+                found.rows.reserve_exact(self.table.len());
+                self.table.iter().for_each(|entry| self.add_place(entry, log_starts, &mut found));
+                found.rows.shrink_to_fit();
             }
         }
-        places.sort_unstable_by_key(Place::at);
-        places
+        found.rows.sort_unstable_by_key(Place::at);
+        found
+    }
+
+    fn add_place(&self, entry: &Entry, log_starts: &[Offset], found: &mut FoundPlaces) {
+        if let Some(place) = entry.place()
+            && entry.is_from(log_starts)
+        {
+            found.add(place, self.last(entry.key, log_starts).is_some_and(|last| std::ptr::eq(last, entry)));
+        }
     }
 
     fn last(&self, key: KeyHash, log_starts: &[Offset]) -> Option<&Entry> {

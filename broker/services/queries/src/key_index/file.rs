@@ -16,7 +16,7 @@ use levada_threads::random_id;
 use tokio::sync::oneshot;
 
 use super::column::Candidates;
-use super::entries::{Entries, Entry, KeyHash, Place};
+use super::entries::{Entries, Entry, FoundPlaces, KeyHash, Place};
 use super::versions::{Pass, Version, View, field};
 
 /// The first byte of a key in the file is its table.
@@ -167,18 +167,20 @@ impl IndexFile {
         Ok(())
     }
 
-    /// The rows of some keys, in the order of partitions and offsets. `later` has the entries that the file lacks.
-    pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<Vec<Place>, FileError> {
-        let mut places = Vec::new();
+    /// Of some keys. `later` has the entries that the file lacks.
+    pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<FoundPlaces, FileError> {
+        let mut found = FoundPlaces::default();
         for &key in keys {
             cancellation_point();
             let mut versions = read_versions(&self.file, key)?;
             versions.extend(later.of_key(key).map(|entry| version_of(entry, now)));
             versions.sort_unstable_by_key(Version::at);
-            places.extend(now.row_of(&versions).map(|row| Place { key, partition: row.partition, offset: row.offset }));
+            for (Version { partition, offset, .. }, is_row) in now.values_of(&versions) {
+                found.add(Place { key, partition, offset }, is_row);
+            }
         }
-        places.sort_unstable_by_key(Place::at);
-        Ok(places)
+        found.rows.sort_unstable_by_key(Place::at);
+        Ok(found)
     }
 
     pub(super) fn is_read_by(&self, scan: &FileScan) -> bool {
@@ -199,10 +201,10 @@ impl FileScan {
         self.next.0.0 as usize >= self.view.0.len()
     }
 
-    /// The rows among the next `count` places of one partition, in order.
-    pub(super) fn read(&mut self, count: usize) -> Result<Vec<Place>, FileError> {
+    /// Among the next `count` places of one partition.
+    pub(super) fn read(&mut self, count: usize) -> Result<FoundPlaces, FileError> {
         let (partition, next) = self.next;
-        let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(Vec::new()) };
+        let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(FoundPlaces::default()) };
         let end = place_key((span.pass, span.offsets.end));
         let mut places = Vec::new();
         self.file.scan(&place_key((span.pass, span.offsets.start.max(next))), &mut |at, key| {
@@ -218,15 +220,16 @@ impl FileScan {
             Some(last) if places.len() == count => (partition, last.offset.advance(1)),
             _ => (PartitionIndex(partition.0 + 1), Offset(0)),
         };
-        let mut rows = Vec::with_capacity(places.len());
+        let mut found = FoundPlaces { rows: Vec::with_capacity(places.len()), hidden: Vec::new() };
         for place in places {
             cancellation_point();
-            let row = self.view.row_of(&read_versions(&self.file, place.key)?);
-            if row.is_some_and(|row| (row.partition, row.offset) == place.at()) {
-                rows.push(place);
+            let versions = read_versions(&self.file, place.key)?;
+            let own = self.view.values_of(&versions).find(|(value, _)| (value.partition, value.offset) == place.at());
+            if let Some((_, is_row)) = own {
+                found.add(place, is_row);
             }
         }
-        Ok(rows)
+        Ok(found)
     }
 }
 

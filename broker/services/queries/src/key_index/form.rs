@@ -2,12 +2,13 @@
 //! An index may also have a column, and a time column.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use levada_engine::{Decoder, EngineHandle, Topic};
 use levada_extension::{CallBatch, CallRecord};
 use levada_model::{ClusterError, Principal, RecordPart};
 use levada_processors::RouteReader;
-use levada_sql::{RoutedRecord, RoutingColumn};
+use levada_sql::{KeyColumns, RoutedRecord, RoutingColumn};
 
 /// What tells the indexes of one topic apart.
 #[derive(Clone)]
@@ -34,7 +35,22 @@ pub(super) enum IndexKind {
 
 /// The default is the stored form.
 #[derive(Clone, Default)]
-pub(crate) struct KeyForm(Option<Decoder>);
+pub(crate) struct KeyForm {
+    decoder: Option<Decoder>,
+    /// They decide the [`Spelling`] of a key without a schema.
+    columns: Option<Arc<KeyColumns>>,
+}
+
+/// How a key is stored. Two equal keys with one spelling have the same bytes, unless it is `Other`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Spelling {
+    /// As SQL writes it.
+    Plain,
+    /// With a schema. The start of its frame names the version.
+    Framed { start: [u8; 5], is_in_header: bool },
+    /// In another way, or in several ways.
+    Other,
+}
 
 impl IndexForm {
     pub(crate) fn of_keys(keys: KeyForm) -> Self {
@@ -60,14 +76,15 @@ impl IndexForm {
     /// Whether both are for the same index. Its schemas may have changed.
     pub(super) fn is_for(&self, other: &Self) -> bool {
         self.kind == other.kind
-            && self.keys.decodes() == other.keys.decodes()
+            && self.keys.decoder.is_some() == other.keys.decoder.is_some()
+            && self.keys.columns == other.keys.columns
             && self.time.as_ref().map(RouteReader::column) == other.time.as_ref().map(RouteReader::column)
             && self.column.as_ref().map(RouteReader::column) == other.column.as_ref().map(RouteReader::column)
     }
 
     /// Whether both give the same keys and values.
     pub(super) fn has_schemas_of(&self, other: &Self) -> bool {
-        are_same(self.keys.0.as_ref(), other.keys.0.as_ref(), RecordPart::Key)
+        are_same(self.keys.decoder.as_ref(), other.keys.decoder.as_ref(), RecordPart::Key)
             && are_same(self.values.as_ref(), other.values.as_ref(), RecordPart::Value)
     }
 }
@@ -76,23 +93,45 @@ impl KeyForm {
     /// With the schemas that the topic decodes now.
     pub(crate) fn decoded(engine: &EngineHandle, topic: &Topic) -> Self {
         let decoder = engine.schemas().decoder(topic.name(), topic.state().config.schema_decode);
-        Self(decoder.and_then(|decoder| decoder.only([true, false])))
+        Self { decoder: decoder.and_then(|decoder| decoder.only([true, false])), columns: None }
+    }
+
+    /// The same for an index that tells the spellings of these columns apart.
+    pub(crate) fn with_spellings_of(self, columns: Option<&KeyColumns>) -> Self {
+        Self { columns: columns.filter(|columns| columns.has_spellings()).cloned().map(Arc::new), ..self }
     }
 
     /// Whether a key can cost much work.
     pub(crate) fn decodes(&self) -> bool {
-        self.0.is_some()
+        self.decoder.is_some() || self.columns.is_some()
     }
 
     pub(crate) fn key_of<'a>(&mut self, record: &CallRecord<'a>) -> Option<Cow<'a, [u8]>> {
-        let header = if self.decodes() { record.last_header(RecordPart::Key.frame_header()) } else { None };
-        Some(self.key(record.key?, header))
+        Some(self.key(record.key?, self.header_of(record)))
+    }
+
+    /// The header that may have the frame of the key.
+    pub(super) fn header_of<'a>(&self, record: &CallRecord<'a>) -> Option<&'a [u8]> {
+        self.decoder.as_ref().and_then(|_| record.last_header(RecordPart::Key.frame_header()))
+    }
+
+    /// `key` is the result of [`key`](Self::key).
+    pub(crate) fn spelling(&self, stored: &[u8], header: Option<&[u8]>, key: &[u8]) -> Spelling {
+        if self.decoder.is_some() && key != stored {
+            let start = header.unwrap_or(stored).first_chunk();
+            return start
+                .map_or(Spelling::Other, |start| Spelling::Framed { start: *start, is_in_header: header.is_some() });
+        }
+        match self.columns.as_ref().and_then(|columns| columns.respell(key)) {
+            Some(respelled) if respelled != key => Spelling::Other,
+            Some(_) | None => Spelling::Plain,
+        }
     }
 
     /// A key that does not decode stays as it is. The query that reads its record reports it.
     pub(crate) fn key<'a>(&mut self, stored: &'a [u8], header: Option<&[u8]>) -> Cow<'a, [u8]> {
         let mut text = Vec::new();
-        match self.0.as_mut().map(|decoder| decoder.decode(RecordPart::Key, stored, header, &mut text)) {
+        match self.decoder.as_mut().map(|decoder| decoder.decode(RecordPart::Key, stored, header, &mut text)) {
             Some(Ok(Some(_))) => text.into(),
             _ => stored.into(),
         }

@@ -11,9 +11,9 @@ use levada_sql::{RouteValue, RoutedRecord};
 use levada_streams::FileError;
 
 use super::column::Candidates;
-use super::entries::{Entries, KeyHash, KeyHasher, Place};
+use super::entries::{Entries, FoundPlaces, KeyHash, KeyHasher, Place};
 use super::file::IndexFile;
-use super::form::KeyForm;
+use super::form::{KeyForm, Spelling};
 use super::minutes::Minutes;
 use super::versions::{Pass, Span, View};
 use crate::memory::Share;
@@ -25,7 +25,7 @@ const COPIES_PART: usize = 4;
 const MINUTES_PART: usize = 16;
 
 /// The places of rows, or else copies of their records.
-type FoundRows = (Vec<Place>, Vec<CallSection>);
+type FoundRows = (FoundPlaces, Vec<CallSection>);
 
 pub(super) struct KeyIndex {
     /// With a file, only those that are later than the file's.
@@ -47,6 +47,8 @@ pub(crate) struct IndexedPartition {
     pub(crate) keyless: u64,
     /// Offsets that are damaged.
     pub(crate) lost: u64,
+    /// That of all keys that it has read; none before the first.
+    pub(crate) spelling: Option<Spelling>,
     pass: Pass,
 }
 
@@ -122,10 +124,16 @@ impl KeyIndex {
         partition.lost += records.damaged;
         for (index, record) in records.batch.records().flatten().enumerate() {
             levada_model::cancellation_point();
-            let Some(key) = form.key_of(&record).map(|key| hasher.hash(&key)) else {
+            let Some((stored, key)) = record.key.zip(form.key_of(&record)) else {
                 partition.keyless += 1;
                 continue;
             };
+            if partition.spelling != Some(Spelling::Other) {
+                let spelling = form.spelling(stored, form.header_of(&record), &key);
+                let is_same = partition.spelling.is_none_or(|known| known == spelling);
+                partition.spelling = Some(if is_same { spelling } else { Spelling::Other });
+            }
+            let key = hasher.hash(&key);
             self.entries.insert(key, &record);
             let [value, time] = routes.each_ref().map(|routes| routes.as_ref()?.get(index));
             let value = value.map(|value| value.route);
@@ -175,15 +183,15 @@ impl KeyIndex {
         keys.dedup();
         candidates.sort_unstable_by_key(Place::at);
         let mut places = self.places_of(&keys)?;
-        places.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
-        Ok(Some(match self.candidates.copies(topic, values, &places) {
-            Some(copies) => (Vec::new(), copies),
+        places.rows.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
+        Ok(Some(match self.candidates.copies(topic, values, &places.rows) {
+            Some(copies) => (FoundPlaces { rows: Vec::new(), ..places }, copies),
             None => (places, Vec::new()),
         }))
     }
 
-    /// The rows of some keys, in the order of partitions and offsets. Blocks if the index has a file.
-    pub(super) fn places_of(&self, keys: &[KeyHash]) -> Result<Vec<Place>, FileError> {
+    /// Blocks if the index has a file.
+    pub(super) fn places_of(&self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
         match &self.file {
             Some(file) => file.places(keys, &self.entries, &self.view()),
             None => Ok(self.entries.places(Some(keys), &self.marks(PartitionHandle::log_start))),
@@ -191,7 +199,7 @@ impl KeyIndex {
     }
 
     /// All rows of an index without a file.
-    pub(super) fn all_places(&self) -> Vec<Place> {
+    pub(super) fn all_places(&self) -> FoundPlaces {
         self.entries.places(None, &self.marks(PartitionHandle::log_start))
     }
 
@@ -222,7 +230,7 @@ impl KeyIndex {
     fn begin_pass(&mut self, topic: &Arc<Topic>, partition: &Arc<PartitionHandle>) -> IndexedPartition {
         self.last_pass.0 += 1;
         let reader = Reader::new(topic, partition, partition.log_start());
-        IndexedPartition { reader, keyless: 0, lost: 0, pass: self.last_pass }
+        IndexedPartition { reader, keyless: 0, lost: 0, spelling: None, pass: self.last_pass }
     }
 
     /// An offset of each partition, at the partition's index.

@@ -59,10 +59,12 @@ impl Version {
 }
 
 impl View {
-    /// The last record of a key, unless that is a tombstone. Between partitions, the later timestamp wins.
-    pub(super) fn row_of(&self, versions: &[Version]) -> Option<Version> {
+    /// The last record of a key in each partition, unless that is a tombstone, and whether it is the row. Between
+    /// partitions, the later timestamp wins.
+    pub(super) fn values_of<'a>(&'a self, versions: &'a [Version]) -> impl Iterator<Item = (Version, bool)> {
         let seen = (0..versions.len()).filter(|index| self.sees(&versions[*index..])).map(|index| versions[index]);
-        seen.max_by_key(|version| (version.timestamp, version.partition)).filter(|last| !last.is_tombstone)
+        let last = seen.clone().max_by_key(|version| (version.timestamp, version.partition));
+        seen.filter(|version| !version.is_tombstone).map(move |version| (version, Some(version) == last))
     }
 
     /// Whether the first of these versions is the last record of the key in its partition.

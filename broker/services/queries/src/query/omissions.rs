@@ -1,12 +1,15 @@
-//! The warnings of a query about records that its sources lack, if processors write these. A late record changes no row, so no round
-//! finds it: a push query asks again when [the causes](crate::omission_watches) have changed.
+//! The warnings of a query about records that its sources lack, because of their writers or of retention. A late record
+//! changes no row, so no round finds it: a push query asks again when [the causes](crate::omission_watches) have
+//! changed.
 
 use std::future::pending;
 use std::sync::Arc;
 
 use levada_metadata::ProcessorSpec;
-use levada_processors::{Freshness, Omission, ProcessorService};
+use levada_model::TopicName;
+use levada_processors::{Freshness, Omission, ProcessorService, lost_rows};
 use levada_sql::RoutingTerm;
+use levada_sql::plan::QueryPlan;
 use tokio::sync::watch;
 
 use crate::lines::Permissions;
@@ -21,6 +24,8 @@ pub(super) struct Omissions {
     processors: Arc<ProcessorService>,
     permissions: Arc<Permissions>,
     selectors: Selectors,
+    /// The topics that it reads as tables.
+    tables: Box<[TopicName]>,
     /// The first sentence about each cause.
     pub(super) found: Vec<Omission>,
     /// Changes when there may be a new cause. None for a bounded query.
@@ -38,12 +43,14 @@ impl Omissions {
     pub(super) fn new(
         service: &QueryService,
         permissions: Arc<Permissions>,
-        is_push: bool,
+        plan: &QueryPlan,
         selectors: Selectors,
     ) -> Self {
         let processors = service.processors.clone();
-        let causes = is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
+        let causes = plan.is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
+        let tables = plan.sources.iter().filter(|source| source.is_table);
         Self {
+            tables: tables.filter_map(|table| TopicName::new(&table.topic).ok()).collect(),
             processors,
             permissions,
             selectors,
@@ -72,6 +79,7 @@ impl Omissions {
             let who = &self.permissions.who;
             omissions.extend(self.processors.selected_omissions(who, topic, selector.as_ref(), freshness).await);
         }
+        omissions.extend(self.tables.iter().filter_map(|table| lost_rows(self.processors.engine(), table)));
         for omission in omissions {
             // A later check is repeated soon, so a failover needs no warning.
             let is_wanted = omission.is_known || !self.has_checked;

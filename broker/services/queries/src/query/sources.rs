@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
-use levada_model::{Offset, Principal, Timestamp};
+use levada_model::{Offset, Principal, Timestamp, TopicName};
 use levada_processors::{InputRole, ReadSize, WriterLag};
 use levada_sql::RoutingTerm;
 use levada_sql::plan::LookUp;
@@ -30,7 +30,7 @@ use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::FeedSubscription;
-use crate::key_index::{RecordSelection, TimeSelection};
+use crate::key_index::{Place, RecordSelection, TimeSelection, hidden_value_warning};
 use crate::lines::Permissions;
 use crate::reader::batch_bytes;
 use crate::service::QueryService;
@@ -65,6 +65,8 @@ pub(super) struct Sources {
     pub(super) keyless: u64,
     /// Offsets that were damaged, or removed before they were read.
     lost: u64,
+    /// For each table with a key in two partitions, an older value.
+    hidden: BTreeMap<TopicName, Place>,
     writer_lag: Option<Box<WriterLag>>,
 }
 
@@ -164,6 +166,7 @@ impl Sources {
             read: 0,
             keyless: 0,
             lost: 0,
+            hidden: BTreeMap::new(),
             writer_lag: None,
         }
     }
@@ -219,6 +222,7 @@ impl Sources {
             PartKind::Scan(None) => None,
             PartKind::Scan(Some(scan)) => {
                 let batch = scan.read(&self.service, size).await?;
+                self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows();
                     *kind = PartKind::Scan(None);
@@ -304,7 +308,13 @@ impl Sources {
             (cause, format!("{count} {unit}{} {cause}", if count == 1 { "" } else { "s" }))
         });
         let all = lag.into_iter().chain(counts);
-        all.map(|(cause, text)| (cause.to_owned(), text))
+        let hidden = self.hidden.iter().map(|(topic, place)| {
+            (
+                format!("{topic} has a hidden value"),
+                hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *place),
+            )
+        });
+        all.map(|(cause, text)| (cause.to_owned(), text)).chain(hidden)
     }
 }
 

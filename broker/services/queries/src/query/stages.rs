@@ -222,7 +222,7 @@ impl Stages {
             look_ups: LookUps::new(look_ups.cloned().collect()),
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
-            omissions: Omissions::new(service, permissions.clone(), plan.is_push, selectors(permissions, specs, terms)),
+            omissions: Omissions::new(service, permissions.clone(), plan, selectors(permissions, specs, terms)),
             topics: permissions.topics.clone(),
             page_times: PageTimes::default(),
             updates_warning,

@@ -12,7 +12,8 @@ use levada_sql::RoutingTerm;
 
 use crate::error::QueryCause;
 use crate::key_index::{
-    IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, TimeSelection, WantedRows,
+    FoundPlaces, IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, TimeSelection,
+    WantedRows,
 };
 use crate::service::QueryService;
 
@@ -42,6 +43,8 @@ pub(super) struct TableScan {
     /// Only a bounded query looks for the later records of these keys. A push query reads them after the scan.
     is_bounded: bool,
     has_missed_rows: bool,
+    /// The first [hidden](FoundPlaces::hidden) value of the keys so far.
+    pub(super) hidden: Option<Place>,
 }
 
 impl RowSelection {
@@ -81,7 +84,8 @@ impl TableScan {
         };
         let Snapshot { places, pages, copies, partitions } = service.indexes.find(who, topic, &form, wanted).await?;
         let topic = topic.clone();
-        let places = places.into();
+        let hidden = places.hidden.first().copied();
+        let places = places.rows.into();
         Ok((
             Self {
                 who: who.clone(),
@@ -93,6 +97,7 @@ impl TableScan {
                 removed: Vec::new(),
                 is_bounded,
                 has_missed_rows: false,
+                hidden,
             },
             partitions,
         ))
@@ -129,7 +134,9 @@ impl TableScan {
         while self.places.is_empty()
             && let Some(pages) = self.pages.as_mut().filter(|pages| !pages.has_ended())
         {
-            self.places = service.indexes.next_page(&self.who, &self.topic, pages).await?.into();
+            let FoundPlaces { rows, hidden } = service.indexes.next_page(&self.who, &self.topic, pages).await?;
+            self.places = rows.into();
+            self.hidden = self.hidden.or(hidden.first().copied());
         }
         let Some(first) = self.places.front().copied() else { return Ok(None) };
         let Some(partition) = self.topic.state().partition(first.partition).cloned() else {
@@ -172,7 +179,7 @@ impl TableScan {
         let found = service.indexes.find(&self.who, &self.topic, &self.form, WantedRows::Keys(&keys)).await?;
         let removed = std::mem::take(&mut self.removed);
         let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
-        self.places = found.places.into_iter().filter(is_new).collect();
+        self.places = found.places.rows.into_iter().filter(is_new).collect();
         Ok(())
     }
 }

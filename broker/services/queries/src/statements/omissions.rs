@@ -3,7 +3,7 @@
 
 use levada_metadata::QuerySpec;
 use levada_model::{Resource, TopicName};
-use levada_processors::{Freshness, to_spec};
+use levada_processors::{Freshness, lost_rows, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Plan};
 use levada_threads::boxed;
 
@@ -16,10 +16,10 @@ impl Attempt<'_> {
         match plan {
             Plan::Create(plan) => match &plan.query {
                 Some(query) => self.source_warnings(query).await,
-                None => self.omissions(&plan.declaration.topic).await,
+                None => self.omissions(&plan.declaration.topic, plan.declaration.is_table()).await,
             },
             Plan::InsertQuery { query, .. } => self.source_warnings(query).await,
-            Plan::Describe { declaration, .. } => self.omissions(&declaration.topic).await,
+            Plan::Describe { declaration, .. } => self.omissions(&declaration.topic, declaration.is_table()).await,
             Plan::Control { action: ControlAction::Resume, name } => {
                 let query = self.find_query(name, None).ok().map(QuerySpec::name);
                 Vec::from_iter(query.and_then(|name| Some(format!("{name}: {}", self.image.restore_warning(name)?))))
@@ -33,16 +33,19 @@ impl Attempt<'_> {
         let mut warnings: Vec<_> = specs.filter_map(|spec| self.service.processors.updates_warning(&spec)).collect();
         for (index, source) in sources.iter().enumerate() {
             if sources[..index].iter().all(|earlier| earlier.topic != source.topic) {
-                warnings.extend(self.omissions(&source.topic).await);
+                warnings.extend(self.omissions(&source.topic, source.is_table).await);
             }
         }
         warnings
     }
 
-    async fn omissions(&self, topic: &str) -> Vec<String> {
+    async fn omissions(&self, topic: &str, is_table: bool) -> Vec<String> {
         let topic = TopicName::new(topic).ok().filter(|topic| self.catalog().sees(Resource::Topic(topic)));
         let Some(topic) = topic else { return Vec::new() };
-        let omissions = self.service.processors.topic_omissions(self.who, &topic, Freshness::Latest).await;
+        let mut omissions = self.service.processors.topic_omissions(self.who, &topic, Freshness::Latest).await;
+        if is_table {
+            omissions.extend(lost_rows(&self.service.engine, &topic));
+        }
         omissions.into_iter().map(|omission| omission.text).collect()
     }
 }

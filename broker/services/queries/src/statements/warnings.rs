@@ -1,7 +1,7 @@
 //! What is probably a mistake in a valid statement. No warning stops it, or tells what the principal may not read.
 
-use levada_model::TopicName;
-use levada_sql::plan::{Column, CreatePlan, Declaration, IfExists, PersistentQuery, Plan, Sample};
+use levada_model::{TopicConfig, TopicName};
+use levada_sql::plan::{Catalog as _, Column, CreatePlan, Declaration, IfExists, PersistentQuery, Plan, Sample};
 use levada_sql::syntax::{closest, differs_only_by_case};
 use levada_threads::boxed;
 
@@ -22,13 +22,15 @@ impl Attempt<'_> {
             }
             Plan::Create(plan) => match (&plan.query, self.unexpected_topic(plan)) {
                 (Some(query), _) => {
-                    let about_sink = [self.hidden_topic(&plan.declaration), self.used_sink(&plan.declaration).await];
+                    let declaration = &plan.declaration;
+                    let about_sink =
+                        [self.hidden_topic(declaration), self.used_sink(declaration).await, self.deleting_topic(plan)];
                     about_sink.into_iter().flatten().chain(self.check_sources(query).await).collect()
                 }
                 (None, Some(warning)) => vec![warning],
                 (None, None) => {
-                    let hidden = self.hidden_topic(&plan.declaration);
-                    hidden.into_iter().chain(self.check_declaration(&plan.declaration).await).collect()
+                    let about_topic = [self.hidden_topic(&plan.declaration), self.deleting_topic(plan)];
+                    about_topic.into_iter().flatten().chain(self.check_declaration(&plan.declaration).await).collect()
                 }
             },
             Plan::InsertQuery { query, .. } => self.check_sources(query).await,
@@ -49,6 +51,20 @@ impl Attempt<'_> {
         let names: Vec<_> = catalog.topics().map(TopicName::as_str).collect();
         let similar = closest(topic.as_str(), &names).map(|name| format!(": did you mean {name}?"));
         Some(format!("the topic {topic} did not exist, and was created{}", similar.unwrap_or_default()))
+    }
+
+    /// Old windows are meant to go, and so are the rows of a query with `RETENTION`.
+    fn deleting_topic(&self, plan: &CreatePlan) -> Option<String> {
+        let Declaration { name, topic, row, .. } = &plan.declaration;
+        let is_meant = row.windowed || plan.topic.config.iter().any(|(setting, _)| *setting == TopicConfig::RETENTION);
+        let catalog = self.catalog();
+        let deletes = catalog.topic(topic).is_some() && catalog.has_retention(topic);
+        (plan.declaration.is_table() && deletes && !is_meant).then(|| {
+            format!(
+                "the topic {topic} deletes records by their age or size, so the table {name} loses each row that \
+                 is not written again: set cleanup.policy=compact for the topic"
+            )
+        })
     }
 
     /// For the records of other writers. Those of an earlier query give the result a flaw, which has its own warning.

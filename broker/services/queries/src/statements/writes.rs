@@ -1,5 +1,7 @@
 //! `INSERT` with values, and `DELETE`. They store records as a produce does, with its permissions, checks and quotas.
 
+mod tombstones;
+
 use levada_api::SqlDone;
 use levada_engine::{Encoding, ProduceError, ProduceRecord, ProduceRequest};
 use levada_model::{Operation, Record, Resource, Timestamp, TopicName};
@@ -45,11 +47,17 @@ impl Attempt<'_> {
             partition: None,
         });
         let request = ProduceRequest { records: records.collect(), encoding, ..ProduceRequest::default() };
-        let produced = self.service.engine.produce_for_client(self.who, &topic, request).await?;
-        let rows = Some(produced.records.len() as u64);
-        if let Some(error) = produced.records.into_iter().find_map(Result::err) {
-            return Err(QueryCause::Store(error));
+        let rows = Some(request.records.len() as u64);
+        if is_delete {
+            self.delete(&name, &topic, request).await?;
+        } else {
+            self.produce(&topic, request).await?;
         }
         Ok(Some(Answer::Done(SqlDone { rows, ..done })))
+    }
+
+    async fn produce(&self, topic: &TopicName, request: ProduceRequest) -> Result<(), QueryCause> {
+        let produced = self.service.engine.produce_for_client(self.who, topic, request).await?;
+        produced.records.into_iter().find_map(Result::err).map_or(Ok(()), |error| Err(QueryCause::Store(error)))
     }
 }

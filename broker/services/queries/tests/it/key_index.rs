@@ -16,7 +16,8 @@ use crate::support::{Cluster, Node, on_one_node, record_at, sql_request, warning
 const KEYS: usize = 12;
 
 pub(crate) async fn look_up(node: &Node, topic: &str, key: &str) -> Option<String> {
-    let found = node.queries.lookup(&me(), &name(topic), key.as_bytes(), Duration::ZERO).await.expect("a look-up")?;
+    let found =
+        node.queries.lookup(&me(), &name(topic), key.as_bytes(), Duration::ZERO).await.expect("a look-up").record?;
     let [(_, value)] = values(&found).try_into().expect("one record");
     Some(value)
 }
@@ -172,7 +173,7 @@ fn a_look_up_can_wait_for_the_writer_of_its_topic() {
         node.sql("CREATE TABLE n AS SELECT ROWKEY AS k, COUNT(*) AS n FROM s GROUP BY ROWKEY").await;
         node.write("s", &[("a", "{}", 1), ("a", "{}", 1)]).await;
         let found = node.queries.lookup(&me(), &name("n"), b"a", Duration::from_secs(5)).await.unwrap();
-        assert_eq!(values(&found.expect("it has waited"))[0].1, r#"{"k":"a","n":2}"#);
+        assert_eq!(values(&found.record.expect("it has waited"))[0].1, r#"{"k":"a","n":2}"#);
     });
 }
 

@@ -69,11 +69,11 @@ fn queries_share_the_memory_of_the_node_with_indexes_which_are_dropped_first() {
             fill(&node, topic, keys).await;
         }
         for topic in ["a", "b", "c", "d"] {
-            assert!(node.queries.lookup(&me(), &name(topic), b"7", Duration::ZERO).await.unwrap().is_some());
+            assert!(node.queries.lookup(&me(), &name(topic), b"7", Duration::ZERO).await.unwrap().record.is_some());
             assert!(node.queries.stats().memory_bytes <= 1 << 20);
         }
         assert_eq!(node.queries.stats().key_indexes, 3);
-        assert!(node.queries.lookup(&me(), &name("large"), b"7", Duration::ZERO).await.unwrap().is_some());
+        assert!(node.queries.lookup(&me(), &name("large"), b"7", Duration::ZERO).await.unwrap().record.is_some());
         assert!(node.queries.stats().memory_bytes <= 1 << 20);
 
         node.create_stream("s", 1).await;
@@ -206,6 +206,6 @@ fn a_look_up_gives_up_on_a_slow_build_of_its_index_which_continues() {
         drop(blocker);
         pass(Duration::from_millis(1)).await;
         assert!(node.queries.stats().memory_bytes > 0);
-        assert!(node.queries.lookup(&who, &topic, b"last", Duration::ZERO).await.unwrap().is_some());
+        assert!(node.queries.lookup(&who, &topic, b"last", Duration::ZERO).await.unwrap().record.is_some());
     });
 }

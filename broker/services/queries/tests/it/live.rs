@@ -25,7 +25,7 @@ pub(crate) struct Page {
     lines: Subscription,
     /// Each with its key.
     pub(crate) rows: Vec<(Value, Value)>,
-    warnings: Value,
+    pub(crate) warnings: Value,
 }
 
 impl Page {

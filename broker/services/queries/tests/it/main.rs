@@ -5,6 +5,7 @@ mod support;
 
 mod bounded;
 mod cold;
+mod doubts;
 mod dry_runs;
 mod indexes;
 mod key_index;
@@ -19,5 +20,6 @@ mod routing;
 mod schemas;
 mod shares;
 mod statements;
+mod tables;
 mod tickets;
 mod viewers;

@@ -62,7 +62,7 @@ fn a_query_needs_to_read_each_topic_and_module_and_nothing_else() {
             );
             change(&node, AccessChange::Grant, resource, Operation::Read).await;
         }
-        assert!(node.queries.lookup(&ann, &name("t"), b"a", Duration::ZERO).await.unwrap().is_some());
+        assert!(node.queries.lookup(&ann, &name("t"), b"a", Duration::ZERO).await.unwrap().record.is_some());
         change(&node, AccessChange::Revoke, NEEDED[1], Operation::Read).await;
         assert!(
             node.queries.lookup(&ann, &name("t"), b"a", Duration::ZERO).await.unwrap_err().to_string().contains("read")

@@ -67,7 +67,7 @@ async fn columns(node: &Node, source: &str) -> String {
 }
 
 async fn look_up(node: &Node, topic: &str, key: &[u8]) -> Option<u64> {
-    let fetched = node.queries.lookup(&me(), &name(topic), key, Duration::ZERO).await.expect("a look-up");
+    let fetched = node.queries.lookup(&me(), &name(topic), key, Duration::ZERO).await.expect("a look-up").record;
     fetched.map(|fetched| fetched.records().next().expect("a record").expect("it is sound").offset.0)
 }
 
@@ -176,7 +176,7 @@ fn a_look_up_finds_a_decoded_key_of_any_version_also_when_its_subject_comes_late
         assert_eq!(node.rows("SELECT COUNT(*) AS n FROM raw").await, [json!({"n": 3})]);
         node.sql("DELETE FROM t WHERE ROWKEY = 'a'").await;
         assert_eq!(node.rows("SELECT * FROM named").await, [json!({"id": "null", "n": 3})]);
-        assert_eq!(decoded(&node, "t", RecordPart::Key).await, ["a", "a", "null", "a"]);
+        assert_eq!(decoded(&node, "t", RecordPart::Key).await, ["a", "a", "null", "a", "a"]);
     });
 }
 

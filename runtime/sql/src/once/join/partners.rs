@@ -15,7 +15,7 @@ use crate::error::SqlError;
 use crate::expression::Bound;
 use crate::faults::Faults;
 use crate::once::Step;
-use crate::rows::{RowDecoder, bind_key};
+use crate::rows::{RowDecoder, bind_checked_key};
 use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
 use crate::value::{Value, decimal_to_double, parse_number};
@@ -102,14 +102,16 @@ impl Partners {
     pub(super) fn bind_key(&mut self, pairs: &[[Expr; 2]]) -> Result<Key, SqlError> {
         let [left, right] = &mut self.decoders;
         let mut key = Key { parts: Vec::new(), matches_null: vec![false; pairs.len()] };
-        for [one, other] in pairs {
+        for (index, [one, other]) in pairs.iter().enumerate() {
             let one_type = bind(one, left)?.ty().clone();
             let other_type = bind(other, right)?.ty().clone();
             let Some(common) = comparison_type(&one_type, &other_type) else {
                 let detail = format!("{one_type} is compared with {other_type}: write CAST for one of them");
                 return Err(SqlError::invalid(one.span, detail));
             };
-            key.parts.push([bind_key(one, &common, left)?, bind_key(other, &common, right)?]);
+            let part = (index, pairs.len());
+            key.parts
+                .push([bind_checked_key(one, &common, part, left)?, bind_checked_key(other, &common, part, right)?]);
         }
         Ok(key)
     }

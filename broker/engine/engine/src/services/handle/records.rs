@@ -20,11 +20,25 @@ use levada_threads::boxed;
 use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::EngineHandle;
+use crate::background::compaction::may_be_compacted;
 use crate::write::dead_letters::{DeadLetterError, RecordLocation};
-use crate::write::produce::{Accepted, ProduceRequest, Produced, has_lasting_key};
+use crate::write::execute::{ExecuteRecord, ExecuteRequest};
+use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_lasting_key};
 
 /// Reading.
 impl EngineHandle {
+    /// Whether any live replica of a topic may lack records because of compaction.
+    #[boxed]
+    pub async fn may_be_compacted(&self, topic: &Topic) -> Result<bool, ClusterError> {
+        may_be_compacted(&self.context, topic).await
+    }
+
+    /// The `retention.ms` that this node gives to new topics, if it is not the built-in default.
+    #[must_use]
+    pub fn default_retention_ms(&self) -> Option<i64> {
+        self.context.default_retention_ms
+    }
+
     /// The topic of this name, if it is open on this node.
     #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<Arc<Topic>> {
@@ -158,6 +172,27 @@ impl EngineHandle {
     ) -> Result<Produced, ProduceError> {
         self.context.authorize(who, Operation::Write, Resource::Topic(topic))?;
         Ok(self.writer.begin(who, topic, request).await?.produced().await)
+    }
+
+    /// Stores the tombstones of an [erasure](ProduceRequest::is_erasure) for a client, in one transaction.
+    #[boxed]
+    pub async fn erase_in_transaction(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        tombstones: Vec<ProduceRecord>,
+    ) -> Result<(), ProduceError> {
+        self.context.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        let records = tombstones.into_iter().map(|record| ExecuteRecord { topic: topic.clone(), record }).collect();
+        match self
+            .executor
+            .execute(who, ExecuteRequest { records, is_erasure: true, ..ExecuteRequest::default() })
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(TransactionError::Produce { error, .. }) => Err(*error),
+            Err(error) => Err(ProduceError::Transaction(Box::new(error))),
+        }
     }
 
     /// Checks records as [`produce_for_client`](Self::produce_for_client) does, and stores nothing.

@@ -237,7 +237,10 @@ pub(super) fn append(
         let keyless = indexes.iter().any(|index| request.records[*index].record.key.is_none());
         let options = NewAppend { acks, expected_offset, keyless, waits_for_next, ..NewAppend::new(Vec::new(), check) };
         // With other `acks`, a failover may lose the records anyway.
-        let append = if producer.is_none() && acks == Acks::All && !request.fails_in_doubt {
+        let append = if request.is_erasure && index.0 >= state.active_count {
+            let batches = vec![batch(new, &request.records, &indexes, now)];
+            partition.push_also_if_retiring(NewAppend { batches, ..options })
+        } else if producer.is_none() && acks == Acks::All && !request.fails_in_doubt {
             partition.push_numbered(|producer| {
                 let batch = batch(NewBatch { producer, ..new }, &request.records, &indexes, now);
                 NewAppend { batches: vec![batch], ..options }

@@ -67,12 +67,11 @@ pub(super) fn one_partition(records: &[ProduceRecord], what: &'static str) -> Re
 }
 
 /// Everything that is wrong with the records, by their index.
-pub(super) fn check_records(
-    state: &TopicState,
-    records: &[ProduceRecord],
-    now: Timestamp,
-) -> Vec<(usize, RecordFault)> {
-    let checked = records.iter().map(|record| check_in_topic(state, record, now));
+pub(super) fn check_records(state: &TopicState, request: &ProduceRequest, now: Timestamp) -> Vec<(usize, RecordFault)> {
+    let checked = request.records.iter().map(|record| match check_in_topic(state, record, now) {
+        Err(RecordFault::Retiring(_)) if request.is_erasure => Ok(()),
+        checked => checked,
+    });
     checked.enumerate().filter_map(|(index, checked)| Some((index, checked.err()?))).collect()
 }
 
@@ -94,7 +93,7 @@ pub(super) fn check_others(
     now: Timestamp,
 ) -> Result<(), ProduceError> {
     check_replicas(state, request.acks).map_err(|error| stored.wrap_error(error))?;
-    let mut wrong = check_records(state, &request.records, now);
+    let mut wrong = check_records(state, request, now);
     wrong.retain(|(index, _)| !stored.is_stored_in(partitions[*index]));
     if wrong.is_empty() { Ok(()) } else { Err(stored.wrap_error(ProduceError::Records(wrong))) }
 }

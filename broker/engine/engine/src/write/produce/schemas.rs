@@ -31,7 +31,7 @@ pub(super) fn check_keys_stay(config: &TopicConfig, request: &ProduceRequest) ->
 }
 
 pub(super) fn is_encoded(config: &TopicConfig, request: &ProduceRequest) -> bool {
-    request.encoding.is_some() || config.schema_required != RequiredSchemas::None
+    !request.is_erasure && (request.encoding.is_some() || config.schema_required != RequiredSchemas::None)
 }
 
 /// Encodes and checks the records. After an error, those that fit are encoded.

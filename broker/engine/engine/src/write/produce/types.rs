@@ -88,6 +88,9 @@ pub struct ProduceRequest {
     pub fails_in_doubt: bool,
     /// The schemas with which keys and values are encoded, if the producer names any.
     pub encoding: Option<Arc<Encoding>>,
+    /// Whether the records are tombstones for stored values. Their keys are not encoded again, and their partitions may
+    /// be retiring.
+    pub is_erasure: bool,
 }
 
 /// Batches to store as they are, in one partition.

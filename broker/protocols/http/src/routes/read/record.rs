@@ -99,7 +99,8 @@ pub(super) async fn read_record(
 /// Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted topic is a
 /// key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that takes more than 20
 /// seconds, the response is 503, and the node continues. If processors or queries write the topic and it lacks records, the header
-/// `Levada-Omissions` says so, also for a key without a record.
+/// `Levada-Omissions` says so, also for a key without a record. So it does if the key is in two partitions, or if the
+/// default retention has deleted rows of a table.
 #[utoipa::path(get, path = "/v1/topics/{topic}/lookup", operation_id = "find_record", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
@@ -135,12 +136,12 @@ pub(super) async fn find_record(
         _ => return Err(Problem::new(ErrorCode::InvalidParameter, "expected either key or key_base64").into()),
     };
     let throttle = Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
-    let fetched = backend.queries.lookup(&who, &topic, &key, wait).await;
-    let fetched = fetched.map_err(|error| sql::problem(error, FieldsIn::Url))?;
+    let found = backend.queries.lookup(&who, &topic, &key, wait).await;
+    let found = found.map_err(|error| sql::problem(error, FieldsIn::Url))?;
     let freshness = if wait.is_zero() { Freshness::Recent } else { Freshness::Latest };
     let omissions = backend.processors.topic_omissions(&who, &topic, freshness).await;
-    let omissions: Vec<_> = omissions.into_iter().map(|omission| omission.text).collect();
-    let mut response = match fetched.and_then(|mut it| Some((RecordWriter::new(&it), it.take_records().next()?))) {
+    let omissions: Vec<_> = omissions.into_iter().map(|omission| omission.text).chain(found.warnings).collect();
+    let mut response = match found.record.and_then(|mut it| Some((RecordWriter::new(&it), it.take_records().next()?))) {
         Some((writer, found)) => {
             throttle.count_response(respond(writer, found.map_err(|error| fetch::undecodable(&error))?, form))
         }

@@ -78,7 +78,8 @@ pub(super) async fn execute(
     let accept = sent_accept.as_ref().map(accept_request).transpose()?;
     let mut encoding = Encoding::default();
     let records = records(parsed, &mut encoding)?;
-    let request = ExecuteRequest { records, group_offsets, accept, key, encodings: encoding.records };
+    let request =
+        ExecuteRequest { records, group_offsets, accept, key, encodings: encoding.records, is_erasure: false };
     let offsets = group.as_ref().map(|group| RequestOffsets { group, pointer: GROUP_OFFSETS });
     let executed = engine.execute_transaction(&who, request).await;
     let executed = executed.map_err(|error| match (error, &sent_accept) {

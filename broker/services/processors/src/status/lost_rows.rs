@@ -1,0 +1,67 @@
+//! Tables whose topics have deleted records by a retention that nobody has chosen. A row that is not written again is
+//! then gone.
+//!
+//! The settings of the topic and the starts of its logs show it.
+
+use levada_engine::{EngineHandle, Topic};
+use levada_metadata::{ResultImage, SourcePosition, SourceStart};
+use levada_model::{Offset, TopicConfig, TopicName};
+
+use crate::definition::Definition;
+use crate::document::{SourceUse, use_of};
+use crate::types::Omission;
+
+const REMEDY: &str =
+    "set cleanup.policy=compact for the topic and write the rows again, or set its retention.ms to accept that";
+
+/// The warning for a reader of the table in a topic.
+#[must_use]
+pub fn lost_rows(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
+    let topic = engine.topic(name)?;
+    (has_default_retention(engine, &topic) && has_deleted_records(&topic)).then(|| {
+        let text =
+            format!("{name} lacks rows, because its topic has deleted old records by the default retention: {REMEDY}");
+        Omission { key: text.clone(), text, is_known: true, record_keys: 0, own_cause: None }
+    })
+}
+
+/// The cause and the remedy, if a processor has missed such rows. One that has read them keeps them. `result` has the
+/// marks of the topic that its query writes.
+pub(super) fn missed_rows(
+    engine: &EngineHandle,
+    definition: &Definition,
+    result: Option<&ResultImage>,
+) -> Option<String> {
+    let spec = &definition.image.spec;
+    let topics = spec.sources.iter().filter_map(|source| engine.topic(&source.topic));
+    let mut deleting = topics.filter(|topic| !topic.name().is_internal() && has_default_retention(engine, topic));
+    let has_missed = deleting.any(|topic| {
+        let noted = result.and_then(|result| result.source_starts.get(topic.name()));
+        began_late(&topic, definition.first_positions(), noted) && use_of(spec, topic.name()) != SourceUse::Records
+    });
+    has_missed
+        .then(|| format!("it reads a table whose topic has deleted old records by the default retention: {REMEDY}"))
+}
+
+/// Each new topic stores the `--retention-ms` of the broker, so that value is no choice for the topic.
+fn has_default_retention(engine: &EngineHandle, topic: &Topic) -> bool {
+    let state = topic.state();
+    let TopicConfig { cleanup, retention_ms, retention_bytes, .. } = &state.config;
+    let is_own =
+        state.image.config.contains_key(TopicConfig::RETENTION) && *retention_ms != engine.default_retention_ms();
+    cleanup.delete && retention_ms.is_some() && !is_own && retention_bytes.is_none()
+}
+
+fn has_deleted_records(topic: &Topic) -> bool {
+    topic.state().partitions().any(|partition| partition.log_start() > Offset(0))
+}
+
+/// Without a stored start, the document may have begun after any deletion.
+fn began_late(topic: &Topic, positions: &[SourcePosition], noted: Option<&SourceStart>) -> bool {
+    let latest = positions.iter().filter(|start| start.topic == topic.id()).map(|start| start.next).max();
+    match (latest, noted) {
+        (Some(latest), _) => latest > Offset(0),
+        (None, Some(noted)) if noted.topic == topic.id() => !noted.offsets.is_empty(),
+        (None, _) => has_deleted_records(topic),
+    }
+}

@@ -1,0 +1,213 @@
+//! A row of a table stays until it is deleted, and then stays deleted, or its readers are warned.
+
+use std::time::Duration;
+
+use levada_access::{AccessChange, Grant, Pattern, Subject};
+use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, StartPosition, TransactionOutcome};
+use levada_harness::schemas::{avro_string, framed, register};
+use levada_harness::{create, fetch, me, name, p, pass, produce, request, simulate};
+use levada_model::{Offset, Operation, Principal, ResourceKind, SchemaType, TransactionalId};
+use serde_json::{Value, json};
+
+use crate::key_index::in_partition;
+use crate::live::Page;
+use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_of};
+
+const TABLE: &str = "CREATE TABLE t (id STRING PRIMARY KEY, n INT)";
+const ROW: &str = r#"{"n":1}"#;
+const COUNT: &str = "SELECT COUNT(*) AS n FROM t";
+
+pub(crate) async fn warnings(node: &Node, sql: &str) -> String {
+    warnings_of(&node.sql(sql).await).join("\n")
+}
+
+async fn look_up_warnings(node: &Node, key: &str) -> String {
+    let found = node.queries.lookup(&me(), &name("t"), key.as_bytes(), Duration::ZERO).await;
+    found.expect("a look-up").warnings.join("\n")
+}
+
+/// The partition and the key of each record of `t` that is left when its tombstones have expired.
+async fn remains(node: &Node, partitions: u32) -> Vec<(u32, String)> {
+    for _ in 0..2 {
+        node.compact("t").await;
+        pass(Duration::from_secs(2)).await;
+    }
+    let mut remains = Vec::new();
+    for partition in 0..partitions {
+        let fetched = fetch(node, "t", partition, StartPosition::Earliest).await.expect("a read");
+        let keys = fetched.records().flatten().filter_map(|stored| stored.record.key);
+        remains.extend(keys.map(|key| (partition, String::from_utf8_lossy(&key).into_owned())));
+    }
+    remains
+}
+
+async fn alter(node: &Node, partitions: Option<u32>, settings: &[(&str, Value)]) {
+    let config = settings.iter().map(|(setting, value)| ((*setting).to_owned(), Some(value.clone()))).collect();
+    let change = AlterTopic { partitions, config, ..AlterTopic::default() };
+    node.alter_topic(&me(), &name("t"), change).await.expect("the change is valid");
+}
+
+#[test]
+fn delete_reaches_each_partition_with_a_value_also_a_retiring_one_and_needs_only_the_permission_to_write() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        let node = cluster.node(1);
+        node.create_table("t", 4).await;
+        let operator = Principal::operator();
+        node.try_sql(&operator, sql_request(&format!("{TABLE}; CREATE TABLE stored AS {COUNT}"))).await.unwrap();
+        let of_a = (0..4).map(|partition| in_partition(partition, "a", ROW, 1));
+        let others = [(3, "b", ROW, 1), (1, "hidden", ROW, 1), (2, "hidden", "", 2), (3, "kept", ROW, 1)];
+        let others = others.map(|(partition, key, value, time)| in_partition(partition, key, value, time));
+        produce(&node, "t", of_a.chain(others).collect()).await;
+        alter(&node, Some(3), &[]).await;
+        let grant = Grant::new(ResourceKind::Topic, Pattern::Literal, "t", &[Operation::Write, Operation::Describe]);
+        let grant = AccessChange::Grant(Subject::new("ann").unwrap(), grant);
+        node.change_access(&operator, vec![grant]).await.unwrap();
+
+        let delete = sql_request("DELETE FROM t WHERE id IN ('a', 'b', 'hidden', 'missing')");
+        assert_eq!(node.try_sql(&Principal::named("ann"), delete).await.unwrap()[0]["rows"], 4);
+        for sql in [COUNT, "SELECT n FROM stored"] {
+            let lines = cluster.node(2).try_sql(&operator, sql_request(sql)).await.unwrap();
+            assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![json!({"n": 1})], vec![]), "{sql}");
+        }
+    });
+}
+
+#[test]
+fn deleted_rows_leave_the_log_whatever_their_partitions_and_spellings_are() {
+    on_one_node(async |node| {
+        node.create_table("t", 3).await;
+        node.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KEY_FORMAT='JSON')").await;
+        let keys = [(0, "7"), (1, "7"), (1, r#"{"id": 7}"#), (2, r#"{"ID":7}"#), (2, "8")];
+        produce(&node, "t", keys.map(|(partition, key)| in_partition(partition, key, ROW, 1)).into()).await;
+        node.sql("DELETE FROM t WHERE id = 7").await;
+        assert_eq!(remains(&node, 3).await, [(2, "8".to_owned())]);
+    });
+}
+
+#[test]
+fn delete_reaches_the_keys_of_each_version_of_a_schema() {
+    on_one_node(async |node| {
+        node.create_table("t", 2).await;
+        let old = register(&node, "t-key", SchemaType::Avro, r#""string""#).await;
+        let new = register(&node, "t-key", SchemaType::Avro, r#"{"type":"string","note":"A name"}"#).await;
+        let records = [(0, old), (0, new), (1, new)].map(|(partition, id)| {
+            let mut record = in_partition(partition, "", ROW, 1);
+            record.record.key = Some(framed(id, &avro_string("a")));
+            record
+        });
+        produce(&node, "t", records.into()).await;
+        node.sql("DELETE FROM t WHERE ROWKEY = 'a'").await;
+        assert_eq!(remains(&node, 2).await, []);
+    });
+}
+
+#[test]
+fn delete_reaches_a_value_behind_an_open_transaction() {
+    on_one_node(async |node| {
+        node.create_table("t", 2).await;
+        node.sql(TABLE).await;
+        let producer =
+            node.init_transactional_producer(&me(), &TransactionalId::new("x").unwrap(), 60_000).await.unwrap();
+        let transaction = node.begin_transaction(&me(), producer.id, producer.epoch).await.unwrap();
+        let once = Idempotence::Transaction { transaction, sequence: None };
+        node.produce(&me(), &name("t"), ProduceRequest { once, ..request(in_both("other")) }).await.unwrap();
+        produce(&node, "t", in_both("a")).await;
+        node.sql("DELETE FROM t WHERE id = 'a'").await;
+        node.end_transaction(&me(), transaction, TransactionOutcome::Abort).await.unwrap();
+        assert_eq!(remains(&node, 2).await, []);
+    });
+}
+
+fn in_both(key: &str) -> Vec<ProduceRecord> {
+    vec![in_partition(0, key, ROW, 1), in_partition(1, key, ROW, 1)]
+}
+
+#[test]
+fn a_key_in_two_partitions_warns_its_readers_until_it_is_deleted_and_written_again() {
+    // With little memory, the index has a file.
+    for (memory_bytes, other_keys) in [(1 << 30, 1), (128 << 10, 2_000)] {
+        on_one_node(async |node| {
+            let node = node.with_sql_memory(memory_bytes);
+            node.create_table("t", 2).await;
+            node.sql(TABLE).await;
+            produce(&node, "t", in_both("a")).await;
+            let others: Vec<_> = (0..other_keys).map(|key| in_partition(0, &key.to_string(), "{}", 1)).collect();
+            for records in others.chunks(100) {
+                produce(&node, "t", records.to_vec()).await;
+            }
+            let start = "t has a key in two partitions, so a replaced or deleted row can come back (an older \
+                         value is at offset 0 of partition 0)";
+            for sql in [COUNT, "SELECT n FROM t WHERE id = 'a'", "SELECT id FROM t WHERE n = 1"] {
+                assert!(warnings(&node, sql).await.starts_with(start), "{sql}");
+            }
+            assert!(look_up_warnings(&node, "a").await.starts_with(start));
+            assert_eq!(look_up_warnings(&node, "0").await, "");
+
+            let lines =
+                node.sql(&format!("DELETE FROM t WHERE id = 'a'; INSERT INTO t VALUES ('a', 2); {COUNT}")).await;
+            assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![json!({"n": other_keys + 1})], vec![]));
+        });
+    }
+}
+
+#[test]
+fn the_tombstones_of_delete_and_of_a_rebuild_hide_no_row_of_another_partition() {
+    on_one_node(async |node| {
+        node.create_table("t", 3).await;
+        node.sql(TABLE).await;
+        produce(&node, "t", in_both("a")).await;
+        node.sql("DELETE FROM t WHERE id = 'a'").await;
+        produce(&node, "t", vec![in_partition(2, "a", ROW, 1)]).await;
+        let lines = node.sql(COUNT).await;
+        assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![json!({"n": 1})], vec![]));
+
+        node.create_stream("s", 1).await;
+        let sums = "TABLE sums AS SELECT ROWKEY AS k, SUM(n) AS n FROM s";
+        node.write("s", &[("x", ROW, 1), ("y", ROW, 1), ("z", ROW, 1)]).await;
+        node.write("s", &["x", "y", "z"].map(|key| (key, r#"{"n":2}"#, 9))).await;
+        node.sql(&format!("CREATE {sums} GROUP BY ROWKEY; SELECT * FROM sums")).await;
+        let more = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
+        node.alter_topic(&me(), &name("sums"), more).await.expect("it has more partitions");
+        node.sql(&format!("CREATE OR REPLACE {sums} WHERE n = 1 GROUP BY ROWKEY; REBUILD sums")).await;
+        pass(Duration::from_secs(30)).await;
+        let lines = node.sql("SELECT n FROM sums").await;
+        assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![json!({"n": 1}); 3], vec![]));
+    });
+}
+
+#[test]
+fn a_table_whose_topic_deletes_records_warns_those_who_lack_rows_unless_its_retention_is_chosen() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(1, |_, options| options.default_retention_ms = Some(1 << 50)).await;
+        let node = cluster.node(1);
+        create(&node, "t", 1, &[]).await;
+        node.create_stream("s", 1).await;
+        assert!(warnings(&node, TABLE).await.ends_with("set cleanup.policy=compact for the topic"));
+        node.sql("INSERT INTO t VALUES ('a', 1), ('b', 2); CREATE STREAM events (n INT) WITH (KAFKA_TOPIC='t')").await;
+        assert_eq!(warnings(&node, &format!("CREATE TABLE early AS {COUNT}; SELECT * FROM early")).await, "");
+        let mut page = Page::open(&node, &format!("LIVE {COUNT}")).await;
+
+        node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(1))]).await.unwrap();
+        let cause = "has deleted old records by the default retention";
+        let create = format!("CREATE TABLE late AS {COUNT}");
+        let readers =
+            [COUNT, "SELECT t.n FROM s JOIN t ON s.ROWKEY = t.id", "DESCRIBE t", &create, "SELECT * FROM late"];
+        for sql in readers {
+            assert!(warnings(&node, sql).await.contains(cause), "{sql}");
+        }
+        assert!(look_up_warnings(&node, "a").await.contains(cause));
+        page.follow(3_000).await;
+        assert!(page.warnings.to_string().contains(cause), "{}", page.warnings);
+        for sql in ["SELECT * FROM early", "SELECT * FROM events"] {
+            assert_eq!(warnings(&node, sql).await, "", "{sql}");
+        }
+
+        alter(&node, None, &[("retention.ms", json!(1_i64 << 49))]).await;
+        for sql in [COUNT, "SELECT * FROM late"] {
+            assert_eq!(warnings(&node, sql).await, "", "{sql}");
+        }
+        page.follow(3_000).await;
+        assert!(!page.warnings.to_string().contains(cause), "{}", page.warnings);
+    });
+}
