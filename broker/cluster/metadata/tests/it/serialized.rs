@@ -9,8 +9,8 @@ use levada_metadata::{
     SerializedError, SourceSpec, SqlSpec, StartPosition, Then, decode_result, encode_result,
 };
 use levada_model::{
-    JsonTest, LeaderEpoch, ModuleDigest, ModuleName, ModuleRef, ModuleWorld, Offset, PartitionIndex, Principal,
-    ProcessorName, ProducerId, Timestamp, TopicId, TopicName,
+    FEATURE_LEVEL, JsonTest, LeaderEpoch, ModuleDigest, ModuleName, ModuleRef, ModuleWorld, Offset, PartitionIndex,
+    Principal, ProcessorName, ProducerId, Timestamp, TopicId, TopicName,
 };
 use serde_json::json;
 use uuid::Uuid;
@@ -349,8 +349,10 @@ fn the_bytes_of_the_note_of_page_writes_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":18,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 18 }));
+    // The newest format is the level plus 1.
+    let format = FEATURE_LEVEL + 2;
+    let newer = Command::from_bytes(json!({ "format": format, "anything": [] }).to_string().as_bytes());
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,
