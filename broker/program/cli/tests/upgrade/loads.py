@@ -1,4 +1,4 @@
-"""The applications that run during an upgrade. Two write numbered orders to the topic `orders`, and the others read that topic."""
+"""The applications that run during an upgrade. Three write numbered orders to the topic `orders`, and the others read that topic."""
 
 import json
 import threading
@@ -98,6 +98,20 @@ class HttpProducer(Writer):
     def send(self, order: Json) -> None:
         records = [{"key": order["customer"], "value": order}]
         self.cluster.request(self.token, "topics/orders/records", {"records": records}, order["id"])
+
+
+class InletSender(Writer):
+    """It delivers each order twice, often to nodes of two versions."""
+
+    command = "inlet"
+
+    def set_up(self, program: str) -> None:
+        super().set_up(program)
+        self.cluster.run(program, "inlet set orders --topic orders --id body:/id --option key_pointer=/customer")
+
+    def send(self, order: Json) -> None:
+        for _ in range(2):
+            self.cluster.request(self.token, "/in/orders", order)
 
 
 class KafkaProducer(Writer):

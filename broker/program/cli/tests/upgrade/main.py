@@ -12,7 +12,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from loads import HttpProducer, KafkaGroup, KafkaProducer, Load, Query, QueueWorker, assert_has_each_once
+from loads import HttpProducer, InletSender, KafkaGroup, KafkaProducer, Load, Query, QueueWorker, assert_has_each_once
 from nodes import Cluster, Node, Problem, has_command
 from processes import TIMEOUT_S, Sandbox, wait_for
 
@@ -22,6 +22,8 @@ RUNS = [(3, False), (3, True), (1, True)]
 STEP_ORDERS = 50
 # From this feature level on, a new JSON Schema has the rule `unevaluatedProperties`.
 UNEVALUATED_LEVEL = 16
+# The first feature level with REBUILD.
+REBUILD_LEVEL = 16
 
 
 class Upgrade:
@@ -40,7 +42,7 @@ class Upgrade:
         wait_for(lambda: [node["voter"] for node in json.loads(cluster.request(cluster.operator_token, "cluster"))["nodes"]], [True] * size)
         cluster.run(self.old, f"topic create orders --partitions 3 --replication-factor {size}")
         token, revoked = self.create_tokens() if cluster.has_login else (None, None)
-        writers = [HttpProducer(cluster, token), KafkaProducer(cluster, token)]
+        writers = [HttpProducer(cluster, token), InletSender(cluster, token), KafkaProducer(cluster, token)]
         readers = [KafkaGroup(cluster, token), Query(cluster, token), QueueWorker(cluster, token)]
         for load in writers + readers:
             cleanup.callback(load.is_stopping.set)
@@ -50,6 +52,8 @@ class Upgrade:
         old_level = self.level_at(first)
         if old_level == UNEVALUATED_LEVEL - 1:
             assert not self.checks_unevaluated("early"), "a new node stores no rule that the old nodes lack"
+        if old_level >= REBUILD_LEVEL:
+            self.redrive_and_rebuild()
         if self.is_held:
             self.return_and_finalize(old_level)
         else:
@@ -59,7 +63,7 @@ class Upgrade:
         if old_level == UNEVALUATED_LEVEL - 1:
             assert not self.checks_unevaluated("early"), "a stored schema keeps its verdicts"
         assert self.checks_unevaluated("late")
-        self.start_loads(self.new, [load for load in readers if load not in self.running])
+        self.start_loads(self.new, [load for load in writers + readers if load not in self.running])
 
         for writer in writers:
             writer.stop()
@@ -103,6 +107,21 @@ class Upgrade:
         assert f"feature level {old_level}: the upgrade waits for `levada cluster finalize`" in text, text
         cluster.run(self.new, "cluster finalize")
         self.wait_for_progress()
+
+    def redrive_and_rebuild(self) -> None:
+        """The new program takes both steps in the form of the old level. The old program cannot read any other form."""
+        cluster = self.cluster
+        self.run_sql("CREATE STREAM tips (n INT); CREATE STREAM tips_copy AS SELECT n FROM tips; INSERT INTO tips VALUES (1)")
+        cluster.run(self.new, "topic create tips.dead-letter")
+        letter = {"value": {"n": 2}, "headers": [["original_topic", "tips"]]}
+        cluster.request(cluster.operator_token, "topics/tips.dead-letter/records", {"records": [letter]}, "letter")
+        cluster.run(self.new, "dlq redrive tips.dead-letter")
+        self.run_sql("CREATE OR REPLACE STREAM tips_copy AS SELECT n * 10 AS n FROM tips; REBUILD tips_copy ACCEPT REPEATS")
+        assert_has_each_once(cluster, "tips_copy", [{"n": 10}, {"n": 20}])
+
+    def run_sql(self, statements: str) -> None:
+        (self.sandbox.folder / "statements.sql").write_text(statements)
+        self.cluster.run(self.new, "sql --file statements.sql")
 
     def create_tokens(self) -> tuple[str, str]:
         """Two tokens of a principal that may use only the names that begin with `orders`. The second is revoked."""

@@ -64,7 +64,11 @@ class Client:
         self.retried_codes: set[str] = set()
 
     def request(self, token: str | None, path: str, body: Json | None = None, key: str | None = None) -> bytes:
-        """Tries random nodes until one gives a final response, as a client behind a load balancer does. `key` makes a retry safe."""
+        """Tries random nodes until one gives a final response, as a client behind a load balancer does.
+
+        A relative path begins at /v1/. `key` makes a retry safe.
+        """
+        path = path if path.startswith("/") else f"/v1/{path}"
         headers = {"Content-Type": "application/json"}
         if token:
             headers["Authorization"] = f"Bearer {token}"
@@ -73,7 +77,7 @@ class Client:
         data = None if body is None else json.dumps(body).encode()
         deadline = time.monotonic() + TIMEOUT_S
         while True:
-            request = urllib.request.Request(f"{self.scheme}://{random.choice(self.nodes).address}/v1/{path}", data, headers)
+            request = urllib.request.Request(f"{self.scheme}://{random.choice(self.nodes).address}{path}", data, headers)
             try:
                 with self.opener.open(request, timeout=TIMEOUT_S) as response:
                     return bytes(response.read())
