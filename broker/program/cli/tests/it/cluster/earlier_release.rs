@@ -2,6 +2,7 @@
 //!
 //! The README in `broker/engine/engine/tests/fixtures` says what they contain, and why the date and free ports do not matter.
 
+mod inlets_scripts_and_rebuilds;
 mod large_groups;
 mod logins_sql_and_store;
 mod schemas_queues_and_state;
