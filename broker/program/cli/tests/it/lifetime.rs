@@ -22,7 +22,7 @@ use std::io::{self, Write as _};
 use levada_history::Dice;
 use levada_soak::{quick_or_full, seeds};
 
-use self::events::{EVENTS, Event};
+use self::events::EVENTS;
 use self::readers::READERS;
 use self::shop::Shop;
 use self::writers::WRITERS;
@@ -52,7 +52,7 @@ fn each_reader_has_the_acknowledged_writes_or_the_user_was_told() {
 /// Runs one lifetime. It continues after a violation, and fails at its end with all of them.
 fn live(seed: u64, is_long: bool) -> Pairs {
     let mut dice = Dice::new(SEED_OFFSET + seed);
-    let events = draw_events(&mut dice, is_long);
+    let events = shuffled(&mut dice, EVENTS.iter().filter(|event| is_long || event.is_in_short_form).collect());
     let mut shop = Shop::open(seed, dice);
     let mut met = Pairs::new();
     shop.write();
@@ -70,13 +70,6 @@ fn live(seed: u64, is_long: bool) -> Pairs {
     shop.check_laggards();
     shop.close();
     met
-}
-
-/// The short form has its events once. The long form has two rounds of all events.
-fn draw_events(dice: &mut Dice, is_long: bool) -> Vec<&'static Event> {
-    let round: Vec<_> = EVENTS.iter().filter(|event| is_long || event.is_in_short_form).collect();
-    let rounds = if is_long { 2 } else { 1 };
-    (0..rounds).flat_map(|_| shuffled(dice, round.clone())).collect()
 }
 
 fn shuffled<T>(dice: &mut Dice, mut items: Vec<T>) -> Vec<T> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::kafka;
+use super::kafka::{self, Kafka};
 use super::model::{Rows, sum_up};
 use super::project::{QUEUE, WEBHOOK};
 use super::readers::{ICEBERG, Reader, Seen};
@@ -124,7 +124,7 @@ pub(super) fn read_as_http_group(shop: &mut Shop, reader: &Reader) -> Result<See
 }
 
 pub(super) fn read_as_kafka_group(shop: &mut Shop, reader: &Reader) -> Result<Seen, String> {
-    let values = kafka::consume(&shop.site, KAFKA_GROUP, reader.of);
+    let values = kafka::consume(Kafka { site: &shop.site, login: Login::Shop }, KAFKA_GROUP, reader.of);
     Ok(shop.consumers.add(KAFKA_GROUP, reader, &values))
 }
 

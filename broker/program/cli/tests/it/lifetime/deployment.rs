@@ -1,12 +1,13 @@
 //! `levada apply` as a user runs it: without flags first, and then with the flags that the plan names. The model judges
 //! each refusal.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
 
-use super::project::{LARGE, PAID, Project, REPORTS};
+use super::project::{CUSTOMERS, LARGE, PAID, Project, REPORTS};
 use super::shop::Shop;
 use super::site::{list, text};
 use crate::program::{Printed, write_file};
@@ -72,8 +73,13 @@ fn judge_confirmations(shop: &mut Shop, project: &Project, change: &Value) {
     let model = &shop.model;
     let outdated = model.outdated(project);
     let is_rebuilt = outdated.contains(name.as_str()) || model.flaw(&name).is_some();
-    let has_fewer_partitions = change["kind"] == "topic" && project.partitions < model.project.partitions;
-    let may_lose = change["action"] == "delete" || has_fewer_partitions || (is_rebuilt && model.loss(&name).is_some());
+    // With more partitions, only a table can lose: a consumer's copy gets the rows of a key in any order.
+    let loses_order = match project.partitions.cmp(&model.project.partitions) {
+        Ordering::Less => change["kind"] == "topic",
+        Ordering::Equal => false,
+        Ordering::Greater => name == CUSTOMERS,
+    };
+    let may_lose = change["action"] == "delete" || loses_order || (is_rebuilt && model.loss(&name).is_some());
     if !may_lose && !list(&change["losses"]).is_empty() {
         shop.violate(&format!("{name} loses nothing, but apply needs --accept-loss: {}", change["losses"]));
     }
@@ -90,9 +96,10 @@ fn follow_plan(shop: &mut Shop, project: Project, plan: &[Value], confirmed: &BT
     rebuilt.extend(
         project.results().iter().map(|result| result.name).filter(|name| planned.iter().any(|own| own == name)),
     );
+    let is_processor_changed = project.least_large != shop.model.project.least_large;
     shop.model.deploy(project, &rebuilt, confirmed);
-    if rebuilt.contains(LARGE) && !planned.iter().any(|name| name == LARGE) {
-        shop.model.set_flaw(LARGE, "the processor was not computed again");
+    if is_processor_changed && !planned.iter().any(|name| name == LARGE) {
+        shop.model.set_flaw(LARGE, "its sink has the rows of two documents");
     }
     if rebuilt.contains(PAID) {
         let repeats: Vec<_> = plan.iter().flat_map(|change| list(&change["repeats"])).map(text).collect();

@@ -8,9 +8,10 @@ use serde_json::{Map, Value, json};
 
 use super::consumers::{place_of, read_topic, receive};
 use super::deployment::apply;
-use super::project::{ORDERS, PAID, Project, QUEUE, RETURNS, VISITS, WEBHOOK};
+use super::kafka::{self, Kafka};
+use super::project::{LARGE, ORDERS, PAID, Project, QUEUE, RETURNS, VISITS, WEBHOOK};
 use super::shop::Shop;
-use super::site::{INLET_SECRET, Login, MEMORY_BYTES, NODES, Site, list, text};
+use super::site::{Login, MEMORY_BYTES, NODES, Site, list, text};
 use super::writers::{check_out, track};
 use crate::program::slowly;
 
@@ -25,7 +26,7 @@ pub(super) const EVENTS: &[Event] = &[
     short("apply changes a filter", |shop| edit(shop, |project| project.drops_tests ^= true)),
     short("apply changes the columns of results", |shop| edit(shop, |project| project.has_more_columns ^= true)),
     long("apply changes an unused column", |shop| edit(shop, |project| project.has_unused_column ^= true)),
-    long("apply changes a processor", |shop| edit(shop, |project| project.least_large = 9 - project.least_large)),
+    long("apply changes a processor", edit_processor),
     long("apply removes results, and adds them again", remove_and_add_results),
     long("apply reverts the last edit", revert),
     long("apply has a broken function", break_function),
@@ -38,11 +39,12 @@ pub(super) const EVENTS: &[Event] = &[
 
 /// The most that the weeks of a lifetime last: more than the default retention.
 const WEEKS_MS: i64 = 30 * 86_400_000;
-/// What one id takes of the memory for ids.
-const ID_BYTES: usize = 128;
+/// What a producer takes of the memory for ids, in each partition.
+const PRODUCER_BYTES: usize = 480;
 /// A partition keeps so many ids also when the memory is full.
 const IDS_ALWAYS_KEPT: usize = 128;
-const IDS_IN_REQUEST: usize = 1_000;
+/// The other team's partitions at each node.
+const CLICK_PARTITIONS: usize = 32;
 
 pub(super) struct Event {
     pub(super) name: &'static str,
@@ -83,9 +85,7 @@ fn pass_weeks(shop: &mut Shop) {
         config["cleanup.policy"] == "delete"
             && config["retention.ms"].as_i64().is_some_and(|ms| (0..WEEKS_MS).contains(&ms))
     });
-    with_settings(site, &expiring, json!({ "retention.ms": 1 }), |name| {
-        partitions(site, name).iter().all(|partition| partition["log_start_offset"] == partition["high_watermark"])
-    });
+    with_settings(site, &expiring, json!({ "retention.ms": 1 }), |name| is_empty(site, name));
     shop.model.expire();
     // No id lasts so long.
     shop.repeatable.clear();
@@ -98,21 +98,25 @@ fn topics(site: &Site, is_meant: impl Fn(&Value) -> bool) -> Vec<Value> {
 }
 
 fn partitions(site: &Site, topic: &str) -> Vec<Value> {
-    list(&site.get(&format!("/v1/topics/{topic}")).expect("it is there")["partitions"]).to_vec()
+    list(&site.call(Login::Operator, &format!("GET /v1/topics/{topic}"), Value::Null)["partitions"]).to_vec()
+}
+
+fn is_empty(site: &Site, topic: &str) -> bool {
+    partitions(site, topic).iter().all(|partition| partition["log_start_offset"] == partition["high_watermark"])
 }
 
 /// Gives topics short settings, which stand for the passing of time, until they have had their effect.
 fn with_settings(site: &Site, topics: &[Value], settings: Value, has_aged: impl Fn(&str) -> bool) {
     let names = topics.iter().map(|topic| text(&topic["name"]));
     for name in names.clone() {
-        site.call(Login::Shop, &format!("PATCH /v1/topics/{name}"), json!({ "config": settings }));
+        site.call(Login::Operator, &format!("PATCH /v1/topics/{name}"), json!({ "config": settings }));
     }
     for (name, topic) in names.zip(topics) {
         slowly().block_until(&format!("{name} has aged"), || has_aged(&name));
         let keys = settings.as_object().expect("an object").keys();
         let (own, reset): (Vec<_>, Vec<_>) = keys.partition(|key| !topic["config"][key].is_null());
         let config: Map<_, _> = own.into_iter().map(|key| (key.clone(), topic["config"][key].clone())).collect();
-        site.call(Login::Shop, &format!("PATCH /v1/topics/{name}"), json!({ "config": config, "reset": reset }));
+        site.call(Login::Operator, &format!("PATCH /v1/topics/{name}"), json!({ "config": config, "reset": reset }));
     }
 }
 
@@ -140,6 +144,21 @@ fn edit(shop: &mut Shop, change: fn(&mut Project)) {
     apply(shop, project);
 }
 
+/// The readers of its sink are warned. The user leaves that warning, or computes the sink again.
+fn edit_processor(shop: &mut Shop) {
+    edit(shop, |project| project.least_large = 9 - project.least_large);
+    if shop.dice.falls(50) {
+        shop.check_followers();
+        shop.note("the user rebuilds the processor");
+        let printed = shop.site.levada(&["sql", &format!("REBUILD {LARGE} ACCEPT REPEATS")]);
+        if printed.code == Some(0) {
+            shop.model.clear_flaw(LARGE);
+        } else {
+            shop.violate(&format!("a rebuild that loses nothing is refused: {}", printed.err.trim()));
+        }
+    }
+}
+
 fn revert(shop: &mut Shop) {
     let project = std::mem::replace(&mut shop.earlier_project, shop.model.project);
     apply(shop, project);
@@ -161,8 +180,9 @@ fn break_function(shop: &mut Shop) {
 
 /// The redrive appends the record. The user accepts that the results count it twice, or leaves their warnings.
 fn reject_and_redrive(shop: &mut Shop) {
+    let letter = letters_end(&shop.site, PAID);
     let record = reject_job(shop);
-    let told = redrive(shop, PAID, json!({}));
+    let told = redrive(shop, PAID, letter, json!({}));
     shop.consumers.expect_repeat(&told["readers"].to_string(), QUEUE, &record);
     let marked = shop.model.append_again(PAID, &record["id"].to_string());
     if list(&told["warnings"]).is_empty() {
@@ -178,8 +198,9 @@ fn reject_and_redrive(shop: &mut Shop) {
 }
 
 fn reject_and_return(shop: &mut Shop) {
+    let letter = letters_end(&shop.site, PAID);
     reject_job(shop);
-    redrive_harmlessly(shop, PAID, json!({ "to_queue": true }));
+    redrive_harmlessly(shop, PAID, letter, json!({ "to_queue": true }));
 }
 
 /// Returns the value of the rejected record.
@@ -197,35 +218,41 @@ fn reject_job(shop: &mut Shop) -> Value {
 /// The sender has got 200, so the letter is the only copy of its order.
 fn break_decoder_and_redrive(shop: &mut Shop) {
     let project = shop.model.project;
+    let letter = letters_end(&shop.site, ORDERS);
     apply(shop, Project { has_broken_decoder: true, ..project });
     check_out(shop).expect("the inlet takes the request");
     apply(shop, project);
-    redrive_harmlessly(shop, ORDERS, json!({}));
+    redrive_harmlessly(shop, ORDERS, letter, json!({}));
+    // Its sender repeats the request next, which would hide a lost letter.
+    shop.check(|reader| reader.of == ORDERS);
 }
 
-fn redrive_harmlessly(shop: &mut Shop, topic: &str, request: Value) {
-    let told = redrive(shop, topic, request);
+fn redrive_harmlessly(shop: &mut Shop, topic: &str, letter: u64, request: Value) {
+    let told = redrive(shop, topic, letter, request);
     if !list(&told["readers"]).is_empty() || !list(&told["warnings"]).is_empty() {
         shop.violate(&format!("a redrive that repeats nothing warns: {told}"));
     }
 }
 
-/// Sends the new letter of a topic back. Returns the response to the dry run, which the user reads first.
-fn redrive(shop: &mut Shop, topic: &str, mut request: Value) -> Value {
-    let line = format!("POST /v1/topics/{topic}.dead-letter/redrive");
-    slowly().block_until("the letter is stored", || {
-        let pending = shop.site.try_call(Login::Shop, &line, json!({ "dry_run": true }));
-        pending.is_ok_and(|pending| !list(&pending["results"]).is_empty())
-    });
+/// Sends the letter with this offset back. Returns the response to the dry run, which the user reads first.
+fn redrive(shop: &mut Shop, topic: &str, letter: u64, mut request: Value) -> Value {
+    slowly().block_until("the letter is stored", || letters_end(&shop.site, topic) > letter);
+    request["remaining"] = json!([{ "partition": 0, "from": letter, "to": letter + 1 }]);
     let [told, report] = [true, false].map(|is_dry_run| {
         request["dry_run"] = is_dry_run.into();
-        shop.site.try_call(Login::Shop, &line, request.clone())
+        shop.site.try_call(Login::Shop, &format!("POST /v1/topics/{topic}.dead-letter/redrive"), request.clone())
     });
     match report {
         Ok(report) => shop.note(&format!("redrive: {}", report["results"])),
         Err(problem) => shop.violate(&format!("a redrive is refused: {problem}")),
     }
     told.unwrap_or_default()
+}
+
+/// The offset of the next dead letter of a topic. The first letter creates their topic.
+fn letters_end(site: &Site, topic: &str) -> u64 {
+    let letters = site.get(&format!("/v1/topics/{topic}.dead-letter")).unwrap_or_default();
+    letters["partitions"][0]["high_watermark"].as_u64().unwrap_or(0)
 }
 
 /// The steps are those of the manual.
@@ -240,23 +267,17 @@ fn back_up_and_restore(shop: &mut Shop) {
     }
 }
 
-/// The other team sends more ids than a node remembers.
+/// The other team starts more producers than a node remembers. They share the memory with the ids of the shop's
+/// senders.
 fn fill_memory_for_ids(shop: &mut Shop) {
     track(shop, IDS_ALWAYS_KEPT + 20).expect("they are stored");
     let site = &shop.site;
-    let config = json!({ "durability": "page-cache",  "remote.storage.enable": false });
-    site.call(
-        Login::Ads,
-        "POST /v1/topics",
-        json!({ "name": "ads_clicks", "partitions": NODES.len(), "config": config }),
-    );
-    let inlet = json!({ "topic": "ads_clicks", "secret": INLET_SECRET, "id": "value:/id" });
-    site.call(Login::Ads, "PUT /v1/inlets/ads_clicks", inlet);
-    let count = MemoryBudget::Producers.of(MEMORY_BYTES) / ID_BYTES * 9 / 8;
-    for first in (0..count).step_by(IDS_IN_REQUEST) {
-        let clicks = (first..first + IDS_IN_REQUEST).map(|id| json!({ "id": id })).collect();
-        site.call(Login::Outsider, &format!("POST /in/ads_clicks/{INLET_SECRET}"), clicks);
-    }
-    site.call(Login::Ads, "DELETE /v1/inlets/ads_clicks", Value::Null);
+    let config = json!({ "durability": "page-cache", "replication.factor": 1, "remote.storage.enable": false });
+    let topic = json!({ "name": "ads_clicks", "partitions": CLICK_PARTITIONS * NODES.len(), "config": config });
+    let topic = site.call(Login::Ads, "POST /v1/topics", topic);
+    let count = MemoryBudget::Producers.of(MEMORY_BYTES) / PRODUCER_BYTES / CLICK_PARTITIONS;
+    kafka::start_producers(Kafka { site, login: Login::Ads }, "ads_clicks", count * 9 / 8);
+    // When retention has run, the nodes have done their maintenance with a full memory.
+    with_settings(site, &[topic], json!({ "retention.ms": 1 }), |name| is_empty(site, name));
     site.call(Login::Ads, "DELETE /v1/topics/ads_clicks", Value::Null);
 }

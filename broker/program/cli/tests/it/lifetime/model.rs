@@ -67,7 +67,7 @@ struct Customer {
 /// Writes.
 impl Model {
     pub(super) fn new() -> Self {
-        let project = Project::FIRST;
+        let project = Project::first();
         let results = project.results().into_iter().map(|result| result.name);
         let relations = results.chain([ORDERS, RETURNS, VISITS, LAST_VISITS]).map(|name| (name, Relation::default()));
         let relations = relations.collect();
@@ -136,7 +136,7 @@ impl Model {
         self.empty(stream);
         self.relation(stream).written.clear();
         if stream == VISITS {
-            self.relation(LAST_VISITS).flaw = None;
+            self.clear_flaw(LAST_VISITS);
         }
     }
 
@@ -192,6 +192,10 @@ impl Model {
 
     pub(super) fn set_flaw(&mut self, name: &'static str, flaw: &'static str) {
         self.relation(name).flaw = Some(flaw);
+    }
+
+    pub(super) fn clear_flaw(&mut self, name: &'static str) {
+        self.relation(name).flaw = None;
     }
 
     fn empty(&mut self, stream: &'static str) {

@@ -2,6 +2,8 @@
 //!
 //! Each stream has sales, with the columns `item`, `id`, `n` and `status`. The streams differ in how they age.
 
+use levada_soak::quick_or_full;
+
 use super::model::Sale;
 
 /// A stream that keeps its records for ever, mostly in the tier.
@@ -52,7 +54,7 @@ export default transform({
 /// One version of the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Project {
-    /// Those of [`ORDERS`], [`VISITS`] and [`CUSTOMERS`].
+    /// Those of [`ORDERS`] and [`VISITS`].
     pub(super) partitions: u32,
     /// Whether the stored streams leave out the sales with the status `test`.
     pub(super) drops_tests: bool,
@@ -78,16 +80,24 @@ pub(super) struct Definition {
 }
 
 impl Project {
-    pub(super) const FIRST: Self = Self {
-        partitions: 2,
-        drops_tests: false,
-        has_more_columns: false,
-        has_unused_column: false,
-        least_large: 3,
-        has_reports: true,
-        has_broken_function: false,
-        has_broken_decoder: false,
-    };
+    /// Each further partition costs tasks and transactions, so the short form begins with one.
+    pub(super) fn first() -> Self {
+        Self {
+            partitions: quick_or_full(1, 2),
+            drops_tests: false,
+            has_more_columns: false,
+            has_unused_column: false,
+            least_large: 3,
+            has_reports: true,
+            has_broken_function: false,
+            has_broken_decoder: false,
+        }
+    }
+
+    /// Two partitioners differ only with two partitions or more.
+    pub(super) fn customer_partitions(&self) -> u32 {
+        self.partitions + 1
+    }
 
     /// Each result comes after its source.
     pub(super) fn results(&self) -> Vec<Definition> {
@@ -179,6 +189,7 @@ impl Project {
         // Only an event compacts, so that the model knows when history is gone.
         let compacted = "config = { cleanup.policy = 'compact', min.compaction.lag.ms = 86_400_000 }";
         let partitions = self.partitions;
+        let customer_partitions = self.customer_partitions();
         let member = if self.has_broken_decoder { "sael" } else { "sale" };
         let processor = self.results().into_iter().find(|result| result.name == LARGE).expect("it is there").text;
         format!(
@@ -188,7 +199,7 @@ impl Project {
             [topics.{VISITS}]
             partitions = {partitions}
             [topics.{CUSTOMERS}]
-            partitions = {partitions}
+            partitions = {customer_partitions}
             {compacted}
             [topics.{RETURNS}]
             {compacted}

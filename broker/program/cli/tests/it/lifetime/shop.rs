@@ -50,13 +50,13 @@ impl Shop {
             model: Model::new(),
             dice,
             consumers: Consumers::default(),
-            earlier_project: Project::FIRST,
+            earlier_project: Project::first(),
             repeatable: Vec::new(),
             reported: BTreeMap::new(),
             report,
         };
         shop.begin("the shop opens");
-        assert!(deployment::apply(&mut shop, Project::FIRST), "the first apply succeeds");
+        assert!(deployment::apply(&mut shop, Project::first()), "the first apply succeeds");
         shop.site.call(Login::Ads, "POST /v1/sql", json!({ "sql": ADS_QUERY }));
         writers::load(&mut shop);
         shop
@@ -104,12 +104,12 @@ impl Shop {
 
     /// Checks the readers that keep up with the writes. When they are right, all is quiet.
     pub(super) fn check_followers(&mut self) -> Vec<&'static str> {
-        self.check(READERS.iter().filter(|reader| !reader.is_behind).collect())
+        self.check(|reader| !reader.is_behind)
     }
 
     /// Lets the readers that are behind catch up, and checks them.
     pub(super) fn check_laggards(&mut self) -> Vec<&'static str> {
-        self.check(READERS.iter().filter(|reader| reader.is_behind).collect())
+        self.check(|reader| reader.is_behind)
     }
 
     /// Resumes all processors and stored queries that have stopped.
@@ -127,7 +127,8 @@ impl Shop {
 
     /// Reads until each reader follows the rule. Returns the names of those that must have rows: the others prove
     /// little.
-    fn check(&mut self, readers: Vec<&'static Reader>) -> Vec<&'static str> {
+    pub(super) fn check(&mut self, is_meant: fn(&Reader) -> bool) -> Vec<&'static str> {
+        let readers: Vec<_> = READERS.iter().filter(|reader| is_meant(reader)).collect();
         let begun = Instant::now();
         let pace = Pace::Slowing { first: Duration::from_millis(50), divisor: 2, max: Duration::from_secs(5) };
         let mut open = readers.clone();

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::kafka;
+use super::kafka::{self, Kafka};
 use super::model::Sale;
 use super::project::{CUSTOMERS, ORDERS, PRICES, RETURNS, VISITS};
 use super::shop::Shop;
@@ -56,7 +56,8 @@ fn post_values(shop: &mut Shop) -> Result<(), String> {
 /// Sends visits of one item, so one partition gets their ids.
 pub(super) fn track(shop: &mut Shop, count: usize) -> Result<(), String> {
     let item = *shop.dice.pick(&ITEMS);
-    let sales: Vec<_> = (0..count).map(|_| (VISITS, draw_sale_of(shop, item))).collect();
+    let sales: Vec<_> =
+        (0..count).map(|index| (VISITS, Sale { is_test: index == 1, ..draw_sale_of(shop, item) })).collect();
     let line = format!("POST /in/shop_tracking/{INLET_SECRET}");
     let body = sales.iter().map(|(_, sale)| value_of(sale)).collect();
     send(shop, Request { login: Login::Outsider, line, header: None, body }, &sales)
@@ -74,8 +75,14 @@ fn produce_customers(shop: &mut Shop) -> Result<(), String> {
     for _ in 0..2 {
         let name = *shop.dice.pick(&KAFKA_CUSTOMERS);
         let level = draw_number(shop, 3);
-        let partition = name.bytes().map(u32::from).sum::<u32>() % shop.model.project.partitions;
-        kafka::produce(&shop.site, CUSTOMERS, partition, name, &json!({ "level": level }));
+        let partition = name.bytes().map(u32::from).sum::<u32>() % shop.model.project.customer_partitions();
+        kafka::produce(
+            Kafka { site: &shop.site, login: Login::Shop },
+            CUSTOMERS,
+            partition,
+            name,
+            &json!({ "level": level }),
+        );
         shop.model.set_customer(name, level, "the sum of the bytes");
     }
     Ok(())
