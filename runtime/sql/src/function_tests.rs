@@ -365,7 +365,7 @@ fn arrays_and_maps_may_be_json_and_have_nulls() {
         ARRAY_CONCAT(ARRAY[1], NULL) =>> [1]
         ARRAY_CONCAT(ARRAY[1], ARRAY[2.5]) =>> [1.0,2.5]
         ARRAY_DISTINCT(j->list) =>> [2,"a",1.0,null]
-        ARRAY_SORT(j->list) =>> [1.0,1,2,"a",null]
+        ARRAY_SORT(j->list) =>> [1.0,1,2,"a",null]: write TRY_CAST(… AS DOUBLE) or CAST(… AS STRING) around the value
         ARRAY_JOIN(j->list) =>> "2,a,1.0,null,1"
         ARRAY_JOIN(ARRAY['a', 'b'], NULL) =>> "ab"
         ARRAY_REMOVE(j->list, 1) =>> [2,"a",null]: expected a number…

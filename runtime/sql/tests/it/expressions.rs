@@ -87,7 +87,7 @@ fn json_takes_its_type_where_it_is_used_and_otherwise_keeps_its_digits() {
         n > '15' ⇒ null ! n: expected a string, because it is compared with a text; write a number without quotes, or TIMESTAMP '…'
         quoted > CAST('9' AS JSON) AND quoted <> CAST('10.0' AS JSON) ⇒ true
         GREATEST(quoted, 11, CAST('9' AS JSON)) ⇒ 11
-        ARRAY_SORT(ARRAY[s, quoted, big, n, t]) ⇒ [true,2,"10",123456789012345678901234567890123,"abc"]
+        ARRAY_SORT(ARRAY[s, quoted, big, n, t]) ⇒ [true,2,"10",123456789012345678901234567890123,"abc"] ! with a text among the numbers of ARRAY_SORT(ARRAY[s, quoted, big, n, t]) that is ordered after all of them: write TRY_CAST(… AS DOUBLE) or CAST(… AS STRING) around the value
         o->inner->V ⇒ 7
         o->"inner" ⇒ null
         o->AA ⇒ 2
