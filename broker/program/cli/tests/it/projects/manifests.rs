@@ -90,6 +90,7 @@ fn a_project_with_a_name_reports_and_prunes_each_kind_that_has_left_its_files() 
     project.levada("export .out --project shop").ok();
     project.edit(".out/project.toml", "WEBHOOK_T_MAIL_URL", "UNSET");
     project.levada("apply .out --check").ok();
+    std::fs::create_dir(project.folder.path().join(".other")).expect("a folder");
     project.write(".other/project.toml", "name = 'other'\n[topics.t_jobs]");
     assert_has(
         &project.levada("apply .other").failed(1),

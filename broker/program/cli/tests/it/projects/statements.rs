@@ -138,7 +138,7 @@ fn new_schemas_of_files_and_of_results_are_planned_together() {
 #[test]
 fn a_query_that_has_failed_is_a_difference() {
     let project = Project::running(&PIPELINE.replace("STREAM paid AS", "STREAM paid WITH (ON_ERROR='pause') AS"));
-    project.server.pipe(&["produce", "sales"], "no JSON").ok();
+    project.server.pipe(&["produce", "sales", "--format=text"], "no JSON").ok();
     slowly().block_until("the query has failed", || project.levada("apply . --check").code == Some(1));
     assert_has(&project.levada("apply .").ok(), "keep stream paid\n  unresolved: it has failed");
 }
