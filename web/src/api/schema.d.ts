@@ -2284,6 +2284,27 @@ export interface paths {
         patch: operations["alter_topic"];
         trace?: never;
     };
+    "/v1/topics/{topic}/accept-repeats": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Accept that a result counts redriven records twice
+         * @description A redrive marks the stored results that get a record twice, and their readers are warned. This removes the mark. No
+         *     row changes.
+         */
+        post: operations["accept_repeats"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/topics/{topic}/compact": {
         parameters: {
             query?: never;
@@ -2321,7 +2342,8 @@ export interface paths {
          * @description Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted topic is a
          *     key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that takes more than 20
          *     seconds, the response is 503, and the node continues. If processors or queries write the topic and it lacks records, the header
-         *     `Levada-Omissions` says so, also for a key without a record.
+         *     `Levada-Omissions` says so, also for a key without a record. So it does if the key is in two partitions, or if the
+         *     default retention has deleted rows of a table.
          */
         get: operations["find_record"];
         put?: never;
@@ -2473,6 +2495,11 @@ export interface paths {
          * Send dead letters back
          * @description Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and timestamp.
          *     Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait for the next run.
+         *
+         *     All other readers of that topic then get the record twice. The response names them, also that of a dry run, and
+         *     their stored results are marked. With `to_queue`, the dead letter of a queue or webhook returns to that queue alone,
+         *     which needs the permission to alter the queue. A dead letter that is a whole request to an inlet passes through the
+         *     inlet's present document, with your permissions.
          *
          *     Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter` goes only to T.
          *     One in a topic that a processor names goes only to a source of that processor to which its owner may write. Others are skipped.
@@ -2972,6 +2999,8 @@ export interface components {
         };
         /** @description Files with the definitions that the broker shall have. */
         ApplySql: {
+            /** @description The results whose new queries may fail on more records than the old ones. For any other, that ends the rebuild. */
+            accept_errors?: string[];
             /** @description Confirms the `losses` of the changes with these names. */
             accept_loss?: string[];
             /** @description Confirms the `repeats` of all changes. */
@@ -2984,10 +3013,31 @@ export interface components {
             dry_run?: boolean;
             /** @description Their statements are `CREATE` and `INSERT … SELECT`, in any order. */
             files: components["schemas"]["SqlFile"][];
+            /** @description The names of such definitions that stay, and no longer belong to the project. */
+            forget?: string[];
             /** @description Replaces changed queries as `CREATE OR REPLACE` does, where that is possible. Their earlier rows stay. */
             keep_state?: boolean;
+            /**
+             * @description The definitions of the project that the client makes itself, each with `kind` and `name`. Those that exist join
+             *     it.
+             */
+            members?: {
+                [key: string]: unknown;
+            }[];
+            /**
+             * @description The name of the project. The broker stores which definitions belong to it, and reports those that have left the
+             *     files.
+             */
+            project?: string;
             /** @description Drops the definitions that no file has, if their names begin with one of these prefixes. Their topics stay. */
             prune?: string[];
+            /** @description Drops the definitions that have left the files of the project. */
+            prune_removed?: boolean;
+            /**
+             * @description If true, the processors of `assume` are computed again together with a stream that they read, and `announce`
+             *     marks the sinks of those that change. `assume` may then have processors in each request.
+             */
+            rebuild_processors?: boolean;
         };
         /** @description A failed assignor. */
         AssignorFallback: {
@@ -4664,6 +4714,8 @@ export interface components {
             deliveries: components["schemas"]["InletDelivery"][];
             /** @description The nodes that have not answered. */
             missing_nodes: number[];
+            /** @description That the topic has forgotten ids early, and why. A repeat of such a delivery is stored again. */
+            warnings: string[];
         };
         /** @description One request to an inlet. */
         InletDelivery: {
@@ -5842,6 +5894,8 @@ export interface components {
             notes: string[];
             /** @description Which readers get records again. That needs a confirmation. */
             repeats: string[];
+            /** @description The differences from the files that this plan does not remove. */
+            unresolved?: string[];
         };
         /** @description What a rebalance would change on a node. */
         PlannedNode: {
@@ -6942,8 +6996,9 @@ export interface components {
              */
             concurrency?: number;
             /**
-             * @description Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows them. If
-             *     this is absent, an existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
+             * @description Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows
+             *     their values. If this is absent, an existing webhook keeps its headers, and then its URL must keep its origin.
+             *     `{}` removes them.
              */
             headers?: {
                 [key: string]: unknown;
@@ -7574,6 +7629,11 @@ export interface components {
             /** @description Send all to this topic instead of their original topics. */
             to?: string | null;
             /**
+             * @description If true, the dead letter of a queue or webhook returns to that queue alone, and nothing is stored again. Its
+             *     record must still be in the topic. Not together with `to`.
+             */
+            to_queue?: boolean;
+            /**
              * Format: int64
              * @description Respond after about this time, even if dead letters remain; 30000 if absent, at most 60000.
              */
@@ -7606,13 +7666,22 @@ export interface components {
         RedriveReport: {
             /** @description Offsets that were deleted or damaged before they could be sent. */
             lost: components["schemas"]["RedriveRange"][];
+            /**
+             * @description The readers that get one of these records twice, such as `queue shipping`. The reader that has rejected it does
+             *     not count.
+             */
+            readers: string[];
             /** @description What the run has not reached yet; empty at its end. */
             remaining: components["schemas"]["RedriveRange"][];
             /** @description One for each dead letter, at most 1,000. */
             results: components["schemas"]["RedriveResult"][];
+            /** @description Which topics get records a second time, who reads them twice, and how to repeat nothing. */
+            warnings: string[];
         };
         /** @description The result for one dead letter. */
         RedriveResult: {
+            /** @description The inlet through which it passes again, because it is a whole request. */
+            inlet?: string;
             /**
              * Format: int64
              * @description Its offset.
@@ -7625,6 +7694,8 @@ export interface components {
              * @description The partition of the dead letter.
              */
             partition: number;
+            /** @description The queue to which it returns alone. */
+            queue?: string;
             /** @description Why it was skipped or refused. */
             reason?: string;
             /**
@@ -8336,12 +8407,22 @@ export interface components {
         SqlPlan: {
             /** @description Each definition after those that it reads. */
             changes: components["schemas"]["PlannedChange"][];
+            /** @description The members of all projects before the request, as far as the client may see them. */
+            projects?: {
+                [key: string]: unknown;
+            };
             /** @description The queries whose rebuild runs now. Send the request again after it, which makes the remaining changes. */
             rebuilding: string[];
+            /** @description The topics of the files' streams that queries write, each with the `retention.ms` that it inherits if it is new. */
+            stored_streams?: {
+                [key: string]: unknown;
+            };
             /** @description The topics of the files' streams and tables, as their statements create them if they are missing. */
             topics: components["schemas"]["CreateTopic"][];
             /** @description The topics and modules that definitions use afterwards, as far as the client may see these. */
             used: string[];
+            /** @description The topics of the files' tables with a `WINDOW`. Their statements decide their retention. */
+            windowed_tables?: string[];
         };
         /**
          * @description SQL statements to run.
@@ -9355,6 +9436,8 @@ export interface components {
             concurrency: number;
             /** @description Whether it sends further headers. */
             has_headers: boolean;
+            /** @description Their names; absent if it has none. */
+            header_names?: string[];
             last_error: components["schemas"]["WebhookFailure"] | null;
             /** @description The principal that has chosen its URL, and with whose permissions it runs. */
             owner: string;
@@ -26881,6 +26964,101 @@ export interface operations {
             };
             /** @description `invalid-field`, `unknown-config`, `invalid-config`, `invalid-partition-count` */
             422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    accept_repeats: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The topic of the result */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The result has no such mark */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `topic-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, TopicId, TopicName};
+use levada_model::{Feature, Offset, PartitionIndex, Principal, ProcessorName, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
+use crate::results::offset_in;
 use crate::{
-    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultMark, SourcePosition, StateLayout,
+    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultImage, ResultMark, SourcePosition,
+    StateLayout,
 };
 
 /// A rebuild that runs, or that has failed.
@@ -61,8 +63,11 @@ pub struct RebuiltResult {
     pub is_table: bool,
     /// Whether the user has accepted that it loses rows.
     pub may_lose_rows: bool,
-    /// Whether it does. It is known from [`RebuildChange::Publish`] on.
+    /// Whether it lacks records, and the user has not accepted that. It is known from [`RebuildChange::Publish`] on.
     pub loses_rows: bool,
+    /// Whether the user has accepted that its new queries fail on more records than the old ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_have_errors: bool,
 }
 
 /// The steps of a rebuild, in their order.
@@ -101,7 +106,7 @@ pub enum RebuildChange {
     Fail(String),
     /// Removes a rebuild that has failed.
     Forget,
-    /// Pauses the old queries. It has the topics that lose rows.
+    /// Pauses the old queries. It has the topics whose readers must be warned that they lack records.
     Publish(Vec<TopicName>),
     /// Pauses the shadows.
     Freeze,
@@ -134,6 +139,33 @@ pub struct PublishedRows {
     pub old_ends: Vec<(PartitionIndex, Offset)>,
     /// Whether others have written to the topic, and the rebuild has not used these records.
     pub has_foreign_records: bool,
+    /// For each partition of a table whose rows were all written again, the offset of the first one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub row_starts: Vec<(PartitionIndex, Offset)>,
+}
+
+impl RebuildChange {
+    pub(crate) fn features(&self) -> Vec<Feature> {
+        let mut features = vec![Feature::Rebuilds];
+        match self {
+            Self::Begin { rebuild, shadows } => {
+                features.extend(rebuild.declarations.iter().flat_map(Command::features));
+                if rebuild.results.iter().any(|result| result.may_have_errors) {
+                    features.push(Feature::AcceptedErrors);
+                }
+                if shadows.iter().any(|shadow| shadow.processor.spec.sql.query.is_none()) {
+                    features.push(Feature::RebuiltProcessors);
+                }
+            }
+            Self::Finish { published, .. } => {
+                if published.values().any(|rows| !rows.row_starts.is_empty()) {
+                    features.push(Feature::SourceStarts);
+                }
+            }
+            Self::Report { .. } | Self::Fail(_) | Self::Forget | Self::Publish(_) | Self::Freeze => {}
+        }
+        features
+    }
 }
 
 impl Rebuild {
@@ -209,9 +241,24 @@ impl Image {
     /// The offset after the rows that the last rebuild has replaced. A stream that begins there has lost nothing.
     #[must_use]
     pub fn first_offset(&self, topic: TopicId, partition: PartitionIndex) -> Offset {
-        let result = self.topics.by_id(topic).and_then(|(name, _)| self.results.get(name));
-        let end = result.and_then(|result| result.old_ends.iter().find(|(index, _)| *index == partition));
-        end.map_or(Offset(0), |(_, offset)| *offset)
+        self.result_of(topic).map_or(Offset(0), |result| offset_in(&result.old_ends, partition))
+    }
+
+    /// The offset from which a partition of a table has all its current rows.
+    #[must_use]
+    pub fn row_start(&self, topic: TopicId, partition: PartitionIndex) -> Offset {
+        self.result_of(topic).map_or(Offset(0), |result| offset_in(&result.row_starts, partition))
+    }
+
+    /// Whether a rebuild has set this log start. A reader below it misses nothing, because all new records come after
+    /// it.
+    #[must_use]
+    pub fn is_rebuilt_start(&self, topic: TopicId, partition: PartitionIndex, log_start: Offset) -> bool {
+        // The publisher moves the start before the last command of its rebuild stores the offset.
+        let name = self.topics.by_id(topic).map(|(name, _)| name);
+        let mut copying = self.rebuilds.values().filter(|rebuild| rebuild.phase == RebuildPhase::Copying);
+        log_start == self.first_offset(topic, partition)
+            || copying.any(|rebuild| name.and_then(|name| rebuild.result(name)).is_some_and(|result| !result.is_table))
     }
 
     /// The processors that write what a processor reads.
@@ -269,6 +316,10 @@ impl Image {
         if let Some(failed) = self.last_rebuild_of(name).filter(|it| it.phase == RebuildPhase::Failed).cloned() {
             self.rebuilds.remove(&failed.id);
         }
+    }
+
+    fn result_of(&self, topic: TopicId) -> Option<&Arc<ResultImage>> {
+        self.results.get(self.topics.by_id(topic)?.0)
     }
 
     fn begin_rebuild(&mut self, rebuild: &Arc<Rebuild>, shadows: &[NewShadow]) -> Result<(), Refusal> {
@@ -369,15 +420,16 @@ impl Image {
     fn mark_published(&mut self, rebuild: &Rebuild, published: &BTreeMap<TopicName, PublishedRows>) {
         for result in &rebuild.results {
             let Some(rows) = published.get(&result.topic) else { continue };
-            let old_ends = match self.results.get(&result.topic) {
-                Some(earlier) if rows.old_ends.is_empty() => earlier.old_ends.clone(),
-                _ => rows.old_ends.clone(),
-            };
+            let earlier = self.results.get(&result.topic).cloned().unwrap_or_default();
             let lacks_records = result.loses_rows || rows.has_foreign_records;
             self.mark_result(&result.topic, &ResultMark::Rebuilt { lacks_records });
-            if let Some(marks) = self.results.get_mut(&result.topic) {
-                Arc::make_mut(marks).old_ends = old_ends;
-            }
+            let Some(marks) = self.results.get_mut(&result.topic).map(Arc::make_mut) else { continue };
+            marks.old_ends.clone_from(if rows.old_ends.is_empty() { &earlier.old_ends } else { &rows.old_ends });
+            marks.row_starts.clone_from(if rows.row_starts.is_empty() {
+                &earlier.row_starts
+            } else {
+                &rows.row_starts
+            });
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{Applied, Image};
+use crate::{Applied, Command, Image};
 
 /// The history of a topic that persistent queries write.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +66,8 @@ pub enum Flaw {
     LacksRecords,
     /// A source has both a record and the copy that a redrive has stored.
     CountedTwice,
+    /// Its topic was deleted and created again while its query existed.
+    NewTopic,
 }
 
 /// A change of a [`ResultImage`].
@@ -102,7 +104,7 @@ impl ResultMark {
     #[must_use]
     pub fn feature(&self) -> Feature {
         match self {
-            Self::Began(_) => Feature::SourceStarts,
+            Self::Began(_) | Self::Add(Flaw::NewTopic) | Self::Remove(Flaw::NewTopic) => Feature::SourceStarts,
             Self::Add(Flaw::CountedTwice) | Self::Remove(Flaw::CountedTwice) | Self::Redriven | Self::Repeated(_) => {
                 Feature::RedriveMarks
             }
@@ -140,7 +142,7 @@ impl Flaw {
             Self::OldKeys => "may have old keys",
             Self::MixedTexts => "mixes two texts",
             Self::MissingColumn(_) => "has rows without a column",
-            Self::LacksRecords => "lacks records",
+            Self::LacksRecords | Self::NewTopic => "lacks records",
             Self::CountedTwice => "may count records twice",
         }
     }
@@ -153,8 +155,8 @@ impl Flaw {
         }
         if *self == Self::LacksRecords {
             return format!(
-                "{self}; REBUILD {result} computes it again from the records that its sources still have, and \
-                 ACCEPT LOSS OF {result} in that statement ends this warning"
+                "{self}; REBUILD {result} computes it again, after a REBUILD of each stored source that has lost records; \
+                 to end this warning without them, add ACCEPT LOSS OF {result}"
             );
         }
         format!("{self}; REBUILD {result} computes it again")
@@ -166,11 +168,14 @@ impl Display for Flaw {
         match self {
             Self::DoubledRows => f.write_str("records are processed again, and count twice in totals"),
             Self::OldKeys => f.write_str("its query begins again, and deletes no earlier row"),
-            Self::MixedTexts => f.write_str("its query was replaced, and the rows of the earlier text stay"),
+            Self::MixedTexts => {
+                f.write_str("its query or processor was replaced, and the rows of the earlier text stay")
+            }
             Self::MissingColumn(name) => write!(f, "the column {name} is NULL in the rows of an earlier text"),
             Self::LacksRecords => {
                 f.write_str("its query begins after the first records of a source, which are deleted or skipped")
             }
+            Self::NewTopic => f.write_str("its topic was deleted, and its query does not write the earlier rows again"),
             Self::CountedTwice => f.write_str(
                 "a redrive has stored them in its source a second time, and a rebuild reads both copies too",
             ),
@@ -182,6 +187,14 @@ impl Image {
     /// The flaws that have arisen in a topic, without those of the results from which it is made.
     pub fn flaws_of<'a>(&'a self, topic: &TopicName) -> impl Iterator<Item = &'a Flaw> + use<'a> {
         self.results.get(topic).into_iter().flat_map(|result| &result.flaws)
+    }
+
+    /// The command that follows the creation of a topic, if a query has written an earlier topic of this name.
+    #[must_use]
+    pub fn mark_of_new_topic(&self, topic: &TopicName) -> Option<Command> {
+        let mark = ResultMark::Add(Flaw::NewTopic);
+        let has_query = self.writers_of(topic).any(|writer| self.query_of(writer).is_some());
+        (has_query && self.nodes.has(mark.feature())).then(|| Command::MarkResult { topic: topic.clone(), mark })
     }
 
     /// Whether a query was planned with an earlier text of a view, a declaration or a function.

@@ -23,6 +23,7 @@ mod describe;
 mod directories;
 mod full_disk;
 mod internal;
+mod readers;
 mod reconcile;
 mod retention;
 mod switch;
@@ -32,6 +33,8 @@ mod types;
 pub(crate) use describe::{PlacedByKafka, describe, describe_tier, inspect, inspect_partitions, try_catch_up};
 pub(crate) use directories::{remove as remove_directory, remove_old_aside, restoring_dir};
 pub(crate) use full_disk::Reserve;
+pub use readers::KnownReader;
+pub(crate) use readers::known_readers;
 pub(crate) use reconcile::Reconciler;
 pub(crate) use retention::apply_retention;
 pub use types::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
@@ -215,6 +218,10 @@ impl TopicChanges {
         let follows_confluent = !name.is_internal() && self.context.metadata.image().new_topics_follow_confluent();
         let create =
             Command::CreateTopic { name: name.clone(), id, partitions, config: set, follows_confluent, assignments };
+        let create = match self.context.metadata.image().mark_of_new_topic(&name) {
+            Some(mark) => Command::All(vec![create, mark]),
+            None => create,
+        };
         let opened = loop {
             let checked = self.context.modules.check_topic_settings(&who, &config).await?;
             let _change = self.begin_change().await?;

@@ -1,7 +1,7 @@
 //! The fetch of a Kafka consumer: whole batches of many partitions, with one wait for all of them.
 //!
 //! Such a consumer advances only past the batches that it receives. So a gap batch covers the offsets at the end of a read
-//! that have no batch to return: they were compacted, aborted or lost.
+//! that have no batch to return: they were compacted, aborted, lost, or replaced by a rebuild.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -154,10 +154,13 @@ pub async fn kafka_fetch(
 async fn advance_all(reads: &mut [Result<PartitionRead, KafkaReadError>], progress: &mut Progress<'_>) {
     progress.is_loading = false;
     for result in reads {
-        if let Ok(read) = result
+        while let Ok(read) = result
             && let Err(error) = read.advance(progress).await
         {
-            *result = Err(error.into());
+            match read.rebuilt_start(progress.context, &error) {
+                Some(start) => read.next_offset = start,
+                None => *result = Err(error.into()),
+            }
         }
         // A client fetches again at once. So an error of the store, which lasts, waits for records of the other partitions.
         progress.is_complete |= !matches!(result, Ok(_) | Err(KafkaReadError::Fetch(FetchError::Store(_))));
@@ -305,6 +308,14 @@ impl PartitionRead {
         let is_at_limit = self.next_offset < bound || self.bytes_left == 0 || progress.bytes_left == 0;
         progress.is_complete |= is_at_limit || self.batches_end < self.next_offset;
         Ok(())
+    }
+
+    /// Where the read continues, if it is below a log start that a rebuild has set. After the error, the consumer would
+    /// follow its `auto.offset.reset`, and usually skip the new records.
+    fn rebuilt_start(&self, context: &Context, error: &FetchError) -> Option<Offset> {
+        let FetchError::BelowStart { partition, log_start_offset: start, .. } = *error else { return None };
+        let is_rebuilt = context.metadata.image().is_rebuilt_start(self.source.partition.topic_id(), partition, start);
+        (is_rebuilt && start > self.next_offset).then_some(start)
     }
 
     fn register(&self, isolation: Isolation, woken: &Arc<Notify>) -> WaitingReader {

@@ -7,5 +7,6 @@ pub(crate) mod generations;
 mod module_needs;
 pub(crate) mod plans;
 pub(crate) mod rebuild_guard;
+pub(crate) mod sources;
 pub(crate) mod statements;
 mod version_check;

@@ -6,6 +6,10 @@
 mod differences;
 mod driver;
 pub(crate) mod effects;
+mod failures;
+mod foreign_records;
+mod losses;
 mod publisher;
+pub(crate) mod readers;
 mod reads;
-mod start;
+pub(crate) mod start;

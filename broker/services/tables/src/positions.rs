@@ -48,6 +48,12 @@ impl Positions {
         state.partitions().filter_map(|it| Some(it.lag(self.of(it.index())?.next, Isolation::ReadCommitted))).sum()
     }
 
+    /// Whether the table has read no record after these ends of a rebuild's old rows.
+    pub(crate) fn is_within(&self, old_ends: &[(PartitionIndex, Offset)]) -> bool {
+        !old_ends.is_empty()
+            && old_ends.iter().all(|(partition, end)| self.of(*partition).is_none_or(|at| at.next <= *end))
+    }
+
     /// Whether [`check`](Self::check) may move a position.
     pub(crate) fn may_be_invalid(&self, topic: &TopicImage, state: &TopicState) -> bool {
         self.all.iter().zip(&topic.partitions).any(|(at, row)| match state.partition(at.partition) {

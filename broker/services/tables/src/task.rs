@@ -3,6 +3,9 @@
 //! The log is its buffer. The task reads nothing until a commit is due, and then writes the whole file at once, so a table holds no
 //! records between two commits. Each turn begins at the row in the image. A commit applies only to that version of the row, and
 //! changes the table's metadata and its positions together. So each record is in the table once, whatever fails.
+//!
+//! A rebuild of a stream replaces all its records. The task waits while they are published, and its next commit
+//! replaces all rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +15,7 @@ use levada_engine::{EngineHandle, TableColumns, Topic, Wanted, value_versions, w
 use levada_iceberg::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{
-    DecodedSchemas, Feature, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig,
+    DecodedSchemas, Feature, Offset, PartitionIndex, Principal, SchemaId, StoreId, TableConfig, Timestamp, TopicConfig,
     TopicId, TopicName,
 };
 use levada_object_store::{STORE_BACKOFF, names};
@@ -24,7 +27,7 @@ use crate::data_file::DataFile;
 use crate::error::TaskError;
 use crate::files::{Folder, compute, metadata_name, metadata_path, pause};
 use crate::memory::Memory;
-use crate::positions::Positions;
+use crate::positions::{Positions, Readable};
 use crate::reads::Reads;
 
 /// How often a waiting task looks for work, unless `iceberg.commit.ms` is shorter.
@@ -90,6 +93,10 @@ struct Turn {
     topic: Arc<Topic>,
     folder: Folder,
     layout: Layout,
+    /// The number of the topic's rebuilds.
+    rebuilds: u64,
+    /// The ends of the rows that the last one has replaced.
+    old_ends: Vec<(PartitionIndex, Offset)>,
 }
 
 impl Task {
@@ -160,12 +167,13 @@ impl Task {
         let lag = positions.lag(&state);
         let has_work = lag >= self.file_offsets
             || (is_due && (lag > 0 || self.read_error.is_some() || positions.may_be_invalid(&turn.image, &state)))
+            || (table.rows() > 0 && positions.is_within(&turn.old_ends))
             || table.needs_commit(expired_before);
         let has_committed = has_work && self.commit(&turn, table, positions, expired_before).await?;
         Ok(if has_committed { Duration::ZERO } else { interval.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL) })
     }
 
-    /// None if the topic is not open yet, or has no table any more.
+    /// None if the topic is not open yet, has no table any more, or gets the rows of a rebuild.
     async fn begin_turn(&mut self) -> Result<Option<Turn>, TaskError> {
         if self.engine.image().store.is_none() {
             self.engine.use_store().await.map_err(TaskError::Node)?;
@@ -176,6 +184,9 @@ impl Task {
         let (Some(image), Some(row)) = (image.cloned(), all.table(self.id).cloned()) else { return Ok(None) };
         if all.store.as_ref().is_some_and(|store| store.is_taken_over) {
             return Err(TaskError::TakenOver);
+        }
+        if all.is_publishing(&self.name) {
+            return Ok(None);
         }
         // An older node can take the task over. It must read the manifests, and find the same columns in the schema.
         let is_upgraded = all.nodes.has(Feature::TableColumnForms);
@@ -189,7 +200,9 @@ impl Task {
         let (Some((_, config)), Some(folder)) = (self.config.clone(), Folder::find(&self.engine, &all, self.id)) else {
             return Ok(None);
         };
-        Ok(Some(Turn { began: Instant::now(), image, config, row, topic, folder, layout }))
+        let rebuilds = all.rebuilds_of(&self.name);
+        let old_ends = all.results.get(&self.name).map(|result| result.old_ends.clone()).unwrap_or_default();
+        Ok(Some(Turn { began: Instant::now(), image, config, row, topic, folder, layout, rebuilds, old_ends }))
     }
 
     /// The table that the row names. It also writes the version hint, so that a task which ended before that leaves no old one.
@@ -249,7 +262,13 @@ impl Task {
         expired_before: Option<Timestamp>,
     ) -> Result<bool, TaskError> {
         let mut positions = before.clone();
-        let readable = positions.check(&turn.image, &self.engine.image().nodes, &turn.topic.state_full()).await;
+        let mut readable = positions.check(&turn.image, &self.engine.image().nodes, &turn.topic.state_full()).await;
+        let begins_again = before.is_within(&turn.old_ends) && has_lost_old_rows(&mut readable, &turn.old_ends)?;
+        if begins_again {
+            // The old records that it has not read are no loss.
+            positions.skipped = before.skipped;
+        }
+        let replaces_rows = begins_again && table.rows() > 0;
         let is_first = turn.row.commit.is_none();
         let engine = self.engine.clone();
         let mut reads = Reads::new(&engine, &turn.topic, &positions, readable, self.first_partition);
@@ -262,6 +281,10 @@ impl Task {
             // After the ends of the reads are fixed. Then this node has each schema that their records name.
             let caught_up = engine.catch_up().await;
             caught_up.map_err(|error| TaskError::Node(format!("its node cannot get the newest schemas: {error}")))?;
+            let now = engine.image();
+            if now.is_publishing(&self.name) || now.rebuilds_of(&self.name) != turn.rebuilds {
+                return Ok(false);
+            }
             self.set_columns(turn, &mut table).await;
         }
         let decoder = self.engine.schemas().decoder(&self.name, self.decoded).and_then(|it| it.only([false, true]));
@@ -272,10 +295,11 @@ impl Task {
             file.fill(&turn.folder.owner, &mut reads).await?;
         self.read_error = reads.end().err().map(|error| error.to_string());
         let offsets = positions.moved_since(&before);
-        let commit = if writer.rows() > 0 || table.needs_commit(expired_before) {
+        let commit = if writer.rows() > 0 || replaces_rows || table.needs_commit(expired_before) {
             let now = self.engine.now();
             let layout = turn.layout;
-            let change = Change { now, data: Some(writer), offsets, expired_before, layout, ..Change::default() };
+            let data = Some(writer);
+            let change = Change { now, data, replaces_rows, offsets, expired_before, layout, ..Change::default() };
             let opened = self.write_files(turn, table, change).await?;
             let rows = opened.table.rows();
             let bad_rows = opened.table.bad_rows();
@@ -331,4 +355,16 @@ impl Task {
         }
         Ok(is_applied)
     }
+}
+
+/// Whether the topic has none of the rows from before its rebuild. That holds for a stream; a table of SQL has got its
+/// differences.
+fn has_lost_old_rows(readable: &mut Readable, old_ends: &[(PartitionIndex, Offset)]) -> Result<bool, TaskError> {
+    // The records of the other partitions must not come before the decision.
+    if let Some(error) = readable.error.take() {
+        return Err(error);
+    }
+    Ok(readable.partitions.iter().all(|partition| {
+        old_ends.iter().all(|(index, end)| *index != partition.index() || partition.log_start() >= *end)
+    }))
 }

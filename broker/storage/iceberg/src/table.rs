@@ -44,6 +44,8 @@ pub struct Change {
     pub now: Timestamp,
     /// New rows, from [`Table::writer`].
     pub data: Option<DataWriter>,
+    /// Whether the new rows take the place of all earlier ones, in one snapshot.
+    pub replaces_rows: bool,
     /// The next offsets of the partitions that the rows have moved, for the summary of the snapshot.
     pub offsets: Vec<(PartitionIndex, Offset)>,
     /// Files whose records are all older than this are removed.
@@ -204,15 +206,18 @@ impl Table {
         if live_files(&draft.manifests).any(|file| is_expired(file, change.expired_before)) {
             draft.add_snapshot("delete", &|file| is_expired(file, change.expired_before), None);
         }
-        let merge_error = draft.merge(&change.small_files).err();
+        let merge_error = if change.replaces_rows { None } else { draft.merge(&change.small_files).err() };
         let mut data_bytes = 0;
         if let Some(data) = change.data.filter(|data| data.rows() > 0) {
             let content = data.file.finish()?;
             data_bytes = content.len() as u64;
-            let summary = draft.add_snapshot("append", &|_| false, Some((content, data.stats)));
+            let operation = if change.replaces_rows { "overwrite" } else { "append" };
+            let summary = draft.add_snapshot(operation, &|_| change.replaces_rows, Some((content, data.stats)));
             let offsets: Vec<_> =
                 change.offsets.iter().map(|(partition, next)| format!("\"{partition}\":{next}")).collect();
             summary.insert("levada.offsets".to_owned(), format!("{{{}}}", offsets.join(",")));
+        } else if change.replaces_rows {
+            draft.add_snapshot("delete", &|_| true, None);
         }
         draft.metadata.expire();
         let metadata_path = draft.add_file(FileKind::Metadata, draft.metadata.write());

@@ -179,6 +179,8 @@ pub struct RebuildStatement {
     pub accepts_repeats: bool,
     /// The names after `ACCEPT LOSS OF`.
     pub accepted_losses: Vec<Name>,
+    /// The names after `ACCEPT ERRORS OF`.
+    pub accepted_errors: Vec<Name>,
 }
 
 /// What to do with a persistent query.
@@ -538,14 +540,17 @@ impl<'a> Parser<'a> {
 
     fn rebuild(&mut self) -> Result<StatementKind, SqlError> {
         let name = self.after_word(Self::object_name)?;
-        let mut statement = RebuildStatement { name, accepts_repeats: false, accepted_losses: Vec::new() };
+        let mut statement =
+            RebuildStatement { name, accepts_repeats: false, accepted_losses: Vec::new(), accepted_errors: Vec::new() };
         while self.take("ACCEPT") {
             if self.take("REPEATS") {
                 statement.accepts_repeats = true;
             } else if self.take("LOSS OF") {
                 statement.accepted_losses.extend(self.list(Self::object_name)?);
+            } else if self.take("ERRORS OF") {
+                statement.accepted_errors.extend(self.list(Self::object_name)?);
             } else {
-                return Err(self.none_of(&["REPEATS", "LOSS OF"]));
+                return Err(self.none_of(&["REPEATS", "LOSS OF", "ERRORS OF"]));
             }
         }
         Ok(StatementKind::Rebuild(statement))

@@ -137,13 +137,14 @@ features! {
     Rebuilds = 16, "rebuilds of persistent queries";
     OmittedKeys = 16, "the keys of the records that a result lacks";
 
-    JudgedRebuilds = 17, "rebuilds that judge their rows, and treat each reader";
+    SourceStarts = 17, "the offsets from which a result has read its sources";
+    AcceptedErrors = 17, "ACCEPT ERRORS";
+    RebuiltProcessors = 17, "rebuilds of processors without a query";
+    SqlQualifiedTimes = 17, "a qualified column in the function of a window";
     ProjectNames = 17, "projects with a name";
     RedriveMarks = 17, "marks of results that count a redriven record twice";
     QueueRedrives = 17, "the return of a dead letter to its queue alone";
     InletLetters = 17, "dead letters that name their inlet";
-    ChosenRetention = 17, "the retention that a user has chosen for a table";
-    SqlQualifiedTimes = 17, "a qualified column as the time of a window";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

@@ -4,6 +4,7 @@
 //! need one, the dirtiest first. Not here: what a pass does (`levada_log`), and what a partition knows about its passes
 //! (`levada_partition`).
 
+mod history;
 mod replicas;
 mod requests;
 mod types;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, timeout_at};
 
 use requests::Requests;
 
+pub(crate) use history::{HasCompacted, may_be_compacted};
 pub(crate) use replicas::{CompactReplicas, CompactionStates};
 pub use types::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
 

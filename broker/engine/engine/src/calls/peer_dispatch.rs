@@ -13,7 +13,7 @@ use levada_topic_catalog::{PartitionCalls, WatchMarks};
 
 use super::access::IsLoginOff;
 use super::login::TakeLoginCode;
-use crate::background::compaction::{CompactReplicas, CompactionStates};
+use crate::background::compaction::{CompactReplicas, CompactionStates, HasCompacted};
 use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTail, UploadTo};
 use crate::cluster::upgrade::ReadProgramLevel;
 use crate::cluster::{Heartbeat, Ping, ReplicaSizes, ReportDisk};
@@ -54,6 +54,9 @@ impl Engine {
             }
             CompactReplicas::NAME => peers.serve(message, |call| parts.compaction.serve_compact(call)).await,
             CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,
+            HasCompacted::NAME => {
+                peers.serve(message, |call: HasCompacted| async move { call.answer(&parts.context) }).await
+            }
             WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
             CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
             FetchCall::NAME => {

@@ -121,6 +121,12 @@ impl EngineHandle {
             || self.context.disks.report_of(self.node()).is_some_and(DiskReport::is_critical)
     }
 
+    /// The bytes that a node can store before its disk is below the second watermark; none if its disk is not known.
+    #[must_use]
+    pub fn disk_room(&self, node: NodeId) -> Option<u64> {
+        self.context.disks.report_of(node).map(|disk| disk.free_bytes.saturating_sub(disk.min_free_bytes))
+    }
+
     /// The file system, and the folder for the state files of processors. The folder may not exist yet.
     #[must_use]
     pub fn state_dir(&self) -> (Arc<dyn Storage>, PathBuf) {

@@ -220,10 +220,14 @@ impl MemberReader {
         Ok(end.map_or(offset, |end| offset.min(end)))
     }
 
-    /// Notes positions below their log start. The next read moves them.
+    /// Notes positions below their log start, unless a rebuild has replaced the records between. The next read moves
+    /// them.
     fn note_removed_records(&mut self) {
         for (key, next) in self.set.positions() {
             let Some(to) = self.set.log_start(key).filter(|start| next < *start) else { continue };
+            if self.context.metadata.image().is_rebuilt_start(key.0, key.1, to) {
+                continue;
+            }
             let reset = OffsetReset {
                 topic: self.held[&key].topic.clone(),
                 partition: key.1,

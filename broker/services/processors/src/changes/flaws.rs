@@ -103,7 +103,7 @@ pub(super) async fn reset_marks(
         target.repeat_rows().await;
     }
     if reads_all {
-        target.remove(|flaw| *flaw == Flaw::LacksRecords);
+        target.remove(|flaw| matches!(flaw, Flaw::LacksRecords | Flaw::NewTopic));
     } else if has_state || skips {
         target.mark(ResultMark::Add(Flaw::LacksRecords));
     }
@@ -290,21 +290,7 @@ impl<'a> Target<'a> {
     /// Marks the result if a stage will read records that a redrive has stored again. Without `starts`, it reads all of
     /// the source.
     async fn read_repeats(&mut self, spec: &ProcessorSpec, source: &TopicName, starts: Option<&[ProcessorTask]>) {
-        let ends = self.image.results.get(source).map_or(&[][..], |marks| &marks.repeated_ends);
-        if ends.is_empty() || spec.reads_as_table(source) {
-            return;
-        }
-        let Some(topic) = self.engine.topic(source) else { return };
-        let state = topic.state_full();
-        // An old log start only gives a needless mark.
-        _ = refresh_marks(state.partitions()).await;
-        let reads_both = ends.iter().any(|(index, end)| {
-            let mut tasks = starts.unwrap_or_default().iter();
-            let task = tasks.find(|task| task.topic == source.as_str() && task.partition == index.0);
-            let first = Offset(task.map_or(0, |task| task.position));
-            state.partitions().any(|partition| partition.index() == *index && partition.log_start().max(first) < *end)
-        });
-        if reads_both {
+        if reads_both_copies(self.engine, self.image, spec, source, starts.unwrap_or_default()).await {
             self.mark(ResultMark::Add(Flaw::CountedTwice));
         }
     }
@@ -329,4 +315,27 @@ impl<'a> Target<'a> {
 
 fn declaration(image: &Image, name: &TopicName) -> Option<Declaration> {
     serde_json::from_str(image.declarations.get(name)?).ok()
+}
+
+/// Whether a stage that begins at `starts`, or else at the log start, counts both a record and its redriven copy.
+pub(crate) async fn reads_both_copies(
+    engine: &EngineHandle,
+    image: &Image,
+    spec: &ProcessorSpec,
+    source: &TopicName,
+    starts: &[ProcessorTask],
+) -> bool {
+    let ends = image.results.get(source).map_or(&[][..], |marks| &marks.repeated_ends);
+    if ends.is_empty() || spec.reads_as_table(source) {
+        return false;
+    }
+    let Some(topic) = engine.topic(source) else { return false };
+    let state = topic.state_full();
+    // An old log start only gives a needless mark.
+    _ = refresh_marks(state.partitions()).await;
+    ends.iter().any(|(index, end)| {
+        let task = starts.iter().find(|task| task.topic == source.as_str() && task.partition == index.0);
+        let first = Offset(task.map_or(0, |task| task.position));
+        state.partitions().any(|partition| partition.index() == *index && partition.log_start().max(first) < *end)
+    })
 }

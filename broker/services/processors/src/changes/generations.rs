@@ -221,7 +221,7 @@ impl Processors {
             for partition in topic.state_full().partitions() {
                 let kept = kept(topic.id(), partition.index());
                 let start = kept.map_or(first, |kept| StartPosition::Offset(kept.next));
-                let next = self.engine.resolve_position(owner, &topic, partition, start).await.map_err(start_error)?;
+                let next = self.resolve_start(owner, spec, &topic, partition, start).await.map_err(start_error)?;
                 let leader_epoch = kept.and_then(|kept| kept.leader_epoch).or(Some(partition.leader_epoch()));
                 let at = SourcePosition { topic: topic.id(), partition: partition.index(), next, leader_epoch };
                 starts.push(Start { topic: topic.clone(), partition: partition.clone(), at });

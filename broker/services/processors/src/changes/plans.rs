@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use levada_api::ProcessorDocument;
+use levada_api::{GuaranteeWord, ProcessorDocument};
 use levada_metadata::{Image, ProcessorSpec, StateLayout};
 use levada_model::ProcessorName;
 use levada_sql::plan::normalize_columns;
 
 /// The stages of a query, in order.
-pub(super) type Stages = [(ProcessorName, Arc<ProcessorSpec>)];
+pub(crate) type Stages = [(ProcessorName, Arc<ProcessorSpec>)];
 
 /// Whether a stored query has these documents.
 #[must_use]
@@ -50,6 +50,13 @@ fn deciding_parts(text: String) -> String {
     if let Some(row) = &mut document.sink.row {
         (row.key_schema, row.value_schema) = (None, None);
     }
-    let document = ProcessorDocument { on_error: None, late: None, idle_ms: None, ..document };
+    let document = ProcessorDocument {
+        on_error: None,
+        late: None,
+        idle_ms: None,
+        guarantee: GuaranteeWord::default(),
+        commit_interval_ms: None,
+        ..document
+    };
     serde_json::to_string(&document).expect("plain data has a JSON form")
 }

@@ -9,12 +9,15 @@ use crate::parts::from_text;
 
 /// Checks that no rebuild is in the way of a command. The error names only what the command names.
 pub(crate) fn check_rebuilds(image: &Image, command: &Command) -> Result<(), ProcessorError> {
-    let Some(name) = image.running_rebuilds().find_map(|rebuild| find_conflict(image, rebuild, command)) else {
-        return Ok(());
-    };
-    Err(ProcessorError::Rebuild(format!(
-        "{name} is part of a running rebuild, which SHOW QUERIES shows: wait for its end, or use CANCEL REBUILD"
-    )))
+    for rebuild in image.running_rebuilds() {
+        if let Some(name) = find_conflict(image, rebuild, command) {
+            let other_way = if rebuild.is_publishing() { "" } else { ", or use CANCEL REBUILD" };
+            return Err(ProcessorError::Rebuild(format!(
+                "{name} is part of a running rebuild, which SHOW QUERIES shows: wait for its end{other_way}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn find_conflict<'a>(image: &Image, rebuild: &Rebuild, command: &'a Command) -> Option<&'a str> {
@@ -27,6 +30,9 @@ fn find_conflict<'a>(image: &Image, rebuild: &Rebuild, command: &'a Command) -> 
             own_processor(rebuild, name).or_else(|| find_conflict(image, rebuild, with.as_deref()?))
         }
         Command::DeleteProcessor { name, .. } | Command::SetProcessorOwner { name, .. } => own_processor(rebuild, name),
+        Command::PutProcessor { name, spec, .. } if spec.sql.query.is_none() => {
+            own_processor(rebuild, name).or_else(|| newly_read_stream(image, rebuild, name, spec))
+        }
         Command::PutProcessor { name, spec, .. } => own_processor(rebuild, name).or_else(|| used_result(rebuild, spec)),
         Command::Declare { name, declaration } if image.declarations.get(name) != declaration.as_ref() => {
             uses_name(image, rebuild, name).then_some(name.as_str())
@@ -54,10 +60,27 @@ fn own_processor<'a>(rebuild: &Rebuild, name: &'a ProcessorName) -> Option<&'a s
     rebuild.processors().chain(rebuild.shadows()).any(|own| own == name).then_some(name.as_str())
 }
 
-/// A result of the rebuild that a stage of a query reads or writes.
+/// A result of the rebuild that a document reads or writes.
 fn used_result<'a>(rebuild: &Rebuild, spec: &'a ProcessorSpec) -> Option<&'a str> {
-    let mut topics = spec.sql.query.as_ref()?.topics.iter().chain([&spec.sink]);
+    let mut topics = spec.sources.iter().map(|source| &source.topic).chain(spec.sinks());
     topics.find(|topic| rebuild.result(topic).is_some()).map(TopicName::as_str)
+}
+
+/// A stream of the rebuild that a processor begins to read. The rebuild has marked only the sinks of the earlier
+/// readers.
+fn newly_read_stream<'a>(
+    image: &Image,
+    rebuild: &Rebuild,
+    name: &ProcessorName,
+    spec: &'a ProcessorSpec,
+) -> Option<&'a str> {
+    let old = image.processors.get(name);
+    let mut sources = spec.sources.iter().map(|source| &source.topic);
+    let stream = sources.find(|topic| {
+        rebuild.result(topic).is_some_and(|result| !result.is_table)
+            && old.is_none_or(|old| old.spec.source(topic).is_none())
+    });
+    stream.map(TopicName::as_str)
 }
 
 /// Whether the rebuild declares a function, or calls it. Its documents have only the module.

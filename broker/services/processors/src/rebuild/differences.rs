@@ -12,6 +12,7 @@ use levada_streams::{FileError, StateFile};
 use levada_threads::random_id;
 
 use super::reads::{Row, STEP_BYTES_MAX};
+use crate::local_tombstones::make_local;
 
 /// What an entry of the map takes besides its key and value.
 const ENTRY_BYTES: usize = 96;
@@ -23,6 +24,15 @@ const PLACE_BYTES: usize = 16;
 pub(super) enum Side {
     Old,
     New,
+}
+
+/// Which rows of the new table are written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WrittenRows {
+    /// Those that the old table does not have in the same form.
+    Changed,
+    /// All, so that a later reader needs no earlier record.
+    All,
 }
 
 /// The last old and the last new record of each key.
@@ -69,7 +79,7 @@ impl Comparison {
     }
 
     /// The records that make the old table the new one, without keys that have a new record from `tail` on.
-    pub(super) fn page(&mut self, from: &[u8], tail: Offset) -> Result<Page, FileError> {
+    pub(super) fn page(&mut self, from: &[u8], tail: Offset, written: WrittenRows) -> Result<Page, FileError> {
         let mut pairs: Vec<Pair> = Vec::new();
         let mut bytes = 0;
         let mut next = None;
@@ -86,7 +96,7 @@ impl Comparison {
             bytes += key.len() + row.len() + ENTRY_BYTES;
             ControlFlow::Continue(())
         })?;
-        Ok(Page { records: pairs.into_iter().filter_map(|pair| pair.difference(tail)).collect(), next })
+        Ok(Page { records: pairs.into_iter().filter_map(|pair| pair.difference(tail, written)).collect(), next })
     }
 
     fn scan(&mut self, from: &[u8], visit: levada_extension::VisitEntry<'_>) -> Result<(), FileError> {
@@ -126,8 +136,9 @@ impl Comparison {
 }
 
 impl Pair {
-    fn difference(self, tail: Offset) -> Option<(Timestamp, Record)> {
-        if let [Some(old), Some(new)] = &self.rows
+    fn difference(self, tail: Offset, written: WrittenRows) -> Option<(Timestamp, Record)> {
+        if written == WrittenRows::Changed
+            && let [Some(old), Some(new)] = &self.rows
             && old[PLACE_BYTES..] == new[PLACE_BYTES..]
         {
             return None;
@@ -142,6 +153,7 @@ impl Pair {
                 let Row { timestamp, mut record, .. } = old?;
                 record.value.take()?;
                 record.remove_frame_header(RecordPart::Value);
+                make_local(&mut record);
                 Some((timestamp, record))
             }
         }

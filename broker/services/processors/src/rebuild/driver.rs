@@ -1,16 +1,19 @@
 //! Takes the steps of a rebuild. Each node has a driver for it, which works while its node is the controller. Each step can be
 //! repeated from its start, so a driver needs nothing from the one before it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_metadata::{Command, Image, Rebuild, RebuildChange, RebuildPhase};
-use levada_model::{Backoff, GroupName, Operation, ProcessorName, Resource, TopicName};
+use levada_metadata::{Command, Image, ProcessorSpec, Rebuild, RebuildChange, RebuildPhase};
+use levada_model::{Backoff, GroupName, NodeId, Operation, ProcessorName, Resource, TopicName};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
 use super::effects::{ID_PREFIX, ResultCheck, describe_losses};
+use super::failures::Failures;
 use super::publisher::Publisher;
+use super::reads::fresh_topic;
 use crate::changes::commands::finish_deletion;
 use crate::definition::Definition;
 use crate::error::ProcessorError;
@@ -126,7 +129,8 @@ impl Driver {
             },
             RebuildPhase::Overtaking => {
                 self.stop_tasks(rebuild.processors().cloned().collect()).await?;
-                self.overtake(rebuild).await;
+                // The shadows process all that the old queries have processed, so that no total goes back.
+                self.catch_up(wait_for_shadows(rebuild)).await;
                 RebuildChange::Freeze
             }
             RebuildPhase::Copying => {
@@ -138,7 +142,7 @@ impl Driver {
         self.propose(change).await
     }
 
-    /// Waits for the shadows, and returns the topics that lose rows.
+    /// Waits for the shadows, judges their rows, and returns the topics that lack records.
     async fn build(&self, rebuild: &Rebuild) -> Result<Vec<TopicName>, Halt> {
         let mut report_at = Instant::now() + REPORT_INTERVAL;
         // The second round has the records that arrived during the first. So little is left for the time in which readers wait.
@@ -154,7 +158,9 @@ impl Driver {
             }
         }
         self.check_shadows(rebuild).await?;
-        self.check_results(rebuild).await
+        let lacking = self.check_results(rebuild).await?;
+        self.check_disks(rebuild).await?;
+        Ok(lacking)
     }
 
     /// Fails if a shadow has failed, and reports the progress otherwise.
@@ -181,13 +187,13 @@ impl Driver {
         Ok(())
     }
 
-    /// Repeats the checks of the start, and returns the topics that lose rows.
+    /// Repeats the checks of the start, and returns the topics that lack records which the user has not given up.
     async fn check_results(&self, rebuild: &Rebuild) -> Result<Vec<TopicName>, Halt> {
         let engine = &self.processors.engine;
         let image = engine.image();
         self.find(&image).ok_or(Halt::Finished)?;
         let specs: Vec<_> = rebuild.shadows().map(|shadow| image.processors[shadow].spec.clone()).collect();
-        let mut losing = Vec::new();
+        let mut lacking = Vec::new();
         for result in &rebuild.results {
             let [real, hidden] = [&result.topic, &result.hidden].map(|it| Some(image.topics.get(it)?.active_count()));
             if real != hidden {
@@ -198,23 +204,77 @@ impl Driver {
                 let owner = engine.owner(&rebuild.owner);
                 engine.check_access(&owner, Operation::Delete, Resource::Topic(&result.topic)).map_err(Halt::failed)?;
             }
-            let losses = check.losses(&specs).await?;
-            if losses.is_empty() {
+            if !result.may_have_errors {
+                self.check_failures(check, &specs).await?;
+            }
+            if result.may_lose_rows {
                 continue;
             }
-            if !result.may_lose_rows {
+            let losses = check.losses(&specs).await?;
+            if !losses.is_empty() {
                 let reason = describe_losses(&result.name, &losses);
                 return Err(Halt::failed(format!("{reason}: start it again, and accept that loss")));
             }
-            losing.push(result.topic.clone());
+            if check.keeps_lacking(&specs).await? {
+                lacking.push(result.topic.clone());
+            }
         }
-        Ok(losing)
+        Ok(lacking)
     }
 
-    /// Lets the shadows process all that the old queries have processed, so that no total goes back.
-    async fn overtake(&self, rebuild: &Rebuild) {
+    /// Fails if the new queries of a result have failed on more records than the old ones.
+    async fn check_failures(&self, check: ResultCheck<'_>, specs: &[Arc<ProcessorSpec>]) -> Result<(), Halt> {
+        let ResultCheck { image, rebuild, result, .. } = check;
+        if check.used_topic().await?.is_none() {
+            return Ok(());
+        }
+        let own = check.own_stages(specs).await?;
+        let shadows = rebuild.shadows().filter(|shadow| own.contains(&&*image.processors[*shadow].spec));
+        let shadows: Vec<_> = shadows.cloned().collect();
+        let new = Failures::of(&self.processors, image, &shadows).await?;
+        if new.worse_than(&Failures::default()).is_none() {
+            return Ok(());
+        }
+        let old_stages: Vec<_> = image.writers_of(&result.topic).flat_map(|writer| image.stages(writer)).collect();
+        // The old queries may not have got to the bad records yet.
+        self.catch_up(WriterWait::of(old_stages.iter().rev().cloned().collect())).await;
+        let old = Failures::of(&self.processors, image, &old_stages).await?;
+        let Some(first) = new.worse_than(&old) else { return Ok(()) };
+        let name = &result.name;
+        let reason = format!(
+            "{name} keeps its old rows, because its new query has errors that the old one has not: {first}; remove the cause, or \
+             add ACCEPT ERRORS OF {name} (for levada apply: --accept-errors {name})"
+        );
+        Err(Halt::failed(with_final_names(rebuild, reason)))
+    }
+
+    /// Fails if a disk lacks the room for a copy of the hidden topics. While they are published, a low disk would also
+    /// stop the readers.
+    async fn check_disks(&self, rebuild: &Rebuild) -> Result<(), Halt> {
+        let engine = &self.processors.engine;
+        let image = engine.image();
+        let mut needed = BTreeMap::<NodeId, u64>::new();
+        for result in &rebuild.results {
+            let hidden = fresh_topic(engine, &result.hidden).await?.ok_or(Halt::Finished)?;
+            for (index, row) in image.topics.get(&result.topic).into_iter().flat_map(|real| real.rows()) {
+                let bytes = hidden.state().partition(index).map_or(0, |partition| partition.size_bytes());
+                row.replicas.iter().for_each(|node| *needed.entry(*node).or_default() += bytes);
+            }
+        }
+        for (node, bytes) in needed {
+            if let Some(room) = engine.disk_room(node).filter(|room| *room < bytes) {
+                return Err(Halt::failed(format!(
+                    "publishing its rows needs {bytes} bytes at node {node}, whose disk has {room} bytes above \
+                     --disk-min-free-bytes: free some space, and start it again"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for processors, unless one is stopped or takes too long.
+    async fn catch_up(&self, mut wait: WriterWait) {
         let deadline = Instant::now() + OVERTAKING_MAX;
-        let mut wait = wait_for_shadows(rebuild);
         let mut backoff = CHECK_BACKOFF;
         while wait.check(&self.processors).await.is_some_and(|lag| !lag.is_stopped) && Instant::now() < deadline {
             sleep_until(Instant::now() + backoff.next_wait()).await;

@@ -8,17 +8,21 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_engine::{Committed, PartitionHandle, Topic};
-use levada_extension::TopicPartition;
-use levada_metadata::{PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, SourcePosition};
-use levada_model::{GroupName, Offset, Record, Timestamp};
+use levada_extension::{TopicPartition, partition_of_key};
+use levada_metadata::{Image, PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, SourcePosition};
+use levada_model::{Feature, GroupName, Offset, Record, Timestamp};
+use levada_sql::plan::Declaration;
 use levada_streams::FileError;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 
-use super::differences::{Comparison, Side};
-use super::effects::{ResultCheck, Scope};
+use super::differences::{Comparison, Side, WrittenRows};
+use super::effects::ResultCheck;
+use super::foreign_records::Scope;
 use super::reads::{RangeReader, fresh_topic};
+use super::start::new_declaration;
 use crate::definition::{Definition, TaskId};
+use crate::parts::from_text;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::task_error::Halt;
@@ -66,6 +70,12 @@ struct Progress {
     next: Offset,
     /// The cuts that are reached, each with its real offset.
     cuts: Vec<(Offset, Offset)>,
+    /// The real offset from which all rows of a table are written again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    row_start: Option<Offset>,
+    /// Whether a deleted key may be in another partition now, as after the table has got more partitions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_moved_keys: bool,
 }
 
 impl<'a> Publisher<'a> {
@@ -119,42 +129,74 @@ impl<'a> Publisher<'a> {
         }
         let image = engine.image();
         let check = ResultCheck { engine, image: &image, rebuild: self.rebuild, result };
-        let mut old_ends = Vec::new();
-        let mut is_incomplete = false;
-        let mut has_changed = !result.is_table;
+        let written =
+            if has_new_columns(&image, self.rebuild, result) { WrittenRows::All } else { WrittenRows::Changed };
+        let mut targets = Vec::new();
         for partition in state.partitions() {
-            let saved = self.saved.get(&TopicPartition { topic: topic.id(), partition: partition.index() });
-            let progress = match saved {
-                Some(saved) => serde_json::from_str(&saved.metadata).map_err(Halt::failed)?,
-                None => {
-                    let old_end = partition.high_watermark();
-                    let lacks_records = check.has_foreign_records(topic, partition, Scope::RowsAt(old_end)).await?;
-                    Progress { old_end, lacks_records, next: Offset(0), cuts: Vec::new() }
-                }
-            };
+            let progress = self.progress_of(check, topic, partition).await?;
             let mut target = Target { topic, partition, hidden: &hidden, progress };
-            self.publish_partition(result, &mut target).await?;
+            self.publish_partition(result, &mut target, written).await?;
             self.move_positions(&target);
-            is_incomplete |= target.progress.lacks_records;
-            has_changed |= target.progress.cuts[0].1 > target.progress.old_end;
-            old_ends.push((partition.index(), target.progress.old_end));
+            targets.push(target);
         }
-        for (partition, (_, old_end)) in state.partitions().zip(&old_ends) {
-            is_incomplete |= check.has_foreign_records(topic, partition, Scope::RecordsFrom(*old_end)).await?;
-        }
-        if !result.is_table {
-            for (partition, (_, old_end)) in state.partitions().zip(&old_ends) {
-                partition.truncate_front(*old_end).await?;
+        // A consumer's copy has one row for each key. So a row that stays must come after the tombstone in its earlier
+        // partition.
+        if targets.iter().any(|target| target.progress.has_moved_keys) {
+            for target in &mut targets {
+                self.write_rows_again(target).await?;
             }
         }
-        Ok(PublishedRows {
-            old_ends: if has_changed { old_ends } else { Vec::new() },
-            has_foreign_records: is_incomplete,
+        let mut published = PublishedRows { old_ends: Vec::new(), has_foreign_records: false, row_starts: Vec::new() };
+        let has_changed = !result.is_table || targets.iter().any(|target| target.progress.has_differences());
+        for Target { partition, progress, .. } in &targets {
+            let later = Scope::RecordsFrom(progress.old_end);
+            published.has_foreign_records |=
+                progress.lacks_records || check.has_foreign_records(topic, partition, later).await?;
+            if has_changed {
+                published.old_ends.push((partition.index(), progress.old_end));
+            }
+            if image.nodes.has(Feature::SourceStarts) {
+                published.row_starts.extend(progress.row_start.map(|start| (partition.index(), start)));
+            }
+        }
+        if !result.is_table {
+            for Target { partition, progress, .. } in &targets {
+                partition.truncate_front(progress.old_end).await?;
+            }
+        }
+        Ok(published)
+    }
+
+    /// That of an earlier attempt, if there was one.
+    async fn progress_of(
+        &self,
+        check: ResultCheck<'_>,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+    ) -> Result<Progress, Halt> {
+        if let Some(saved) = self.saved.get(&TopicPartition { topic: topic.id(), partition: partition.index() }) {
+            return serde_json::from_str(&saved.metadata).map_err(Halt::failed);
+        }
+        let old_end = partition.high_watermark();
+        let lacks_records =
+            !check.result.may_lose_rows && check.has_foreign_records(topic, partition, Scope::RowsAt(old_end)).await?;
+        Ok(Progress {
+            old_end,
+            lacks_records,
+            next: Offset(0),
+            cuts: Vec::new(),
+            row_start: None,
+            has_moved_keys: false,
         })
     }
 
     /// A table gets its differences up to the first cut. All later records are copied, because a shadow still needs them.
-    async fn publish_partition(&mut self, result: &RebuiltResult, target: &mut Target<'_>) -> Result<(), Halt> {
+    async fn publish_partition(
+        &mut self,
+        result: &RebuiltResult,
+        target: &mut Target<'_>,
+        written: WrittenRows,
+    ) -> Result<(), Halt> {
         let end = target.source().map_or(Offset(0), |source| source.high_watermark());
         let mut cuts = BTreeSet::from([end]);
         for position in self.shadows.iter().filter_map(|shadow| shadow.position_in(target)) {
@@ -163,7 +205,7 @@ impl<'a> Publisher<'a> {
         for cut in cuts {
             match target.progress.cuts.last() {
                 Some((reached, _)) if *reached >= cut => continue,
-                None if result.is_table => self.write_differences(target, cut..end).await?,
+                None if result.is_table => self.write_differences(target, cut..end, written).await?,
                 _ => self.copy(target, cut).await?,
             }
             target.partition.refresh().await?;
@@ -187,36 +229,80 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
-    /// It compares with what the table has now, so a second attempt repeats nothing.
-    async fn write_differences(&mut self, target: &mut Target<'_>, tail: Range<Offset>) -> Result<(), Halt> {
+    /// It compares with what the table has now, so a second attempt repeats no tombstone and no changed row.
+    async fn write_differences(
+        &mut self,
+        target: &mut Target<'_>,
+        tail: Range<Offset>,
+        written: WrittenRows,
+    ) -> Result<(), Halt> {
+        let comparison = self.compare(target, &[Side::Old, Side::New], tail.end).await?;
+        // Tombstones come first, because a reader can decode an old and a new key to the same value.
+        let comparison = self.write_pages(target, comparison, tail.start, None).await?;
+        if written == WrittenRows::All && target.progress.row_start.is_none() {
+            target.partition.refresh().await?;
+            target.progress.row_start = Some(target.partition.high_watermark());
+        }
+        let comparison = self.write_pages(target, comparison, tail.start, Some(written)).await?;
+        run_blocking(move || drop(comparison)).await;
+        Ok(())
+    }
+
+    /// Writes all rows of a published partition once more.
+    async fn write_rows_again(&mut self, target: &mut Target<'_>) -> Result<(), Halt> {
+        target.partition.refresh().await?;
+        target.progress.row_start = Some(target.partition.high_watermark());
+        let end = target.progress.next;
+        let comparison = self.compare(target, &[Side::New], end).await?;
+        let comparison = self.write_pages(target, comparison, end, Some(WrittenRows::All)).await?;
+        run_blocking(move || drop(comparison)).await;
+        Ok(())
+    }
+
+    /// Reads the real partition for the old side, and the hidden one up to `end` for the new side.
+    async fn compare(&self, target: &mut Target<'_>, sides: &[Side], end: Offset) -> Result<Comparison, Halt> {
         let engine = &self.processors.engine;
         let memory_bytes = self.processors.memory.limit_bytes / COMPARISON_MEMORY_DIVISOR;
         let mut comparison = Comparison::new(engine.clone(), usize::try_from(memory_bytes).unwrap_or(usize::MAX));
-        let mut sides = vec![(Side::Old, target.topic, target.partition.clone(), target.partition.high_watermark())];
-        sides.extend(target.source().map(|source| (Side::New, target.hidden, source, tail.end)));
-        for (side, topic, partition, end) in sides {
+        for &side in sides {
+            let (topic, partition, end) = match (side, target.source()) {
+                (Side::Old, _) => (target.topic, target.partition.clone(), target.partition.high_watermark()),
+                (Side::New, Some(source)) => (target.hidden, source, end),
+                (Side::New, None) => continue,
+            };
             let mut reader = RangeReader { engine, topic, partition: &partition, offsets: Offset(0)..end };
             while let Some((rows, has_gaps)) = reader.next_rows(&self.rebuild.owner).await? {
                 // The rebuild mends damage in the old rows.
                 target.progress.lacks_records |= has_gaps && matches!(side, Side::New);
-                (comparison, ()) = work_on(comparison, move |it| it.add(side, &rows)).await?;
+                (comparison, ()) = work_on(comparison, move |comparison| comparison.add(side, &rows)).await?;
             }
         }
-        // Tombstones come first, because a reader can decode an old and a new key to the same value.
-        for wants_tombstones in [true, false] {
-            let mut next = Some(Vec::new());
-            while let Some(from) = next {
-                let mut page;
-                (comparison, page) = work_on(comparison, move |it| it.page(&from, tail.start)).await?;
-                page.records.retain(|(_, record)| record.value.is_none() == wants_tombstones);
-                if !page.records.is_empty() {
-                    self.commit(target, page.records).await?;
-                }
-                next = page.next;
+        Ok(comparison)
+    }
+
+    /// Writes these rows of a comparison, or with none its tombstones.
+    async fn write_pages(
+        &mut self,
+        target: &mut Target<'_>,
+        mut comparison: Comparison,
+        tail: Offset,
+        rows: Option<WrittenRows>,
+    ) -> Result<Comparison, Halt> {
+        let written = rows.unwrap_or(WrittenRows::Changed);
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let mut page;
+            (comparison, page) = work_on(comparison, move |comparison| comparison.page(&from, tail, written)).await?;
+            page.records.retain(|(_, record)| record.value.is_some() == rows.is_some());
+            if rows.is_none() {
+                target.progress.has_moved_keys |= page.records.iter().any(|(_, record)| target.is_misplaced(record));
             }
+            if !page.records.is_empty() {
+                self.commit(target, page.records).await?;
+            }
+            next = page.next;
         }
-        run_blocking(move || drop(comparison)).await;
-        Ok(())
+        Ok(comparison)
     }
 
     /// Stores records together with the progress. The hidden topic has checked them, and counted them for the quotas.
@@ -276,15 +362,33 @@ impl Target<'_> {
         self.hidden.state().partition(self.partition.index()).cloned()
     }
 
+    /// Whether the built-in partitioner gives the key of a record another partition. With a module, that proves
+    /// nothing.
+    fn is_misplaced(&self, record: &Record) -> bool {
+        let key = record.key.as_deref().unwrap_or_default();
+        partition_of_key(key, self.hidden.state().active_count) != self.partition.index().0
+    }
+
     fn hidden_partition(&self) -> TopicPartition {
         TopicPartition { topic: self.hidden.id(), partition: self.partition.index() }
     }
 }
 
 impl Progress {
+    fn has_differences(&self) -> bool {
+        self.cuts[0].1 > self.old_end
+    }
+
     fn real_offset(&self, cut: Offset) -> Offset {
         self.cuts.iter().rfind(|(hidden, _)| *hidden <= cut).map_or(self.old_end, |(_, real)| *real)
     }
+}
+
+/// Whether the old records of a result may not fit its new declaration.
+fn has_new_columns(image: &Image, rebuild: &Rebuild, result: &RebuiltResult) -> bool {
+    let Some(new) = new_declaration(rebuild, &result.name) else { return false };
+    let old = image.declarations.get(&result.name).and_then(|text| from_text::<Declaration>(text));
+    old.is_none_or(|old| (&old.row.columns, old.row.format) != (&new.row.columns, new.row.format))
 }
 
 /// Runs one blocking call of a comparison.

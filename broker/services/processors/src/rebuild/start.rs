@@ -6,8 +6,9 @@ use std::sync::Arc;
 use levada_engine::PreparedSchemas;
 use levada_metadata::{
     Command, Flaw, Image, NewShadow, ProcessorImage, ProcessorSpec, Rebuild, RebuildChange, RebuildPhase,
-    RebuiltResult, RebuiltStage, ResetImage, ResultMark, SourcePosition, StateLayout, TopicImage,
+    RebuiltResult, RebuiltStage, ResetImage, ResultMark, SourcePosition, SourceStart, StateLayout, TopicImage,
 };
+use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName};
 use levada_sql::plan::Declaration;
 use levada_threads::random_id;
@@ -15,10 +16,12 @@ use levada_threads::random_id;
 use super::effects::{Confirmations, ID_PREFIX, RebuildEffect, ResultCheck};
 use crate::changes::check::check;
 use crate::changes::commands::{check_processor_share, delete_command};
-use crate::changes::flaws::{end_mark, mark_commands};
+use crate::changes::flaws::{end_mark, mark_commands, reads_both_copies};
 use crate::changes::generations::new_layout;
 use crate::changes::rebuild_guard::check_rebuilds;
+use crate::changes::sources::source_starts;
 use crate::changes::statements::{StatementChange, create_command};
+use crate::document::{SourceUse, use_of};
 use crate::error::ProcessorError;
 use crate::parts::from_text;
 use crate::registry::processors::Processors;
@@ -35,9 +38,12 @@ impl Processors {
         changes: &[StatementChange],
     ) -> Result<Vec<RebuildEffect>, ProcessorError> {
         known.nodes.require(Feature::Rebuilds)?;
+        let specs = specs_of(changes);
+        if specs.iter().any(|spec| spec.sql.query.is_none()) {
+            known.nodes.require(Feature::RebuiltProcessors)?;
+        }
         let rebuild = new_rebuild(who, known, changes, &Confirmations::default());
         changes.iter().try_for_each(|change| self.authorize_statement(who, known, change))?;
-        let specs = specs_of(changes);
         let mut effects = Vec::new();
         for result in &rebuild.results {
             let check = ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, result };
@@ -58,8 +64,12 @@ impl Processors {
         changes: &[StatementChange],
         confirmed: &Confirmations,
     ) -> Result<bool, ProcessorError> {
-        confirmed.check(&self.assess_rebuild(who, known, changes).await?)?;
-        let rebuild = Arc::new(new_rebuild(who, known, changes, confirmed));
+        if !confirmed.errors.is_empty() {
+            known.nodes.require(Feature::AcceptedErrors)?;
+        }
+        let effects = self.assess_rebuild(who, known, changes).await?;
+        confirmed.check(&effects)?;
+        let mut rebuild = new_rebuild(who, known, changes, confirmed);
         check_room(known, who, &rebuild, self.limit(known))?;
         let new_topics: Vec<_> = changes.iter().filter_map(|change| change.topic.clone()).collect();
         let new_names: Vec<_> = new_topics.iter().map(|topic| topic.name.clone()).collect();
@@ -70,15 +80,20 @@ impl Processors {
         }
 
         let mut commands: Vec<_> = new_topics.into_iter().map(|topic| create_command(known, topic)).collect();
+        commands.extend(new_names.iter().filter_map(|name| known.mark_of_new_topic(name)));
         commands.extend(changes.iter().flat_map(|it| &it.schemas).flat_map(PreparedSchemas::commands).cloned());
         let mut after = known.clone();
         commands.iter().try_for_each(|command| self.imagine(who, &mut after, command))?;
         for result in &rebuild.results {
             let Some(topic) = after.topics.get(&result.topic) else { return Ok(false) };
-            let create = create_hidden(result, topic);
+            let create = create_hidden(result, topic, &specs);
             self.imagine(who, &mut after, &create)?;
             commands.push(create);
         }
+        let mut marks = marks_of_others(known, &rebuild, &effects);
+        marks.extend(self.start_marks(&after, &rebuild, &specs).await);
+        rebuild.declarations.extend(mark_commands(known, &marks));
+        let rebuild = Arc::new(rebuild);
         let shadows = self.new_shadows(who, known, after, &rebuild, specs).await?;
         let change = RebuildChange::Begin { rebuild: rebuild.clone(), shadows };
         commands.push(Command::Rebuild { id: rebuild.id.clone(), change });
@@ -93,6 +108,59 @@ impl Processors {
         Ok(proposed.await?.is_some())
     }
 
+    /// Notes for each result where its new queries begin. `image` has the new topics.
+    async fn start_marks(
+        &self,
+        image: &Image,
+        rebuild: &Rebuild,
+        specs: &[Arc<ProcessorSpec>],
+    ) -> Vec<(TopicName, ResultMark)> {
+        let mut marks = Vec::new();
+        for result in &rebuild.results {
+            let writers = ResultCheck { engine: &self.engine, image, rebuild, result }.writers(specs);
+            let sources = writers.iter().flat_map(|spec| &spec.sources).map(|source| source.topic.clone());
+            let (rebuilt, others): (Vec<_>, Vec<_>) =
+                sources.filter(|topic| !topic.is_internal()).partition(|topic| rebuild.result(topic).is_some());
+            let mut starts = source_starts(&self.engine, &others).await;
+            for name in rebuilt {
+                let start = SourceStart { topic: image.topics[&name].id, offsets: Vec::new() };
+                starts.insert(name, start);
+            }
+            marks.push((result.topic.clone(), ResultMark::Began(starts)));
+            let of_repeats = self.repeats_mark(image, &result.topic, &writers, &others).await;
+            marks.extend(of_repeats.map(|mark| (result.topic.clone(), mark)));
+        }
+        marks
+    }
+
+    /// A result that counts redriven records twice keeps that mark in a rebuild, unless the first copies are gone. A
+    /// source that it has not read before can add the mark. `sources` lacks those that are rebuilt too.
+    async fn repeats_mark(
+        &self,
+        image: &Image,
+        topic: &TopicName,
+        writers: &[&ProcessorSpec],
+        sources: &[TopicName],
+    ) -> Option<ResultMark> {
+        let old = image.results.get(topic);
+        let is_marked = old.is_some_and(|old| old.has_redriven || old.flaws.contains(&Flaw::CountedTwice));
+        for source in sources {
+            let was_read = image
+                .writers_of(topic)
+                .flat_map(|writer| image.stages(writer))
+                .any(|stage| image.processors[&stage].spec.source(source).is_some());
+            for spec in writers {
+                if (is_marked || !was_read)
+                    && spec.source(source).is_some()
+                    && reads_both_copies(&self.engine, image, spec, source, &[]).await
+                {
+                    return Some(ResultMark::Add(Flaw::CountedTwice));
+                }
+            }
+        }
+        is_marked.then_some(ResultMark::Remove(Flaw::CountedTwice))
+    }
+
     /// Puts the new queries into `after` as a new broker would, which finds cycles and gives each stage its layout.
     async fn new_shadows(
         &self,
@@ -102,14 +170,16 @@ impl Processors {
         rebuild: &Rebuild,
         specs: Vec<Arc<ProcessorSpec>>,
     ) -> Result<Vec<NewShadow>, ProcessorError> {
-        for name in rebuild.processors().filter(|name| known.query_of(name).is_some()) {
+        for name in
+            rebuild.processors().filter(|name| known.processors.contains_key(*name) || known.query_of(name).is_some())
+        {
             self.imagine(who, &mut after, &delete_command(known, name.clone(), false))?;
         }
         rebuild.declarations.iter().try_for_each(|command| self.imagine(who, &mut after, command))?;
         let mut shadows = Vec::new();
         for (RebuiltStage { name, .. }, spec) in rebuild.stages.iter().zip(specs) {
-            let query = spec.sql.query.as_ref().and_then(|query| known.processors.get(query.name()));
-            let owner = query.map_or_else(|| who.without_login(), |old| old.owner.clone());
+            let last = known.processors.get(spec.sql.query.as_ref().map_or(name, |query| query.name()));
+            let owner = last.map_or_else(|| who.without_login(), |old| old.owner.clone());
             let mut positions = self.first_positions(&owner, &spec).await?;
             for source in &spec.sources {
                 redirect_positions(&mut positions, &after, rebuild, &source.topic);
@@ -161,47 +231,64 @@ fn new_rebuild(who: &Principal, known: &Image, changes: &[StatementChange], conf
     for (index, (name, spec)) in changes.iter().flat_map(|change| &change.stages).enumerate() {
         let shadow = ProcessorName::new(&format!("{id}.{index}")).expect("it is a valid name");
         deleted.extend(known.stages(name));
-        if let Some(query) = spec.sql.query.as_ref().filter(|query| query.name() == name)
-            && rebuild.result(&spec.sink).is_none()
-        {
-            let hidden = format!("{}.result", GroupName::of_processor(&shadow));
+        // The sink of an earlier stage is no result.
+        for topic in spec.sinks().filter(|topic| !StateLayout::is_rows(topic)) {
+            if rebuild.result(topic).is_some() {
+                continue;
+            }
+            let suffix = if *topic == spec.sink { String::new() } else { format!("-{}", rebuild.results.len()) };
+            let hidden = format!("{}.result{suffix}", GroupName::of_processor(&shadow));
+            let (name, is_table) = match &spec.sql.query {
+                Some(query) => (&query.writes, will_be_table(known, &rebuild, &query.writes)),
+                None => (topic, is_table_topic(known, topic)),
+            };
             rebuild.results.push(RebuiltResult {
-                name: query.writes.clone(),
-                topic: spec.sink.clone(),
+                name: name.clone(),
+                topic: topic.clone(),
                 hidden: TopicName::new(&hidden).expect("it is a valid name"),
-                is_table: will_be_table(known, &rebuild.declarations, &query.writes),
-                may_lose_rows: confirmed.losses.contains(query.writes.as_str()),
+                is_table,
+                may_lose_rows: confirmed.losses.contains(name.as_str()),
                 loses_rows: false,
+                may_have_errors: confirmed.errors.contains(name.as_str()),
             });
         }
         rebuild.stages.push(RebuiltStage { name: name.clone(), shadow });
     }
     rebuild.deleted = deleted.into_iter().filter(|old| rebuild.stages.iter().all(|new| new.name != *old)).collect();
-    rebuild.declarations.extend(mark_commands(known, &marks_of_others(known, &rebuild)));
     rebuild
 }
 
-/// What the end of a rebuild does to results that it does not compute: their query ends, or gets a stream again. The plan leaves
-/// out a dependant whose owner may not read its sources now.
-fn marks_of_others(known: &Image, rebuild: &Rebuild) -> Vec<(TopicName, ResultMark)> {
-    let is_repeated = |topic| rebuild.result(topic).is_some_and(|result| !result.is_table);
-    let marks = known.processors.iter().filter_map(|(name, processor)| {
-        let query = processor.spec.sql.query.as_ref().filter(|query| query.name() == name)?;
-        if rebuild.processors().any(|own| own == name) {
-            return end_mark(known, name);
-        }
-        query.topics.iter().any(is_repeated).then(|| (processor.spec.sink.clone(), ResultMark::Add(Flaw::DoubledRows)))
-    });
-    marks.filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
+/// What the end of a rebuild does to results that it does not compute: their query ends, or they count a stream twice.
+fn marks_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]) -> Vec<(TopicName, ResultMark)> {
+    let doubled = effects.iter().flat_map(|effect| &effect.readers.doubled);
+    let doubled = doubled.map(|topic| (topic.clone(), ResultMark::Add(Flaw::DoubledRows)));
+    let ended = rebuild.processors().filter_map(|name| end_mark(known, name));
+    ended.chain(doubled).filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
 }
 
-fn will_be_table(known: &Image, declarations: &[Command], result: &TopicName) -> bool {
-    let new = declarations.iter().find_map(|command| match command {
-        Command::Declare { name, declaration } if name == result => declaration.as_ref(),
+/// Whether the records of a topic replace each other: SQL declares a table on it, or it has no declaration and is
+/// compacted.
+#[must_use]
+pub fn is_table_topic(image: &Image, topic: &TopicName) -> bool {
+    // The first test saves parsing most declarations.
+    let texts = image.declarations.values().filter(|text| text.contains(topic.as_str()));
+    let declarations = texts.filter_map(|text| from_text::<Declaration>(text));
+    let own: Vec<_> = declarations.filter(|declaration| declaration.topic == topic.as_str()).collect();
+    let is_compacted = image.topics.get(topic).is_some_and(|topic| topic.is_compacted());
+    own.iter().any(Declaration::is_table) || (own.is_empty() && is_compacted)
+}
+
+/// The declaration that a rebuild stores at its end, if it has one of this name.
+pub(super) fn new_declaration(rebuild: &Rebuild, result: &TopicName) -> Option<Declaration> {
+    rebuild.declarations.iter().find_map(|command| match command {
+        Command::Declare { name, declaration: Some(text) } if name == result => from_text(text),
         _ => None,
-    });
-    let text = new.or_else(|| known.declarations.get(result));
-    text.and_then(|text| from_text::<Declaration>(text)).is_some_and(|declaration| declaration.is_table())
+    })
+}
+
+fn will_be_table(known: &Image, rebuild: &Rebuild, result: &TopicName) -> bool {
+    let declaration = new_declaration(rebuild, result).or_else(|| from_text(known.declarations.get(result)?));
+    declaration.is_some_and(|declaration| declaration.is_table())
 }
 
 /// Shadows count as processors.
@@ -223,10 +310,16 @@ fn users_of_results<'a>(image: &'a Image, rebuild: &Rebuild) -> Vec<&'a Processo
 }
 
 /// It places, checks and encodes records as the result does, so that the publisher can copy them as they are.
-fn create_hidden(result: &RebuiltResult, topic: &TopicImage) -> Command {
+fn create_hidden(result: &RebuiltResult, topic: &TopicImage, specs: &[Arc<ProcessorSpec>]) -> Command {
     let mut config = topic.config.clone();
     config.retain(|name, _| !UNCOPIED_SETTINGS.iter().any(|start| name.starts_with(start)));
     config.insert("retention.ms".to_owned(), (-1).into());
+    let mut readers = specs.iter().filter(|spec| spec.source(&result.topic).is_some());
+    if !result.is_table || readers.any(|spec| use_of(spec, &result.topic) != SourceUse::CurrentRows) {
+        // Compaction would remove records that a shadow or the publisher has yet to read.
+        config.remove("max.compaction.lag.ms");
+        config.insert("min.compaction.lag.ms".to_owned(), JSON_INTEGER_MAX.into());
+    }
     Command::CreateTopic {
         name: result.hidden.clone(),
         id: TopicId(random_id()),

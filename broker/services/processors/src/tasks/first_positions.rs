@@ -1,11 +1,14 @@
 //! Commits the positions at which the tasks of a processor begin. Not here: the form of a position (`state::positions`).
 
-use levada_engine::{Topic, highest_reset_epoch, split_reset_epoch};
+use std::sync::Arc;
+
+use levada_engine::{FetchError, PartitionHandle, Topic, highest_reset_epoch, split_reset_epoch};
 use levada_extension::TopicPartition;
-use levada_metadata::StartPosition;
-use levada_model::GroupName;
+use levada_metadata::{ProcessorImage, ProcessorSpec, StartPosition};
+use levada_model::{GroupName, Offset, Principal};
 
 use crate::definition::Definition;
+use crate::document::{SourceUse, use_of};
 use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
@@ -44,7 +47,10 @@ impl Processors {
             }
             let position = match Position::find(&committed, definition, topic.id(), partition.index()) {
                 Some(position) => position,
-                None => Position::at(engine.resolve_position(&definition.image.owner, topic, partition, start).await?),
+                None => {
+                    let ProcessorImage { owner, spec, .. } = &*definition.image;
+                    Position::at(self.resolve_start(owner, spec, topic, partition, start).await?)
+                }
             };
             commits.push(position.to_commit(engine, definition, partition, None, None));
         }
@@ -52,6 +58,24 @@ impl Processors {
             return Ok(());
         }
         Ok(self.engine.commit_first_positions(&group, commits).await?)
+    }
+
+    /// The offset of a start position in a source. The earliest row of a table comes after those that a rebuild has
+    /// replaced, whose columns may have other types.
+    pub(crate) async fn resolve_start(
+        &self,
+        owner: &Principal,
+        spec: &ProcessorSpec,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+        start: StartPosition,
+    ) -> Result<Offset, FetchError> {
+        let offset = self.engine.resolve_position(owner, topic, partition, start).await?;
+        let row_start = self.engine.image().row_start(topic.id(), partition.index());
+        let skips_old_rows = row_start > offset
+            && start == StartPosition::Earliest
+            && use_of(spec, topic.name()) == SourceUse::CurrentRows;
+        Ok(if skips_old_rows { row_start } else { offset })
     }
 
     /// Commits the first positions after a reset, so that the group shows them before a task runs.

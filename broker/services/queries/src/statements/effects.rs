@@ -5,7 +5,7 @@ use levada_api::SqlChange;
 use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultMark};
 use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{
-    StatementChange, column_faults, flaw_warnings, gives_same_rows, is_same_plan, statement_marks,
+    StatementChange, column_faults, flaw_warnings, gives_same_rows, is_same_plan, shortened_warnings, statement_marks,
 };
 use levada_sql::plan::{Declaration, FunctionDeclaration, IfExists, Plan};
 use levada_sql::syntax::split_statements;
@@ -42,6 +42,10 @@ impl Attempt<'_> {
         change.marks.splice(..0, marks);
         let mut warnings =
             change.stages.last().map(|(_, last)| flaw_warnings(&self.image, last, &change.marks)).unwrap_or_default();
+        if change.stages.last().is_some_and(|(name, _)| self.image.query_of(name).is_none()) {
+            let shortened = shortened_warnings(&self.service.engine, self.who, &self.image, &change.stages).await;
+            warnings.extend(shortened.into_iter().map(|(_, warning)| warning));
+        }
         if let Some((name, last)) = change.stages.last()
             && let Some(query) = &last.sql.query
             && let Some(cycle) = self.image.reply_cycle_warning(&Vec::from_iter(&query.topics), last.outputs())

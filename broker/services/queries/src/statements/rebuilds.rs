@@ -1,10 +1,11 @@
 //! `REBUILD` and `CANCEL REBUILD`. Not here: the steps of a rebuild (`levada_processors`).
 
+use std::collections::BTreeSet;
+use std::iter;
 use std::time::Duration;
 
 use levada_api::{RebuildPhase, SqlDone};
-use levada_metadata::QuerySpec;
-use levada_model::{Operation, ProcessorName, Resource};
+use levada_model::{Operation, ProcessorName, Resource, TopicName};
 use levada_processors::{Confirmations, ProcessorError};
 use levada_sql::syntax::{Name, RebuildStatement};
 use levada_threads::boxed;
@@ -20,24 +21,26 @@ impl Attempt<'_> {
     /// Warns if the rebuild continues after the answer.
     #[boxed]
     pub(super) async fn rebuild(&self, statement: &RebuildStatement) -> Attempted {
-        let query = self.find_writer(&statement.name)?;
-        let changes = self.replan(query).await?;
+        let name = self.find_writer(&statement.name)?;
+        let changes = self.replan(name).await?;
         let stages: Vec<_> = changes.iter().flat_map(|change| &change.stages).collect();
         let processors = stages.iter().map(|(name, _)| name.to_string()).collect();
-        let mut results: Vec<_> =
-            stages.iter().filter_map(|(_, it)| Some(it.sql.query.as_ref()?.writes.as_str())).collect();
-        results.sort_unstable();
-        results.dedup();
-        let mut confirmed = Confirmations { repeats: statement.accepts_repeats, ..Confirmations::default() };
-        for name in &statement.accepted_losses {
-            let index = name.find(results.iter().copied())?;
-            let index = index.ok_or_else(|| name.unknown("rebuilt result", results.iter().copied()))?;
-            confirmed.losses.insert(results[index].to_owned());
+        let mut results = BTreeSet::new();
+        for (_, spec) in stages {
+            match &spec.sql.query {
+                Some(query) => results.extend([query.writes.as_str()]),
+                None => results.extend(spec.sinks().map(TopicName::as_str)),
+            }
         }
+        let results: Vec<_> = results.into_iter().collect();
+        let confirmed = Confirmations {
+            repeats: statement.accepts_repeats,
+            losses: find_results(&statement.accepted_losses, &results)?,
+            errors: find_results(&statement.accepted_errors, &results)?,
+        };
         if !self.service.processors.start_rebuild(self.who, self.image.clone(), changes, &confirmed).await? {
             return Ok(None);
         }
-        let name = query.name();
         // After the wait, the status says how far it is.
         let _ = timeout(END_WAIT_MAX, self.service.engine.wait_for_image(|it| it.rebuild_of(name).is_none())).await;
         let mut warnings = Vec::new();
@@ -55,22 +58,46 @@ impl Attempt<'_> {
         let exact = ProcessorName::new(&name.text).ok().filter(|name| self.image.last_rebuild_of(name).is_some());
         let query = match &exact {
             Some(query) => query,
-            None => self.find_writer(name)?.name(),
+            None => self.find_writer(name)?,
         };
         self.service.processors.cancel_rebuild(self.who, query).await?;
         Ok(Some(Answer::Done(done("CANCEL REBUILD", query.as_str()))))
     }
 
-    /// The query of this name, or else one that writes the stream of this name.
-    fn find_writer(&self, name: &Name) -> Result<&QuerySpec, QueryCause> {
+    /// The query of this name, or else one that writes the stream of this name, or else such a processor without a
+    /// query.
+    fn find_writer(&self, name: &Name) -> Result<&ProcessorName, QueryCause> {
         if let Ok(query) = self.find_query(name, None) {
-            return Ok(query);
+            return Ok(query.name());
         }
         let catalog = self.catalog();
-        let mut visible = self.queries().filter(|query| catalog.sees(Resource::Processor(query.name())));
-        match visible.find(|query| matches!(name.find([query.writes.as_str()]), Ok(Some(_)))) {
-            Some(query) => Ok(query),
-            None => self.find_query(name, Some(Operation::Alter)),
+        let queries = self.queries().map(|query| (query.name(), query.writes.as_str()));
+        let others = self
+            .image
+            .processors
+            .iter()
+            .filter(|(own, processor)| processor.spec.sql.query.is_none() && !self.image.is_shadow(own));
+        let others = others.flat_map(|(own, processor)| {
+            let names = iter::once(own.as_str()).chain(processor.spec.sinks().map(TopicName::as_str));
+            names.map(move |name| (own, name))
+        });
+        let found = queries.chain(others).find(|(writer, written)| {
+            matches!(name.find([*written]), Ok(Some(_))) && catalog.sees(Resource::Processor(writer))
+        });
+        match found {
+            Some((writer, _)) => Ok(writer),
+            None => Ok(self.find_query(name, Some(Operation::Alter))?.name()),
         }
     }
+}
+
+/// The results that the names of a clause mean.
+fn find_results(names: &[Name], results: &[&str]) -> Result<BTreeSet<String>, QueryCause> {
+    let mut found = BTreeSet::new();
+    for name in names {
+        let index = name.find(results.iter().copied())?;
+        let index = index.ok_or_else(|| name.unknown("rebuilt result", results.iter().copied()))?;
+        found.insert(results[index].to_owned());
+    }
+    Ok(found)
 }

@@ -248,6 +248,13 @@ impl LogReader {
         self.state().compaction().dropped_end
     }
 
+    /// Whether a pass may have removed records after the log start, also before compaction was turned off.
+    #[must_use]
+    pub fn has_compacted(&self) -> bool {
+        let progress = self.state().compaction();
+        progress.first_dirty.max(progress.dropped_end) > self.log_start()
+    }
+
     /// The first record from `from` on and below `below` that has no key; none if all have one. Reads all that lies
     /// between, and skips what is damaged or was removed.
     ///

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{CompactedTopic, Compaction, PartitionCompaction};
 
 /// How long a node has for its response, in addition to the client's wait.
-const RESPONSE_WAIT: Duration = Duration::from_secs(3);
+pub(super) const RESPONSE_WAIT: Duration = Duration::from_secs(3);
 
 /// Compacts the replicas of a topic on one node.
 #[derive(Serialize, Deserialize)]

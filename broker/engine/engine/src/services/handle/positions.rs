@@ -1,15 +1,16 @@
 //! How a service keeps its positions: as the committed offsets of a group without members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use levada_coordinator::{Committed, Reading, SavedGroup};
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
-use levada_model::GroupName;
+use levada_model::{GroupName, TopicName};
 use levada_running_coordinators::{Forecast, Lag};
 use levada_threads::boxed;
 
 use super::EngineHandle;
+use crate::topics::{KnownReader, known_readers};
 
 /// See [`with_reset_epoch`](crate::with_reset_epoch) for the reset epoch of positions.
 impl EngineHandle {
@@ -41,6 +42,12 @@ impl EngineHandle {
     #[boxed]
     pub async fn saved_groups(&self) -> Result<Vec<SavedGroup>, GroupError> {
         self.groups.shards().saved().await?.concat().await
+    }
+
+    /// All that has a stored position in a topic.
+    #[boxed]
+    pub async fn known_readers(&self, topic: &TopicName) -> Result<BTreeSet<KnownReader>, GroupError> {
+        known_readers(&self.groups, &self.image(), topic).await
     }
 
     /// Commits positions durably, all in one batch.

@@ -1,0 +1,55 @@
+//! Whether a topic still has its whole history. Each replica compacts its own log, and a reader can get any of them.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use levada_engine_errors::ClusterError;
+use levada_model::{Feature, NodeId, TopicId};
+use levada_node_context::Context;
+use levada_peers::PeerCall;
+use levada_topic_catalog::Topic;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::replicas::RESPONSE_WAIT;
+
+/// Asks whether a node has compacted any of its replicas of a topic.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct HasCompacted(TopicId);
+
+impl PeerCall for HasCompacted {
+    const NAME: &'static str = "has-compacted";
+    type Response = bool;
+}
+
+impl HasCompacted {
+    pub(crate) fn answer(&self, context: &Context) -> bool {
+        let Some(topic) = context.catalog.topics().by_id(self.0).cloned() else { return false };
+        topic.state_full().replicas().any(|replica| replica.reader().has_compacted())
+    }
+}
+
+/// Whether any live replica may lack records because of compaction.
+pub(crate) async fn may_be_compacted(context: &Context, topic: &Topic) -> Result<bool, ClusterError> {
+    let image = topic.state_full().image.clone();
+    let nodes = context.metadata.image().nodes.clone();
+    let call = HasCompacted(topic.id());
+    // A log from a backup does not know its earlier passes. A restore begins with an unclean election.
+    let may_be_restored = image.rows().any(|(_, row)| row.unclean.is_some());
+    if call.answer(context) || (image.is_compacted() && may_be_restored) {
+        return Ok(true);
+    }
+    if !nodes.has(Feature::SourceStarts) {
+        return Ok(image.is_compacted());
+    }
+    let replicas = image.rows().flat_map(|(_, row)| row.replicas.iter().copied());
+    let others: BTreeSet<NodeId> = replicas.filter(|node| *node != context.node() && nodes.is_live(*node)).collect();
+    let deadline = Instant::now() + RESPONSE_WAIT;
+    let calls: Vec<_> = others.iter().map(|node| context.peers.call(*node, &call, deadline)).collect();
+    for (node, response) in others.iter().zip(join_all(calls).await) {
+        if response.map_err(|error| error.at(*node))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,163 @@
+//! Shows that a rebuild loses no rows: each source still has all that the old queries have read. What it cannot show is
+//! a loss.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use levada_engine::Topic;
+use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPosition, StateLayout};
+use levada_model::{Offset, TopicName};
+
+use super::effects::ResultCheck;
+use super::reads::fresh_topic;
+use crate::changes::sources::{describe_way_back, is_shortened, raised_starts};
+use crate::document::{SourceUse, is_table, use_of};
+use crate::task_error::Halt;
+
+impl<'a> ResultCheck<'a> {
+    /// Why the result would lose rows. A new one loses none.
+    pub(super) async fn losses(self, specs: &[Arc<ProcessorSpec>]) -> Result<Vec<String>, Halt> {
+        let Some(topic) = self.used_topic().await? else { return Ok(Vec::new()) };
+        let mut losses = BTreeSet::new();
+        let mut unread = self.image.results.get(topic.name()).map(|old| old.ended_sources.clone()).unwrap_or_default();
+        let old_stages = self.old_stages();
+        let old_sources: BTreeSet<_> =
+            old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).collect();
+        for spec in self.own_stages(specs).await? {
+            for source in &spec.sources {
+                let Some(read) = fresh_topic(self.engine, &source.topic).await? else { continue };
+                unread.remove(&read.id());
+                if self.computes(&source.topic) {
+                    continue;
+                }
+                losses.extend(self.source_loss(spec, source, &read).await);
+                if !old_sources.contains(&source.topic) && self.began_late(&source.topic) {
+                    let name = &source.topic;
+                    losses.insert(format!("its new source {name} was computed after its own source had lost records"));
+                }
+            }
+            for name in self.read_histories(specs, spec) {
+                if let Some(read) = fresh_topic(self.engine, name).await?
+                    && self.engine.may_be_compacted(&read).await?
+                {
+                    losses.insert(format!("compaction has removed earlier records of its source {name}"));
+                }
+            }
+        }
+        if !unread.is_empty() || self.has_foreign_rows(&topic).await? {
+            losses.insert("it has records that no query of the rebuild wrote".to_owned());
+        }
+        Ok(losses.into_iter().collect())
+    }
+
+    /// Whether the result lacks the first rows of a stored stream, as it did before the rebuild, or as a new one.
+    pub(super) async fn keeps_lacking(self, specs: &[Arc<ProcessorSpec>]) -> Result<bool, Halt> {
+        let has_lacked = self.image.flaws_of(&self.result.topic).any(|flaw| *flaw == Flaw::LacksRecords);
+        if !has_lacked && self.used_topic().await?.is_some() {
+            return Ok(false);
+        }
+        for spec in self.writers(specs) {
+            for source in &spec.sources {
+                if !self.computes(&source.topic) && is_shortened(self.engine, self.image, spec, &source.topic).await {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Why a stage does not get all records of a source that the old queries got.
+    async fn source_loss(self, spec: &ProcessorSpec, source: &SourceSpec, topic: &Topic) -> Option<String> {
+        let name = &source.topic;
+        if source.start != StartPosition::Earliest && !is_table(spec, name) {
+            return Some(format!("its query does not start at the first record of {name}"));
+        }
+        if self.has_read_other_topic(topic) {
+            return Some(format!("its source {name} was deleted and created again"));
+        }
+        let source_use = use_of(spec, name);
+        let has_lost_records = raised_starts(topic).into_iter().any(|(partition, start)| {
+            // A rebuild of the source has replaced the records before this offset.
+            let complete_from = match source_use {
+                SourceUse::Records => self.image.first_offset(topic.id(), partition),
+                SourceUse::CurrentRows => self.image.row_start(topic.id(), partition),
+                SourceUse::LookUp => Offset(0),
+            };
+            start > complete_from && self.old_start(name).is_none_or(|old| start > old.offset(partition))
+        });
+        if !has_lost_records {
+            return None;
+        }
+        let owner = self.engine.owner(&self.rebuild.owner);
+        let remedy = describe_way_back(self.engine, &owner, self.image, name).await;
+        Some(format!("its source {name} has lost its first records{remedy}"))
+    }
+
+    /// Whether a result, or one that it is made from, has never got the first records of a source. Its own log does not
+    /// show that.
+    fn began_late(self, result: &TopicName) -> bool {
+        let mut unvisited = vec![result];
+        while let Some(topic) = unvisited.pop() {
+            for (source, start) in self.image.results.get(topic).into_iter().flat_map(|marks| &marks.source_starts) {
+                if start.offsets.iter().any(|(partition, at)| *at > self.image.first_offset(start.topic, *partition)) {
+                    return true;
+                }
+                // Only those of running queries, which form no cycle.
+                let mut writers = self.image.writers_of(topic).filter_map(|writer| self.image.query_of(writer));
+                if writers.any(|query| query.topics.contains(source)) {
+                    unvisited.push(source);
+                }
+            }
+        }
+        false
+    }
+
+    fn old_stages(self) -> Vec<&'a ProcessorSpec> {
+        let stages = self.image.writers_of(&self.result.topic).flat_map(|writer| self.image.stages(writer));
+        stages.filter_map(|stage| Some(&*self.image.processors.get(&stage)?.spec)).collect()
+    }
+
+    /// Whether the old queries began with another topic of this name. For a query from before feature level 17, only a
+    /// state shows it.
+    fn has_read_other_topic(self, source: &Topic) -> bool {
+        if let Some(old) = self.old_start(source.name()) {
+            return old.topic != source.id();
+        }
+        let stages = self.image.writers_of(&self.result.topic).flat_map(|writer| self.image.stages(writer));
+        stages.filter_map(|stage| self.image.states.get(&stage)).any(|state| {
+            state.spec.source(source.name()).is_some()
+                && state.layout.positions.iter().all(|position| position.topic != source.id())
+        })
+    }
+
+    fn old_start(self, source: &TopicName) -> Option<&'a SourceStart> {
+        self.image.results.get(&self.result.topic)?.source_starts.get(source)
+    }
+
+    /// The topics outside the rebuild whose replaced records decide the rows of a stage: its streams, the tables in
+    /// which it looks up rows, and the topics from which the rebuild computes such a table.
+    fn read_histories<'s>(self, specs: &'s [Arc<ProcessorSpec>], spec: &'s ProcessorSpec) -> Vec<&'s TopicName> {
+        let mut unvisited = Vec::new();
+        for SourceSpec { topic, .. } in &spec.sources {
+            match use_of(spec, topic) {
+                // A stream of the rebuild has its own check.
+                SourceUse::Records if self.computes(topic) => {}
+                SourceUse::Records | SourceUse::LookUp => unvisited.push(topic),
+                SourceUse::CurrentRows => {}
+            }
+        }
+        let mut topics = BTreeSet::new();
+        while let Some(topic) = unvisited.pop() {
+            if topics.insert(topic) {
+                let writers = specs.iter().filter(|writer| writer.has_sink(topic));
+                unvisited.extend(writers.flat_map(|writer| &writer.sources).map(|source| &source.topic));
+            }
+        }
+        topics.into_iter().filter(|topic| !self.computes(topic)).collect()
+    }
+
+    /// Whether the rebuild writes all records of a topic again.
+    fn computes(self, topic: &TopicName) -> bool {
+        self.rebuild.result(topic).is_some() || StateLayout::is_rows(topic)
+    }
+}
