@@ -23,7 +23,7 @@ pub(super) const EVENTS: &[Event] = &[
     long("partitions are added", |shop| edit(shop, |project| project.partitions += 1)),
     long("partitions are retired", |shop| edit(shop, |project| project.partitions = (project.partitions - 1).max(1))),
     long("a topic is created again", recreate_topic),
-    short("apply changes a filter", |shop| edit(shop, |project| project.drops_tests ^= true)),
+    short("apply changes a filter", edit_filter),
     short("apply changes the columns of results", |shop| edit(shop, |project| project.has_more_columns ^= true)),
     long("apply changes an unused column", |shop| edit(shop, |project| project.has_unused_column ^= true)),
     long("apply changes a processor", edit_processor),
@@ -144,6 +144,10 @@ fn edit(shop: &mut Shop, change: fn(&mut Project)) {
     apply(shop, project);
 }
 
+fn edit_filter(shop: &mut Shop) {
+    edit(shop, |project| project.drops_tests ^= true);
+}
+
 /// The readers of its sink are warned. The user leaves that warning, or computes the sink again.
 fn edit_processor(shop: &mut Shop) {
     edit(shop, |project| project.least_large = 9 - project.least_large);
@@ -160,6 +164,11 @@ fn edit_processor(shop: &mut Shop) {
 }
 
 fn revert(shop: &mut Shop) {
+    if shop.earlier_project == shop.model.project {
+        edit_filter(shop);
+        shop.check_laggards();
+        shop.check_followers();
+    }
     let project = std::mem::replace(&mut shop.earlier_project, shop.model.project);
     apply(shop, project);
 }
