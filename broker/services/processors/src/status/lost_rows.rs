@@ -5,7 +5,7 @@
 
 use levada_engine::{EngineHandle, Topic};
 use levada_metadata::{ResultImage, SourcePosition, SourceStart};
-use levada_model::{Offset, TopicConfig, TopicName};
+use levada_model::{Offset, PartitionIndex, TopicConfig, TopicName};
 
 use crate::definition::Definition;
 use crate::document::{SourceUse, use_of};
@@ -18,7 +18,7 @@ const REMEDY: &str =
 #[must_use]
 pub fn lost_rows(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
     let topic = engine.topic(name)?;
-    (has_default_retention(engine, &topic) && has_deleted_records(&topic)).then(|| {
+    (has_default_retention(engine, &topic) && !raised_starts(&topic).is_empty()).then(|| {
         let text =
             format!("{name} lacks rows, because its topic has deleted old records by the default retention: {REMEDY}");
         Omission { key: text.clone(), text, is_known: true, record_keys: 0, own_cause: None }
@@ -52,8 +52,14 @@ fn has_default_retention(engine: &EngineHandle, topic: &Topic) -> bool {
     cleanup.delete && retention_ms.is_some() && !is_own && retention_bytes.is_none()
 }
 
-fn has_deleted_records(topic: &Topic) -> bool {
-    topic.state().partitions().any(|partition| partition.log_start() > Offset(0))
+/// The log starts that are above 0. That of a dropped partition is its end.
+pub(crate) fn raised_starts(topic: &Topic) -> Vec<(PartitionIndex, Offset)> {
+    let state = topic.state_full();
+    let starts = (0..)
+        .map(PartitionIndex)
+        .zip(&state.image.partitions)
+        .map(|(index, row)| (index, state.partition(index).map_or(row.start_at, |partition| partition.log_start())));
+    starts.filter(|(_, start)| *start > Offset(0)).collect()
 }
 
 /// Without a stored start, the document may have begun after any deletion.
@@ -62,6 +68,6 @@ fn began_late(topic: &Topic, positions: &[SourcePosition], noted: Option<&Source
     match (latest, noted) {
         (Some(latest), _) => latest > Offset(0),
         (None, Some(noted)) if noted.topic == topic.id() => !noted.offsets.is_empty(),
-        (None, _) => has_deleted_records(topic),
+        (None, _) => !raised_starts(topic).is_empty(),
     }
 }
