@@ -10,8 +10,9 @@ use levada_model::{Offset, TopicName};
 
 use super::effects::ResultCheck;
 use super::reads::fresh_topic;
-use crate::changes::sources::{describe_way_back, is_shortened, raised_starts};
+use crate::changes::sources::{describe_way_back, is_shortened};
 use crate::document::{SourceUse, is_table, use_of};
+use crate::status::lost_rows::raised_starts;
 use crate::task_error::Halt;
 
 impl<'a> ResultCheck<'a> {
