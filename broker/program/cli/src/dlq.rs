@@ -188,6 +188,7 @@ pub(crate) fn describe_record(record: &Record) -> String {
     match letter::parse(record) {
         Some(letter) => {
             fields.push(("from", letter::origin(&letter)));
+            fields.extend(letter::inlet(record).map(|inlet| ("inlet", inlet)));
             fields.extend(letter.original_timestamp.map(|time| ("created", time_text(time))));
             let error = letter.error.as_deref().map_or_else(|| "-".to_owned(), |error| one_line(error.as_bytes()));
             fields.push(("error", error));

@@ -17,7 +17,8 @@
   let rate = $state(50);
   let maxRedrives = $state<number | null>(3);
   let target = $state('');
-  let toQueue = $state(true);
+  /** Until the user chooses, the letters decide. */
+  let toQueue = $state<boolean>();
   let includeOld = $state(false);
   let progress = $state<{ sent: number; unsent: number; left: number; notes: string[] }>();
   let closed = false;
@@ -25,10 +26,10 @@
   const options = $derived({
     max_redrives: maxRedrives ?? undefined,
     to: target || undefined,
-    to_queue: toQueue && !target,
+    to_queue: target ? false : toQueue,
     from: includeOld ? 'earliest' : undefined,
   });
-  const preview = new Resource((signal) => rehearse(options, signal));
+  const preview = new Resource((signal) => choose(options, signal));
   // The user starts only what the preview has shown.
   const plan = $derived(!preview.error && preview.value?.options === options ? preview.value : undefined);
   const run = new Action();
@@ -39,17 +40,26 @@
     return unwrap(api.POST('/v1/topics/{topic}/redrive', { params: { path: { topic } }, body }));
   }
 
+  /** Prefers the return to a queue, which repeats nothing. */
+  async function choose(options: Schemas['Redrive'], signal: AbortSignal) {
+    if (options.to_queue !== false) {
+      const alone = await rehearse({ ...options, to_queue: true }, signal);
+      if (options.to_queue ?? alone.results.some(({ queue }) => queue)) return { ...alone, options };
+    }
+    return { ...(await rehearse({ ...options, to_queue: undefined }, signal)), options };
+  }
+
   /** Goes through all letters, since the last one can be the first that a reader gets twice. */
-  async function rehearse(options: Schemas['Redrive'], signal: AbortSignal) {
+  async function rehearse(body: Schemas['Redrive'], signal: AbortSignal) {
     const reports: Schemas['RedriveReport'][] = [];
     let remaining: Schemas['RedriveRange'][] = [];
     do {
-      const report: Schemas['RedriveReport'] = await request({ ...options, dry_run: true, remaining });
+      const report: Schemas['RedriveReport'] = await request({ ...body, dry_run: true, remaining });
       reports.push(report);
       remaining = report.remaining;
     } while (remaining.length > 0 && !signal.aborted);
     return {
-      options,
+      body,
       results: reports.flatMap(({ results }) => results),
       warnings: [...new Set(reports.flatMap(({ warnings }) => warnings))],
     };
@@ -57,7 +67,7 @@
 
   async function redrive() {
     progress = { sent: 0, unsent: 0, left: 1, notes: [] };
-    const body: Schemas['Redrive'] = { ...options, rate, wait_ms: 1000 };
+    const body: Schemas['Redrive'] = { ...plan?.body, rate, wait_ms: 1000 };
     while (!closed && progress.left > 0) {
       const { results, lost, remaining } = await request(body);
       const unsent = results.filter(({ outcome }) => outcome === 'skipped' || outcome === 'refused');
@@ -116,9 +126,13 @@
       <Field label="Target topic">
         <input placeholder="The topic that each record comes from" bind:value={target} />
       </Field>
-      {#if !target && (!toQueue || preview.error || preview.value?.results.some(({ queue }) => queue))}
+      {#if !target && (toQueue !== undefined || preview.error || preview.value?.body.to_queue)}
         <label class="check">
-          <input type="checkbox" bind:checked={toQueue} /> Return the letters of a queue to that queue alone
+          <input
+            type="checkbox"
+            checked={toQueue ?? true}
+            onchange={({ currentTarget }) => (toQueue = currentTarget.checked)}
+          /> Return the letters of a queue to that queue alone
         </label>
       {/if}
       {#if includeOld || preview.error?.at('/from')}

@@ -17,13 +17,12 @@ use std::time::Duration;
 
 use levada_access_control::TallyKind;
 use levada_api::{RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
-use levada_engine_errors::{FetchError, GroupError, QueueError, RedriveError, RedriveFailure};
+use levada_engine_errors::{FetchError, GroupError, RedriveError, RedriveFailure};
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
 use levada_model::dead_letter::{DeadLetter, InletOrigin, redrive_group};
 use levada_model::{
-    Denied, Feature, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp, TopicName,
-    limits,
+    Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp, TopicName, limits,
 };
 use levada_partition::Isolation;
 use levada_reads::{FetchRequest, ReadForm};
@@ -38,6 +37,8 @@ use crate::write::produce::{Idempotence, ProduceRequest};
 
 /// Most dead letters of one read.
 const READ_RECORDS: usize = 100;
+/// The key of a dead letter needs no digest, because the record at an offset never changes.
+const NO_DIGEST: [u8; 32] = [0; 32];
 
 impl Engine {
     /// Sends dead letters of `topic` back, at most `REDRIVE_RESULTS_MAX`. Within a day, no dead letter is stored twice.
@@ -109,11 +110,8 @@ impl<'a> Run<'a> {
         if request.to.as_ref() == Some(topic) {
             return Err(RedriveError::SameTopic);
         }
-        if request.to_queue {
-            if request.to.is_some() {
-                return Err(RedriveError::TwoTargets);
-            }
-            engine.parts.context.metadata.image().nodes.require(Feature::QueueRedrives).map_err(QueueError::from)?;
+        if request.to_queue && request.to.is_some() {
+            return Err(RedriveError::TwoTargets);
         }
         let group = GroupName::new(&redrive_group(topic.as_str()))?;
         let described = engine.inspect_topic(who, topic).await?;
@@ -341,6 +339,12 @@ impl<'a> Run<'a> {
     ) -> Result<RedriveOutcome, RedriveError> {
         result.redrive_count = Some(letter.headers.redrive_count + 1);
         let repeat = self.find_repeat(letter, to).await?;
+        if self.request.to_queue && repeat.is_some() {
+            result.reason = Some(format!(
+                "it is no letter of a queue, so {to} would get its record a second time: send it without to_queue"
+            ));
+            return Ok(RedriveOutcome::Refused);
+        }
         if self.request.dry_run {
             self.repeats.add(repeat);
             return Ok(RedriveOutcome::WouldBeSent);
@@ -351,16 +355,18 @@ impl<'a> Run<'a> {
         let target = self.engine.parts.context.catalog.get(to);
         let bytes_max = target.map_or(usize::MAX, |topic| topic.state().config.max_message_bytes);
         let record = original_record(letter.record.clone(), &letter.headers, bytes_max);
-        // The key needs no digest, because the record at an offset never changes.
-        let of_letter = Idempotence::Key { key: self.key_of(letter), body_digest: [0; 32] };
+        let of_letter = Idempotence::Key { key: self.key_of(letter), body_digest: NO_DIGEST };
         let once = id_key.map_or(of_letter, Idempotence::lasting_key);
         let request = ProduceRequest { records: vec![record], once, ..ProduceRequest::default() };
         if let Some(repeat) = &repeat {
-            self.mark_results(repeat, &request).await?;
+            self.mark_results(letter, repeat, &request).await?;
         }
         let produced = self.engine.produce(self.who, to, request).await?;
         let placed = produced.records[0].clone()?;
-        self.repeats.add(repeat);
+        // A repeated request reports its repeats again, because the client has not got the first response.
+        if !produced.duplicate || self.was_handled(letter) {
+            self.repeats.add(repeat);
+        }
         result.to_partition = Some(placed.partition.0);
         result.to_offset = placed.offset.map(|offset| offset.0);
         Ok(if produced.duplicate { RedriveOutcome::SentAlready } else { RedriveOutcome::Sent })
@@ -372,6 +378,11 @@ impl<'a> Run<'a> {
             ticks.tick().await;
         }
         self.engine.authorize(self.who, Operation::Read, Resource::Topic(&self.topic.name)).map_err(denied)
+    }
+
+    /// Whether the progress was after this dead letter when the request began.
+    fn was_handled(&self, letter: &Letter) -> bool {
+        self.committed.get(&letter.partition).is_some_and(|next| letter.offset < *next)
     }
 
     fn key_of(&self, letter: &Letter) -> String {

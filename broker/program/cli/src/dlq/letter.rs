@@ -2,7 +2,7 @@
 
 use levada_client::Record;
 use levada_model::Header;
-use levada_model::dead_letter::DeadLetter;
+use levada_model::dead_letter::{DeadLetter, InletOrigin};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -10,12 +10,23 @@ use crate::output::{one_line, time_text};
 
 /// The headers of a dead letter. None if the record is none.
 pub(crate) fn parse(record: &Record) -> Option<DeadLetter> {
-    let headers: Vec<_> = record.headers.iter().cloned().map(|(name, value)| Header { name, value }).collect();
-    DeadLetter::parse(&headers)
+    DeadLetter::parse(&headers_of(record))
 }
 
-/// The original topic, partition and offset as text: `orders 2:17`.
+/// The inlet that a dead letter came through, if any.
+pub(crate) fn inlet(record: &Record) -> Option<String> {
+    InletOrigin::parse(&headers_of(record)).map(|origin| origin.inlet.to_string())
+}
+
+fn headers_of(record: &Record) -> Vec<Header> {
+    record.headers.iter().cloned().map(|(name, value)| Header { name, value }).collect()
+}
+
+/// The original topic, partition and offset as text: `orders 2:17`. A record that was never stored has only the topic.
 pub(crate) fn origin(letter: &DeadLetter) -> String {
+    if letter.original_partition.is_none() && letter.original_offset.is_none() {
+        return one_line(letter.original_topic.as_bytes());
+    }
     let partition = letter.original_partition.map_or_else(|| "?".to_owned(), |number| number.to_string());
     let offset = letter.original_offset.map_or_else(|| "?".to_owned(), |number| number.to_string());
     format!("{} {partition}:{offset}", one_line(letter.original_topic.as_bytes()))

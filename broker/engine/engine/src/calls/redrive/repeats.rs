@@ -12,10 +12,10 @@ use levada_model::dead_letter::{reset_epoch, was_never_stored};
 use levada_model::{Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
 
-use super::{Letter, Original, Run};
+use super::{Letter, NO_DIGEST, Original, Run};
 use crate::engine::Engine;
 use crate::topics::KnownReader;
-use crate::write::produce::ProduceRequest;
+use crate::write::produce::{ProduceRequest, has_key};
 
 /// The repeats of one request.
 #[derive(Default)]
@@ -93,32 +93,37 @@ impl Run<'_> {
         {
             return Ok(None);
         }
-        let mut has_first_copy = true;
-        if let Some(place) = letter.original_place() {
-            match self.read_original(to, place).await {
-                Ok(Original::Absent) => return Ok(None),
-                Ok(Original::Found(found))
-                    if letter.headers.original_timestamp.is_some_and(|time| time != found.timestamp.0)
-                        && found.record.value != letter.record.value =>
-                {
-                    return Ok(None);
-                }
-                Ok(Original::Removed) => has_first_copy = false,
-                Ok(Original::Found(_)) | Err(_) => {}
+        let original = match letter.original_place() {
+            Some(place) => self.read_original(to, place).await.ok(),
+            None => None,
+        };
+        let is_new_topic = match &original {
+            Some(Original::Absent) => true,
+            Some(Original::Found(found)) => {
+                letter.headers.original_timestamp.is_some_and(|time| time != found.timestamp.0)
+                    && found.record.value != letter.record.value
             }
-        }
+            Some(Original::Removed) | None => false,
+        };
+        let has_first_copy = !is_new_topic && !matches!(original, Some(Original::Removed));
         let image = self.engine.parts.context.metadata.image();
         let readers = self.readers_of(to).await?;
         let rejecter = readers.iter().find(|reader| has_rejected(&image, reader, letter));
+        let has_missed = if is_new_topic { began_in_present_topic } else { began_after };
         let others =
-            readers.iter().filter(|reader| Some(*reader) != rejecter && !began_after(&image, reader, to, letter));
+            readers.iter().filter(|reader| Some(*reader) != rejecter && !has_missed(&image, reader, to, letter));
         let others: BTreeSet<_> = others.cloned().collect();
         let cause = Cause { topic: to.clone(), rejecter: rejecter.cloned(), has_first_copy };
         Ok((has_first_copy || !others.is_empty()).then_some(Repeat { cause, others }))
     }
 
     /// Stores the marks before the record, so that no crash leaves a result wrong without one.
-    pub(super) async fn mark_results(&mut self, repeat: &Repeat, request: &ProduceRequest) -> Result<(), RedriveError> {
+    pub(super) async fn mark_results(
+        &mut self,
+        letter: &Letter,
+        repeat: &Repeat,
+        request: &ProduceRequest,
+    ) -> Result<(), RedriveError> {
         let image = self.engine.parts.context.metadata.image();
         if !image.nodes.has(Feature::RedriveMarks) || self.repeats.marked.contains(repeat) {
             return Ok(());
@@ -127,6 +132,11 @@ impl Run<'_> {
         // A record that the topic refuses repeats nothing.
         self.engine.authorize(self.who, Operation::Write, Resource::Topic(topic)).map_err(super::denied)?;
         self.engine.parts.writer.rehearse(self.who, topic, request.clone()).await?;
+        // An owner may have accepted the repeat of an earlier run.
+        let target = self.engine.parts.context.existing_topic(topic).await?;
+        if has_key(self.who, &target, &self.key_of(letter), NO_DIGEST).await.map_err(TopicError::from)? {
+            return Ok(());
+        }
         let doubled = others.iter().flat_map(|reader| counting_results(&image, reader, topic));
         let mut marks: Vec<_> = doubled.map(|result| (result, ResultMark::Add(Flaw::CountedTwice))).collect();
         if *has_first_copy {
@@ -240,6 +250,15 @@ fn began_after(image: &Image, reader: &KnownReader, source: &TopicName, letter: 
         SourcePosition::find(positions, topic.id, partition)
     });
     starts.map(|start| start.next).min().is_some_and(|first| offset < first)
+}
+
+/// Whether the reader is known not to have read an earlier topic of this name. An Iceberg table ends with its topic.
+fn began_in_present_topic(image: &Image, reader: &KnownReader, source: &TopicName, _: &Letter) -> bool {
+    let stages = stages_of(image, reader);
+    let result = stages.last().and_then(|last| image.results.get(&image.processors.get(last)?.spec.sink));
+    let start = result.and_then(|result| result.source_starts.get(source));
+    matches!(reader, KnownReader::IcebergTable(_))
+        || start.zip(image.topics.get(source)).is_some_and(|(start, topic)| start.topic == topic.id)
 }
 
 /// The topics in which a reader stores what a second copy changes. In a table, the copy only replaces a row.

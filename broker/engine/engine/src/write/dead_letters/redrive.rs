@@ -18,6 +18,9 @@ use levada_model::{InletName, Operation, Principal, Record, Resource, Timestamp,
 
 use crate::write::produce::ProduceRecord;
 
+/// How the header `group` begins if the hidden copy of a query, in a rebuild, has written the letter.
+const OF_REBUILD: &str = "__processor.__rebuild.";
+
 /// Which dead letters to send back, and how fast.
 #[derive(Clone, Debug)]
 pub struct Redrive {
@@ -140,6 +143,13 @@ impl Redrive {
                  the target (to)",
                 redrive_group(topic.as_str())
             )),
+            Ok(to)
+                if to.as_str() == letter.original_topic
+                    && letter.group.as_ref().is_some_and(|group| group.starts_with(OF_REBUILD)) =>
+            {
+                Err("a rebuild has failed on it, and its record stays where it is: mend the query, and REBUILD again"
+                    .to_owned())
+            }
             Ok(to) => Ok(to),
         }
     }

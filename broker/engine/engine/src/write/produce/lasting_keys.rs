@@ -12,8 +12,12 @@ use super::types::LASTING_DIGEST;
 
 /// Whether a partition of the topic has committed an append with this key.
 pub(crate) async fn has_lasting_key(topic: &Topic, key: &str) -> Result<bool, ClusterError> {
-    let (producer_id, producer_epoch, base_sequence) =
-        keyed_producer(&Principal::broker(), topic, key.as_bytes(), LASTING_DIGEST);
+    has_key(&Principal::broker(), topic, key, LASTING_DIGEST).await
+}
+
+/// The same for any idempotency key.
+pub(crate) async fn has_key(who: &Principal, topic: &Topic, key: &str, digest: [u8; 32]) -> Result<bool, ClusterError> {
+    let (producer_id, producer_epoch, base_sequence) = keyed_producer(who, topic, key.as_bytes(), digest);
     let numbers = AppendNumbers { producer_id, producer_epoch, base_sequence, record_count: 1 };
     let state = topic.state_full();
     let mut searches = Vec::new();

@@ -118,7 +118,8 @@ pub(super) async fn deliveries(
         missing_nodes: Vec::new(),
         warnings: backend.inlets.forgotten_ids_here(&name),
     };
-    let (read_ids, read_deliveries) = (ReadForgottenIds(name.clone()), ReadDeliveries(name));
+    let read_ids = ReadForgottenIds(name.clone());
+    let read_deliveries = ReadDeliveries(name);
     let (forgotten, answers) = tokio::join!(
         ask_others(&backend, &read_ids, Feature::InletLetters),
         ask_others(&backend, &read_deliveries, Feature::Inlets)

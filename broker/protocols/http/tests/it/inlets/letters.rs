@@ -54,7 +54,6 @@ async fn a_letter_from_before_an_upgrade_returns_as_it_is() {
     older.topic("t").await;
     put(&older, "a", alerts_at("/alert")).await.expect(201);
     deliver_signed(&older, "a", SECRET, "1", r#"{"alerts":[1]}"#).await.expect(200);
-    assert_eq!(redrive(&older, "t.dead-letter", json!({ "to_queue": true })).await.code(), "upgrade-pending");
     let harness = older.restart(|_| {}).await;
     assert_eq!(outcomes(&send_back(&harness, json!({})).await), ["sent"]);
     assert_eq!(column(&harness, "t", "value").await, json!([{ "alerts": [1] }]));

@@ -31,8 +31,10 @@ async fn is_marked(harness: &Harness, result: &str) -> bool {
     json!(lines(run(harness, &format!("SELECT * FROM {result}")).await)).to_string().contains("may count records twice")
 }
 
-async fn rebuild(harness: &Harness, result: &str) {
-    lines(run(harness, &format!("REBUILD {result}")).await);
+/// `words` begin with the name of the result.
+async fn rebuild(harness: &Harness, words: &str) {
+    lines(run(harness, &format!("REBUILD {words}")).await);
+    let result = words.split(' ').next().expect("a name");
     patiently("the rebuild ends", async || {
         !json!(lines(run(harness, &format!("SELECT * FROM {result}")).await)).to_string().contains("being rebuilt")
     })
@@ -52,9 +54,15 @@ async fn a_redrive_names_the_other_readers_and_marks_their_results_until_the_own
     rebuild(&harness, "total").await;
     assert!(is_marked(&harness, "total").await, "the source has both copies");
     harness.send(harness.request(Method::POST, "/v1/topics/total/accept-repeats")).await.expect(204);
+    let again = json!({ "remaining": [{ "partition": 0, "from": 0, "to": 1 }] });
+    assert_eq!(outcomes(&send_back(&harness, again).await), ["sent-already"]);
     assert!(!is_marked(&harness, "total").await);
-    lines(run(&harness, "CREATE STREAM later AS SELECT n FROM t").await);
+    lines(run(&harness, "CREATE TABLE later AS SELECT COUNT(*) AS payments FROM t").await);
     assert!(is_marked(&harness, "later").await);
+    let truncation = json!({ "offsets": [{ "partition": 0, "before": 2 }] });
+    harness.json(Method::POST, "/v1/topics/t/truncate", &truncation).await.expect(200);
+    rebuild(&harness, "later ACCEPT LOSS OF later").await;
+    assert!(!is_marked(&harness, "later").await, "the first copy is gone");
 }
 
 #[tokio::test]
@@ -89,6 +97,18 @@ async fn a_record_that_its_target_has_never_stored_repeats_nothing() {
     let report = send_back(&harness, json!({})).await;
     assert_eq!((outcomes(&report), &report["warnings"]), (vec!["sent"], &json!([])));
     assert!(!is_marked(&harness, "total").await);
+}
+
+#[tokio::test]
+async fn the_letter_of_a_rebuild_is_skipped_and_that_of_a_group_ends_a_return_to_queues() {
+    let harness = shop().await;
+    for group in ["__processor.__rebuild.1.0", "billing"] {
+        let headers = [["original_topic", "t"], ["group", group]];
+        crate::sql::produce(&harness, "t.dead-letter", json!([{ "value": { "n": 50 }, "headers": headers }])).await;
+    }
+    assert_eq!(outcomes(&send_back(&harness, json!({ "to_queue": true })).await), ["sent", "skipped", "refused"]);
+    assert_eq!(count(&harness, "t").await, 2);
+    assert_eq!(outcomes(&send_back(&harness, json!({})).await), ["sent"]);
 }
 
 #[tokio::test]
