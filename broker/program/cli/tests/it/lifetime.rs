@@ -55,6 +55,8 @@ fn live(seed: u64, is_long: bool) -> Pairs {
     let events = shuffled(&mut dice, EVENTS.iter().filter(|event| is_long || event.is_in_short_form).collect());
     let mut shop = Shop::open(seed, dice);
     let mut met = Pairs::new();
+    // The broker can name only the groups that have read once.
+    shop.check_laggards();
     shop.write();
     shop.check_followers();
     for event in events {
