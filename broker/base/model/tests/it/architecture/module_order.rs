@@ -222,7 +222,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/status",
         parent: &["status"],
-        modules: &["double_counts", "description", "forecast", "writers", "omissions", "state_reads"],
+        modules: &["double_counts", "description", "forecast", "writers", "lost_rows", "omissions", "state_reads"],
     },
     Order {
         folder: "broker/services/processors/src/tasks",
@@ -235,6 +235,7 @@ const ORDERS: &[Order] = &[
         modules: &[
             "check",
             "plans",
+            "sources",
             "flaws",
             "generations",
             "rebuild_guard",

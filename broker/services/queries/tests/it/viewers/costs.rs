@@ -67,7 +67,8 @@ fn an_index_accepts_what_equality_accepts_and_keeps_the_warning_about_a_broken_r
         let (keys, read) = keys_of(&node, "SELECT shop FROM t WHERE shop = 7").await;
         assert_eq!((keys, read), (vec!["b".to_owned(), "c".to_owned()], 3));
         let lines = node.sql("SELECT shop FROM t WHERE shop = 7").await;
-        assert_eq!(warnings_of(&lines).len(), 1, "{lines:?}");
+        let [split_key, broken_row] = warnings_of(&lines)[..] else { panic!("{lines:?}") };
+        assert!(split_key.contains("a key in two partitions") && broken_row.contains("1 record skipped"), "{lines:?}");
 
         let (mut live, rows) = watch(&node, sql_request("SELECT shop FROM t WHERE shop = 8 EMIT CHANGES")).await;
         assert_eq!(rows, [json!({"shop": 8})]);
