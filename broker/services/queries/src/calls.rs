@@ -17,7 +17,7 @@ use crate::lookup::{LookedUp, look_up};
 use crate::script::{Script, check_fields, check_order};
 use crate::service::QueryService;
 use crate::statements::QueryCosts;
-use crate::{dry_run, live, query, statements};
+use crate::{dry_run, live, query, statements, stored_params};
 
 impl QueryService {
     /// Parses all statements, and runs them in order. Returns when the last one is planned.
@@ -145,7 +145,7 @@ impl QueryService {
                         }
                     }
                     Plan::Set { start } => script.set(start),
-                    _ => match statements::run_in_script(self, script, &statement, planned).await? {
+                    _ => match stored_params::run_in_script(self, script, &statement, planned).await? {
                         Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
                         None => continue,
                     },

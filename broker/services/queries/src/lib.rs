@@ -31,6 +31,7 @@ mod script;
 mod service;
 mod shapes;
 mod statements;
+mod stored_params;
 mod versions;
 mod waiting;
 mod watcher;

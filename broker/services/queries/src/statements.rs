@@ -15,7 +15,6 @@ mod rebuilds;
 mod retention;
 mod schemas;
 mod texts;
-mod values;
 mod views;
 mod warnings;
 mod writes;
@@ -29,7 +28,7 @@ use levada_model::limits::PROCESSORS_MAX;
 use levada_model::{Denied, Operation, Principal, Resource, ShareUse, check_share};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
-use levada_sql::plan::{ObjectKind, Plan};
+use levada_sql::plan::{ObjectKind, PersistentQuery, Plan};
 use levada_sql::{Span, SqlError};
 
 use crate::catalog::{Catalog, Planned};
@@ -37,7 +36,6 @@ use crate::error::QueryCause;
 use crate::service::QueryService;
 pub(crate) use lists::{QueryCosts, explain};
 pub(crate) use project::apply_files;
-pub(crate) use values::run_in_script;
 
 /// The result of a statement.
 pub(crate) enum Answer {
@@ -67,7 +65,7 @@ struct Attempt<'a> {
 
 /// Runs a statement that is no query, `EXPLAIN` or `SET`. `text` is what it stores. Returns none, and changes nothing,
 /// if the metadata have changed since its plan was made. The warnings come with the answer.
-async fn run(
+pub(crate) async fn run(
     service: &QueryService,
     who: &Principal,
     planned: Planned,
@@ -209,4 +207,13 @@ fn kept(done: SqlDone, is_same: bool) -> Answer {
 /// An invalid name, as an error in the text.
 fn checked_name<T>(name: Result<T, impl ToString>, span: Span) -> Result<T, SqlError> {
     name.map_err(|error| SqlError::invalid(span, error.to_string()))
+}
+
+/// The query of a `CREATE` or an `INSERT`.
+pub(crate) fn query_of(plan: &Plan) -> Option<&PersistentQuery> {
+    match plan {
+        Plan::Create(plan) => plan.query.as_ref(),
+        Plan::InsertQuery { query, .. } => Some(query),
+        _ => None,
+    }
 }

@@ -319,6 +319,7 @@ const ORDERS: &[Order] = &[
             "statements",
             "script",
             "planning",
+            "stored_params",
             "lines",
             "lookup",
             "query",

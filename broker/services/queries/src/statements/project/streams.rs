@@ -10,8 +10,8 @@ use levada_sql::plan::ObjectKind;
 use super::comparison::{Comparison, Step};
 use crate::error::QueryCause;
 use crate::statements::Attempt;
+use crate::statements::query_of;
 use crate::statements::retention::Settings;
-use crate::statements::values::query_of;
 
 impl Comparison<'_> {
     /// Gives the new topics their retention. Returns it for the topic of each stream that a step declares and that

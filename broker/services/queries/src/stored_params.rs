@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use levada_sql::plan::{PersistentQuery, Plan, with_values};
+use levada_sql::plan::{PersistentQuery, with_values};
 use levada_sql::syntax::{Statement, parse_statements, split_statements};
 use levada_threads::{CpuWork, boxed, run_for};
 use serde_json::json;
 
-use super::Answer;
 use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::script::Script;
 use crate::service::QueryService;
+use crate::statements::{self, Answer, query_of};
 
 const KEEPS_MARKS: &str = "a value of ? would have another meaning in the text, so the query cannot be rebuilt or exported: \
                            write the values in place of ?";
 
-/// Runs a statement of a request, as [`run`](super::run) does.
+/// Runs a statement of a request, as [`run`](statements::run) does.
 pub(crate) async fn run_in_script(
     service: &QueryService,
     script: &Script,
@@ -33,20 +33,11 @@ pub(crate) async fn run_in_script(
             None => warning = Some(KEEPS_MARKS.to_owned()),
         }
     }
-    let mut answer = super::run(service, &script.who, planned, &text, statement.span).await?;
+    let mut answer = statements::run(service, &script.who, planned, &text, statement.span).await?;
     if let Some((_, warnings)) = &mut answer {
         warnings.extend(warning);
     }
     Ok(answer)
-}
-
-/// The query of a `CREATE` or an `INSERT`.
-pub(super) fn query_of(plan: &Plan) -> Option<&PersistentQuery> {
-    match plan {
-        Plan::Create(plan) => plan.query.as_ref(),
-        Plan::InsertQuery { query, .. } => Some(query),
-        _ => None,
-    }
 }
 
 /// None unless that text has the same plan.
