@@ -15,7 +15,7 @@ name = "shop"
 
 [processors.copy]
 sources = [{ topic = "paid" }]
-steps = '[{"filter": {"json": "/total", "not_equals": 1}}]'
+steps = [{ filter = { json = "/total", not_equals = 1 } }]
 sink = { topic = "copies" }
 "#;
 
@@ -42,7 +42,7 @@ fn an_iceberg_table_and_a_processor_begin_again_with_their_stream_and_a_changed_
     project.sql("REBUILD paid ACCEPT REPEATS");
     assert_eq!(project.sums(), ["a,10"]);
 
-    project.edit("project.toml", r#""not_equals": 1}"#, r#""not_equals": 10}"#);
+    project.edit("project.toml", "not_equals = 1", "not_equals = 10");
     assert_has(
         &project.apply(""),
         "the rows of an earlier document or module stay in copies, so their readers are warned",
