@@ -2,12 +2,19 @@
 image:
   # Required, such as registry.example/levada.
   repository: ""
-  # By default, the version of the chart.
+  # By default, the version of the chart. Quote a tag such as "1.0" or "007", which YAML would read as 1 or 7.
   tag: ""
   pullSecrets: []
 
-# At least 3. Before you lower the number, drain and remove the last nodes.
+# The name of the StatefulSet and its Service. By default, that of the release, and RELEASE-levada as a dependency.
+# Another name gives an installed release new, empty volumes.
+fullnameOverride: ""
+
+# At least 3. Before you lower the number, also with `helm rollback`, drain and remove the last nodes.
 replicas: 3
+
+# Run the pods without the broker, to recover a quorum or to restore a backup. Delete the pods after each change of this value.
+maintenance: false
 
 # Each node derives its budgets from the limit.
 resources:
@@ -36,6 +43,8 @@ externalKafka:
   domain: ""
   serviceType: LoadBalancer
   annotations: {}
+  # Load balancers need tlsSecret. Set this instead if something else encrypts the connections, such as the load balancers.
+  allowPlaintext: false
 
 # Keep the feature level until `levada cluster finalize`, so that `helm rollback` works.
 holdUpgrade: true
@@ -46,7 +55,9 @@ extraArgs: []
 # Further variables, in the form of a container's `env`.
 extraEnv: []
 
-# A pod serves for so long after it has left the Service, until all proxies know that.
+# Before a pod stops, it waits at most so long for the other nodes, with `levada cluster describe --wait`.
+stopWaitSeconds: 120
+# A pod then serves for so long after it has left the Service, until all proxies know that.
 stopDelaySeconds: 5
 clusterDomain: cluster.local
 serviceAccountName: ""
@@ -55,3 +66,7 @@ nodeSelector: {}
 tolerations: []
 # By default, the pods prefer different machines.
 affinity: {}
+# Merged into the template of the pods, such as `metadata.labels` or `spec.securityContext`. "" or null removes a field that the chart
+# sets; in a parent chart, use "". Containers, variables, ports and volumes are merged by their name, and mounts by their path. Other lists
+# are replaced. The broker's container has the name `levada`.
+podTemplate: {}

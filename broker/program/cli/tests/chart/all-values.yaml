@@ -16,3 +16,10 @@ affinity:
     requiredDuringSchedulingIgnoredDuringExecution:
       - topologyKey: topology.kubernetes.io/zone
         labelSelector: {matchLabels: {app.kubernetes.io/name: levada}}
+podTemplate:
+  spec:
+    securityContext: {fsGroup: null}
+    containers:
+      - name: levada
+        livenessProbe: {failureThreshold: 12}
+        volumeMounts: [{name: data, mountPath: /tmp, subPath: tmp}]

@@ -1,71 +1,31 @@
-"""Takes the chart through founding, a rolling restart, a lost volume and growing, with logins and TLS: `main.py CHART LEVADA`.
+"""Checks the chart: `main.py CHART LEVADA`.
 
-Only the probes decide when the next pod stops. The writers must advance while that pod is down, and in the end each acknowledged order
-counts once. `loads` and `nodes` are those of the folder `upgrade`.
+`Scenario` takes the chart through founding, a rolling restart, a lost volume and growing. Only the probes decide when the next pod stops.
+The writers must advance while that pod is down, and in the end each acknowledged order counts once. `loads` and `nodes` are those of the
+folder `upgrade`.
 """
 
-import json
 import secrets
 import shutil
 import sys
 import tempfile
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-import kubernetes_validate
-import yaml
 from confluent_kafka import Producer
 from loads import HttpProducer, KafkaProducer, Writer, assert_has_each_once
-from nodes import Client, Json, reserve_address
-from pods import NAMESPACE, Manifests, Pod, pod_ip
+from manual import Disasters
+from pods import pod_ip
 from processes import TIMEOUT_S, Sandbox, wait_for
+from release import PODS_MAX, Release
+from values import Values
 
-RELEASE = "events"
-KUBERNETES_VERSION = "1.34"
-PODS_MAX = 4
 # Each writer stores at least so many orders while a pod is down.
 STEP_ORDERS = 20
 # A pod misses so many records of this size, and copies one in a second. So it serves long before it is in sync.
 BALLAST_RECORDS = 4
 BALLAST_BYTES = 200_000
-
-
-class Release(Client):
-    """The installed chart. Clients reach its ready pods, as through its Service."""
-
-    def __init__(self, sandbox: Sandbox, chart: str, program: str) -> None:
-        super().__init__(make_certificate(sandbox))
-        self.sandbox = sandbox
-        self.chart = chart
-        self.program = program
-        self.pods: list[Pod] = []
-        self.values_of_chart: Json = {
-            "image": {"repository": "levada"},
-            "ports": {name: int(reserve_address().split(":")[1]) for name in ("http", "kafka", "externalKafka")},
-            "tlsSecret": "certificate",
-            "stopDelaySeconds": 0,
-            "extraArgs": [f"--catch-up-bytes-per-second={BALLAST_BYTES}", "--log-level=info,levada::access=off"],
-        }
-        self.render()
-        self.manifests.store_secrets(sandbox.folder)
-        self.operator_token = (sandbox.folder / RELEASE / "admin-token").read_text()
-
-    @property
-    def nodes(self) -> list[Pod]:
-        return [pod for pod in self.pods if pod.is_ready]
-
-    def render(self, **values: object) -> None:
-        self.values_of_chart |= values
-        self.manifests = render_chart(self.sandbox, self.chart, json.dumps(self.values_of_chart))
-
-    def start_pod(self, index: int) -> Pod:
-        pod = Pod(self.sandbox, self.program, self.manifests, index)
-        self.pods[index : index + 1] = [pod]
-        pod.start()
-        return pod
-
-    def describe(self) -> Json:
-        return json.loads(self.request(self.operator_token, "cluster"))
 
 
 class Scenario:
@@ -75,32 +35,32 @@ class Scenario:
 
     def run(self, cleanup: ExitStack) -> None:
         release = self.release
-        render_chart(release.sandbox, release.chart, Path(__file__).with_name("all-values.yaml").read_text())
+        flags = [f"--catch-up-bytes-per-second={BALLAST_BYTES}", "--log-level=info,levada::access=off"]
+        release.render(image={"repository": "levada"}, extraArgs=flags)
         self.check_manifests()
         self.found()
         cluster_id = release.describe()["cluster_id"]
         self.start_writers(cleanup)
 
-        release.render(externalKafka={"domain": "kafka.example"})
-        for index in (2, 1, 0):
-            self.restart(index)
+        # Only pod 2 gets a hook that waits. In the other pods, that would hide a probe that succeeds too early.
+        release.render(externalKafka={"domain": "kafka.example"}, stopWaitSeconds=TIMEOUT_S)
+        self.restart(2)
+        release.render(stopWaitSeconds=0)
+        self.restart(1)
+        self.restart(0)
+        self.update_during_failure()
         # The founder's, which must not found a second cluster.
         self.lose_volume(0)
         self.restart(1)
         self.grow()
 
-        wait_for(lambda: sorted(node["address"] for node in release.describe()["nodes"]), [pod.address for pod in release.pods])
-        for pod in release.pods:
-            described = json.loads(pod.execute("levada", "cluster", "describe", "--output=json"))
-            assert described["cluster_id"] == cluster_id and described["secured"], described
+        assert release.check_cluster() == cluster_id
         for listener in ("kafka", "external-kafka"):
             self.check_kafka_addresses(release.manifests.ports[listener])
         for writer in self.writers:
             writer.stop()
         orders = [order for writer in self.writers for order in writer.acknowledged]
         assert_has_each_once(release, "orders", orders)
-        for process in release.sandbox.processes:
-            assert "panicked" not in process.log.read_text(), process.child.args
         print(f"each of {len(orders)} orders counts once")
 
     def check_manifests(self) -> None:
@@ -148,6 +108,21 @@ class Scenario:
         release.start_pod(index).wait_until_ready()
         assert "not-enough-replicas" not in release.retried_codes
 
+    def update_during_failure(self) -> None:
+        print("an update deletes pod 2 while pod 0 is down", flush=True)
+        release = self.release
+        release.pods[0].kill()
+        wait_for(lambda: [node["address"] for node in release.describe()["nodes"] if not node["alive"]], [release.pods[0].address])
+        updated = release.pods[2]
+        updated.begin_to_stop()
+        wait_for(lambda: "is dead" in updated.hook.log.read_text(), True)
+        self.wait_for_writes()
+        assert updated.hook.child.poll() is None, "pod 2 waits for pod 0"
+        release.start_pod(0).wait_until_ready()
+        updated.finish_stopping()
+        self.wait_for_writes()
+        release.start_pod(2).wait_until_ready()
+
     def lose_volume(self, index: int) -> None:
         print(f"pod {index} loses its volume", flush=True)
         pod = self.release.pods[index]
@@ -177,26 +152,18 @@ class Scenario:
         assert sorted((broker.host, broker.port) for broker in brokers) == [(pod.ip, port) for pod in self.release.pods], brokers
 
 
-def render_chart(sandbox: Sandbox, chart: str, values: str) -> Manifests:
-    """Also checks each object against the schemas of Kubernetes, which `helm lint` does not."""
-    lines = sandbox.run("helm", "template", RELEASE, chart, "--namespace", NAMESPACE, "--values", "-", lines=[values])
-    objects = [found for found in yaml.safe_load_all("\n".join(lines)) if found]
-    for found in objects:
-        kubernetes_validate.validate(found, KUBERNETES_VERSION, strict=True)
-    return Manifests(objects)
-
-
-def make_certificate(sandbox: Sandbox) -> str:
-    """Makes the Secret `certificate`, and returns the file that clients trust."""
-    (sandbox.folder / "certificate").mkdir()
-    names = ",".join(f"IP:{pod_ip(index)}" for index in range(PODS_MAX))
-    command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=levada -addext subjectAltName={names}
-        -addext basicConstraints=CA:FALSE -out certificate/tls.crt -keyout certificate/tls.key"""
-    sandbox.run(*command.split())
-    return str(sandbox.folder / "certificate/tls.crt")
+@contextmanager
+def new_sandbox() -> Iterator[Sandbox]:
+    with tempfile.TemporaryDirectory(prefix="levada-chart-") as folder, Sandbox(Path(folder)) as sandbox:
+        yield sandbox
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(prefix="levada-chart-") as folder, Sandbox(Path(folder)) as sandbox, ExitStack() as cleanup:
-        Scenario(Release(sandbox, *sys.argv[1:])).run(cleanup)
-    print("1 passed, 0 failed")
+    chart, program = sys.argv[1:]
+    with new_sandbox() as sandbox:
+        Values(sandbox, chart).run()
+    with new_sandbox() as sandbox, ExitStack() as cleanup:
+        Scenario(Release(sandbox, "events", chart, program)).run(cleanup)
+    with new_sandbox() as sandbox, closing(Release(sandbox, "levada", chart, program)) as release:
+        Disasters(release).run()
+    print("3 passed, 0 failed")

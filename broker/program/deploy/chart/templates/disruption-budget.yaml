@@ -1,7 +1,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "levada.name" . }}
   labels: {{- include "levada.selector" . | nindent 4 }}
 spec:
   maxUnavailable: 1

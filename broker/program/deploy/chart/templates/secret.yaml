@@ -1,9 +1,10 @@
 {{- if not .Values.existingSecret }}
-{{- $stored := (lookup "v1" "Secret" .Release.Namespace .Release.Name).data }}
+{{- $name := include "levada.name" . }}
+{{- $stored := (lookup "v1" "Secret" .Release.Namespace $name).data }}
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
   labels: {{- include "levada.selector" . | nindent 4 }}
   annotations:
     # The volumes outlive the release too, and they know this token.

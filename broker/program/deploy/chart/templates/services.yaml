@@ -1,8 +1,9 @@
+{{- $name := include "levada.name" . -}}
 # For HTTP clients, and for the first connection of Kafka clients.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
   labels: {{- include "levada.selector" . | nindent 4 }}
 spec:
   selector: {{- include "levada.selector" . | nindent 4 }}
@@ -14,7 +15,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ $name }}-nodes
   labels: {{- include "levada.selector" . | nindent 4 }}
 spec:
   clusterIP: None
@@ -24,8 +25,11 @@ spec:
     - {name: http, port: {{ .Values.ports.http }}, targetPort: http}
     - {name: kafka, port: {{ .Values.ports.kafka }}, targetPort: kafka}
 {{- if .Values.externalKafka.domain }}
+{{- if and (eq .Values.externalKafka.serviceType "LoadBalancer") (not .Values.tlsSecret) (not .Values.externalKafka.allowPlaintext) }}
+{{- fail "the load balancers of externalKafka.domain would carry tokens and records in plain text: set tlsSecret, or externalKafka.allowPlaintext=true if something else encrypts them" }}
+{{- end }}
 {{- range $index := until (int .Values.replicas) }}
-{{- $pod := printf "%s-%d" $.Release.Name $index }}
+{{- $pod := printf "%s-%d" $name $index }}
 ---
 apiVersion: v1
 kind: Service
