@@ -1,6 +1,7 @@
 //! Why a node cannot open its metadata, or cannot be in its cluster.
 
 use levada_log::StorageError;
+use levada_metadata::NodeRefusal;
 use levada_model::{ClusterId, NodeId};
 use thiserror::Error;
 
@@ -45,10 +46,30 @@ pub enum NodeFailure {
         /// The cluster at that address.
         other: ClusterId,
     },
-    /// The node was removed, its version is too old, or the cluster has too many nodes.
+    /// The node was removed from its cluster.
+    #[error("{}", NodeRefusal::Removed(*.0))]
+    Removed(NodeId),
+    /// The node was removed, and another member has its address.
+    #[error(
+        "node {node} was replaced: node {successor} has started at its address with another data directory; start with that \
+         directory, or with an empty data directory"
+    )]
+    Replaced {
+        /// The node of this directory.
+        node: NodeId,
+        /// The member at its address.
+        successor: NodeId,
+    },
+    /// The node may not join or register, for example because its version is too old.
     #[error("the cluster rejects this node: {0}")]
     Rejected(String),
     /// The node cannot read or write the metadata, or cannot open its logs.
     #[error("{0}")]
     Broken(String),
+}
+
+impl NodeFailure {
+    pub(crate) fn of_removal(node: NodeId, successor: Option<NodeId>) -> Self {
+        successor.map_or(Self::Removed(node), |successor| Self::Replaced { node, successor })
+    }
 }

@@ -3,12 +3,14 @@
 //! Not here: heartbeats and what the controller does about replicas (the engine).
 
 mod calls;
+mod confirmation;
 mod founding;
 mod keys;
 mod lost;
+mod standing;
 mod voters;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,25 +20,21 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_metadata::Command;
 use levada_model::{ClusterId, DirectoryId, Feature, Incarnation, NodeId};
 use levada_partition::LogDirectory;
-use levada_peers::{PeerCall, PeerError, PeerRejection};
+use levada_peers::PeerCall;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::catch_up::{CatchUpProgress, NotInSync};
 use crate::error::NodeFailure;
-use crate::metadata::{Metadata, MetadataError, QuorumResponse, ReplicatedMetadata};
+use crate::metadata::{Metadata, MetadataError, ReplicatedMetadata};
 use calls::{Join, JoinError, REACH_BACK_TIMEOUTS, ReachBack, ReportOldCopy};
 pub use lost::resignation_of_lost;
 
 /// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
 const STOP_TIMEOUTS: u32 = 5;
-/// A missing controller is reported after this number of election timeouts, so that a usual election raises no alarm.
-const ELECTION_TIMEOUTS: u32 = 2;
 /// Enough for the other node to call back and to give up a proposal.
 const JOIN_TIMEOUTS: u32 = 15;
-/// A single node stops if `--join` leads to another cluster within this number of election timeouts. Later it only warns.
-const START_TIMEOUTS: u32 = 15;
 
 /// What a [`Membership`] needs from the rest of its node.
 pub trait LocalNode: Send + Sync {
@@ -71,6 +69,10 @@ pub struct Membership {
     directory: Arc<LogDirectory>,
     metadata: Arc<ReplicatedMetadata>,
     stage: WatchedValue<NodeStage>,
+    /// Why the last round of greetings has not confirmed this node.
+    objection: WatchedValue<Option<String>>,
+    /// Whether another node has asked to join since the start.
+    has_joiner: AtomicBool,
     has_handed_over: AtomicBool,
     /// The directory that this node has last found empty at the first address of its list.
     empty_founder: Mutex<Option<DirectoryId>>,
@@ -89,15 +91,23 @@ impl Membership {
     /// Nothing runs before [`start`](Self::start).
     pub fn new(node: Arc<dyn LocalNode>, directory: Arc<LogDirectory>, metadata: Arc<ReplicatedMetadata>) -> Self {
         let stage = WatchedValue::new(NodeStage::Starting("the node contacts its cluster".to_owned()));
-        Self {
+        let membership = Self {
             node,
             directory,
             metadata,
             stage,
+            objection: WatchedValue::default(),
+            has_joiner: AtomicBool::new(false),
             has_handed_over: AtomicBool::new(false),
             empty_founder: Mutex::default(),
             progress: Mutex::default(),
+        };
+        if membership.needs_confirmation() {
+            membership
+                .objection
+                .modify(|objection| *objection = Some("the node contacts the nodes of --join".to_owned()));
         }
+        membership
     }
 
     /// Starts the tasks. They run before the node is registered: it may have to be the controller for that.
@@ -111,10 +121,15 @@ impl Membership {
         }
     }
 
-    /// Founds or joins a cluster if the directory has none, and registers. It never returns if the node fails.
+    /// Founds or joins a cluster if the directory has none, and registers. A node that has registered alone waits for its
+    /// [confirmation](Self::needs_confirmation). It never returns if the node fails.
     #[boxed]
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
+        if metadata.node() != NodeId(0) {
+            self.set_waiting("the node opens its logs".to_owned());
+            return self.wait_for_confirmation().await;
+        }
         while !self.succeeds(metadata.store_identity().await).await {}
         self.ensure_key().await;
         let member = metadata.host.identity.lock().member;
@@ -122,7 +137,9 @@ impl Membership {
             Some(member) => member,
             None => self.join().await,
         };
-        let is_new = metadata.image().nodes.get(node).is_none_or(|own| own.incarnation == Incarnation(0));
+        let own = metadata.image().nodes.get(node).cloned();
+        let is_new = own.as_ref().is_none_or(|own| own.incarnation == Incarnation(0));
+        let has_kept_address = own.is_some_and(|own| own.details.address == metadata.host.options.advertise);
         metadata.start(cluster, node);
         self.check_new_address().await;
         self.set_waiting(metadata.no_quorum().to_string());
@@ -130,7 +147,8 @@ impl Membership {
             self.check_new_address().await;
         }
         tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
-        if is_new {
+        // Only a new node and a replaced one take an address over. Other members may just have exchanged their addresses.
+        if is_new || (has_kept_address && metadata.image().nodes.is_draining(node)) {
             while !self.succeeds(self.drain_predecessors(node).await).await {}
         }
         self.complete_founding().await;
@@ -208,17 +226,19 @@ impl Membership {
         }
     }
 
-    /// The cluster has found this new directory at the address of those nodes, so they have lost their disks. A drain moves only
-    /// the replicas that another node can supply.
+    /// Drains the other members that have the address at which this directory runs, whichever is older. A drain moves only the
+    /// replicas that another node can supply.
     async fn drain_predecessors(&self, successor: NodeId) -> Result<(), MetadataError> {
         let nodes = self.metadata.image().nodes.clone();
-        let earlier: Vec<_> = nodes.earlier_at_address_of(successor).filter(|node| nodes.is_member(*node)).collect();
-        for node in earlier {
+        for node in nodes.others_at_address_of(successor).filter(|node| !nodes.is_draining(*node)) {
+            if nodes.is_draining(successor) {
+                self.metadata.propose(Command::DrainNode { node: successor, draining: false }).await?;
+            }
             if let Some(incarnation) = nodes.live_incarnation(node) {
                 self.metadata.propose(Command::EndNode { node, incarnation }).await?;
             }
             self.metadata.propose(Command::DrainNode { node, draining: true }).await?;
-            tracing::warn!(%node, %successor, "a node with a new disk replaces the node that had its address");
+            tracing::warn!(%node, %successor, "a node with another disk replaces the node that had its address");
         }
         Ok(())
     }
@@ -317,7 +337,7 @@ impl Membership {
         if !self.metadata.host.options.first_admins.changes.is_empty() && !self.metadata.image().access.has_principals()
         {
             tracing::warn!(
-                "--admin-token-file and --admin-group count only for a new cluster; use `levada grant` with the operator token"
+                "--admin-token-file and --admin-group count only for a new or restored cluster; use `levada grant` with the operator token"
             );
         }
         self.node.set_ready();
@@ -333,11 +353,14 @@ impl Membership {
         self.metadata.host.set_failure(failure);
     }
 
-    /// Why the node is not ready.
+    /// Why the node is not ready. One that was ready has a reason again while other nodes only reject it, and after its removal.
     pub fn waiting_for(&self) -> Option<String> {
+        let directory = self.metadata.host.identity.lock().directory;
+        let removal = standing::removal_of(&self.metadata.image(), directory).map(|failure| failure.to_string());
+        let objection = removal.or_else(|| self.objection.read(Clone::clone));
         self.stage.read(|stage| match stage {
-            NodeStage::Starting(reason) => Some(reason.clone()),
-            NodeStage::Ready => None,
+            NodeStage::Starting(reason) => objection.or_else(|| Some(reason.clone())),
+            NodeStage::Ready => objection,
             NodeStage::Failed(failure) => Some(failure.to_string()),
         })
     }
@@ -398,10 +421,13 @@ impl Membership {
 
     async fn stop_at_failure(self: Arc<Self>) {
         let host = &self.metadata.host;
-        let failure = host.failure.wait_for(Clone::clone).await;
-        tracing::error!(node = %self.metadata.node(), %failure, "the node cannot continue");
+        let mut failure = host.failure.wait_for(Clone::clone).await;
         // No other node may copy from this one any more, and no client may write.
         self.node.stop_serving();
+        if let NodeFailure::Removed(node) = failure {
+            failure = NodeFailure::of_removal(node, self.find_successor().await);
+        }
+        tracing::error!(node = %self.metadata.node(), %failure, "the node cannot continue");
         let is_old_copy = matches!(failure, NodeFailure::OldCopy(_));
         if is_old_copy {
             host.identity.lock().is_old_copy = true;
@@ -416,100 +442,6 @@ impl Membership {
             join_all(others.map(|(node, _)| host.peers.call(node, &ReportOldCopy, deadline))).await;
         }
         self.stage.modify(|stage| *stage = NodeStage::Failed(failure));
-    }
-
-    /// Logs who the controller is, and greets the other nodes at the start and while there is none.
-    async fn watch_controller(self: Arc<Self>) {
-        while self.metadata.node() == NodeId(0) {
-            self.pause().await;
-        }
-        let node = self.metadata.node();
-        let mut warn_at = None;
-        let start_ends_at = self.after(START_TIMEOUTS);
-        while !self.node.is_closing() {
-            let next_round = self.after(1);
-            self.greet_with_retries(start_ends_at).await;
-            while let Some(controller) = self.metadata.controller() {
-                if !self.metadata.image().was_always_alone() {
-                    tracing::info!(%node, %controller, "the node has a controller");
-                }
-                if !self.wait_until(|| self.metadata.controller() != Some(controller)).await {
-                    return;
-                }
-                warn_at = Some(self.after(ELECTION_TIMEOUTS));
-            }
-            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
-                tracing::warn!(%node, reason = %self.metadata.no_quorum(), "the node has lost its controller");
-            }
-            sleep_until(next_round).await;
-            if self.metadata.controller().is_none()
-                && let Some(reason) = self.refresh_keys().await
-            {
-                tracing::warn!(%node, %reason, "another node rejects this one");
-            }
-        }
-    }
-
-    /// A single node retries until an address responds. It never lacks a controller, so it would not greet again, and only a
-    /// response shows whether `--join` names another cluster.
-    async fn greet_with_retries(&self, start_ends_at: Instant) {
-        let mut has_warned = false;
-        while !self.node.is_closing() {
-            let next_round = self.after(1);
-            let Err(reason) = self.greet_all(Instant::now() < start_ends_at).await else { return };
-            if self.metadata.image().nodes.0.len() != 1 {
-                return;
-            }
-            if !std::mem::replace(&mut has_warned, true) {
-                let node = self.metadata.node();
-                tracing::warn!(%node, %reason, "the node cannot check --join; it serves alone, and retries");
-            }
-            sleep_until(next_round).await;
-        }
-    }
-
-    /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster. Fails with the
-    /// reasons if all calls fail.
-    async fn greet_all(&self, has_just_started: bool) -> Result<(), String> {
-        let image = self.metadata.image();
-        let options = &self.metadata.host.options;
-        let members = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
-        let mut addresses: BTreeMap<_, _> = members.map(|(_, node)| (&node.details.address, false)).collect();
-        addresses.extend(options.join.iter().map(|address| (address, true)));
-        addresses.remove(&options.advertise);
-        let responses = join_all(addresses.keys().map(|address| self.greet(address))).await;
-        // A node of a working cluster must not stop because another cluster has taken an address.
-        let may_be_lost = !responses.iter().any(Result::is_ok)
-            && (!self.node.is_ready() || (has_just_started && image.nodes.0.len() == 1));
-        let mut reasons = Vec::new();
-        for ((address, is_join), response) in addresses.iter().zip(responses) {
-            match response {
-                Ok(Some(controller)) if !addresses.contains_key(&controller) => drop(self.greet(&controller).await),
-                Err(PeerError::Rejected(PeerRejection::OtherCluster { sender, receiver })) => {
-                    let failure =
-                        NodeFailure::OtherCluster { own: sender, address: (*address).clone(), other: receiver };
-                    if *is_join && may_be_lost {
-                        self.fail(failure);
-                    } else {
-                        tracing::warn!(reason = %failure, "a node of another cluster is ignored");
-                    }
-                }
-                Err(error) => reasons.push(format!("{address}: {error}")),
-                Ok(_) => (),
-            }
-        }
-        if reasons.is_empty() || reasons.len() < addresses.len() { Ok(()) } else { Err(reasons.join("; ")) }
-    }
-
-    /// Returns the address of the other node's controller.
-    async fn greet(&self, address: &str) -> Result<Option<String>, PeerError> {
-        let host = &self.metadata.host;
-        let (response, _) =
-            host.peers.call_address(address, None, &host.call_for(None), Vec::new(), self.after(1)).await?;
-        host.check_response(&response);
-        let QuorumResponse::Greeted { node, address, controller_address } = response else { return Ok(None) };
-        host.peers.set_address(node, &address);
-        Ok(controller_address)
     }
 
     async fn wait_until(&self, is_true: impl Fn() -> bool) -> bool {

@@ -20,6 +20,8 @@ pub trait PeerCall: Serialize + DeserializeOwned {
     const NAME: &'static str;
     /// Whether the call may come from, or go to, a node that has no cluster yet.
     const BEFORE_JOINING: bool = false;
+    /// Whether the call may come from a node of another cluster.
+    const BETWEEN_CLUSTERS: bool = false;
     /// What the other node returns; a `Result` if the call can fail there.
     type Response: Serialize + DeserializeOwned;
 }
@@ -148,6 +150,7 @@ impl PeerClient {
 
     fn accept<C: PeerCall>(&self, message: PeerMessage) -> Result<PeerRequest<C>, PeerRejection> {
         let Envelope { from, to, call } = message.read_head()?;
+        let from = if C::BETWEEN_CLUSTERS { None } else { from };
         self.check(from, to, C::BEFORE_JOINING)?;
         Ok(PeerRequest { sender: from.map(|from| from.node), call, parts: message.parts })
     }

@@ -8,6 +8,7 @@ mod message;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_access::{Fingerprint, NodeKeys};
 use levada_model::{ClusterError, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -18,12 +19,15 @@ pub use message::PeerMessage;
 
 /// A transport sends the calls whose names begin with this over TLS, also while [`NodeKeys::is_required`] is false.
 pub const TLS_CALL_PREFIX: &str = "quorum-tls-";
-/// The only call that a transport accepts from any key. It carries an invitation.
+/// Carries an invitation. A transport accepts it from any key.
 pub const REDEEM_CALL: &str = "quorum-tls-redeem";
 /// Asks a node whether it has a cluster.
 pub const FOUNDING_CALL: &str = "quorum-founding";
 /// Asks a cluster to accept the caller's key.
 pub const ENROLL_CALL: &str = "quorum-tls-enroll";
+/// Asks a node whether the caller belongs to its cluster. A transport with TLS accepts it from any key and sends it to any key. Without
+/// a known key or the join secret, the response is [`PeerError::Unproved`].
+pub const STANDING_CALL: &str = "quorum-standing";
 /// In these calls, a transport with a join secret recognises the other end by that secret, and not by a known key.
 pub const JOIN_SECRET_CALLS: [&str; 2] = [FOUNDING_CALL, ENROLL_CALL];
 
@@ -76,13 +80,16 @@ pub enum PeerError {
     /// The connection broke or the deadline passed. The node may have run the call, or may still run it.
     #[error("the call got no response: {0}")]
     MaybeSent(String),
+    /// The head of a response that anyone may have sent.
+    #[error("the other end has not proved the join secret")]
+    Unproved(Bytes),
 }
 
 impl PeerError {
     /// Whether the other node may have run the call, or may still run it.
     #[must_use]
     pub fn may_have_run(&self) -> bool {
-        matches!(self, Self::MaybeSent(_))
+        matches!(self, Self::MaybeSent(_) | Self::Unproved(_))
     }
 
     /// The error for a request that needed `node`.

@@ -107,21 +107,28 @@ impl Nodes {
         self.0.keys().copied().filter(|node| self.accepts_work(*node))
     }
 
-    /// The nodes that joined before `node` and last had its address, also removed ones.
-    pub fn earlier_at_address_of(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+    /// The other members that last had the address of `node`.
+    pub fn others_at_address_of(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         let address = self.get(node).map(|own| &own.details.address);
-        self.0.range(..node).filter(move |(_, other)| Some(&other.details.address) == address).map(|(id, _)| *id)
+        let there = self.members().filter(move |(_, other)| Some(&other.details.address) == address);
+        there.map(|(id, _)| id).filter(move |id| *id != node)
     }
 
-    /// The dead, draining nodes that `node` replaces, because it has joined at their address with a new disk.
+    /// The dead, draining nodes that `node` replaces, because it runs at their address with another disk.
     pub fn predecessors(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
-        self.earlier_at_address_of(node).filter(|other| self.is_draining(*other) && !self.is_live(*other))
+        self.others_at_address_of(node).filter(|other| self.is_draining(*other) && !self.is_live(*other))
     }
 
-    /// Whether the node was removed, and a later node has its address.
+    /// The member that has the address of a removed node.
+    #[must_use]
+    pub fn successor(&self, removed: NodeId) -> Option<NodeId> {
+        self.others_at_address_of(removed).min_by_key(|other| self.is_draining(*other))
+    }
+
+    /// Whether the node was removed, and a member has its address.
     #[must_use]
     pub fn is_replaced(&self, node: NodeId) -> bool {
-        !self.is_member(node) && self.members().any(|(later, _)| self.earlier_at_address_of(later).any(|it| it == node))
+        !self.is_member(node) && self.successor(node).is_some()
     }
 
     /// The rack of a node.

@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::calls::{name, p};
+use crate::keys::Keys;
 use crate::network::{Call, Calls, Effect, Network, Noise, Process, RuleId, address};
 use crate::node::{Bench, Node, OpenNode, START};
 use crate::wait::{PATIENCE, Wait};
@@ -44,6 +45,8 @@ struct Machine<N> {
     /// The id of the last process that became ready.
     id: Option<NodeId>,
     pause: Vec<RuleId>,
+    /// It counts if the options have a join secret.
+    join_secret: u32,
 }
 
 /// Follows the simulated time.
@@ -101,7 +104,10 @@ impl<N: OpenNode> ClusterOf<N> {
         let disk = SimStorage::new(clock.clone());
         let mut machines = self.machines.lock();
         let node = machines.len() as u32 + 1;
-        machines.insert(node, Machine { disk, clock, process: None, is_ready: false, id: None, pause: Vec::new() });
+        machines.insert(
+            node,
+            Machine { disk, clock, process: None, is_ready: false, id: None, pause: Vec::new(), join_secret: 0 },
+        );
         node
     }
 
@@ -133,8 +139,10 @@ impl<N: OpenNode> ClusterOf<N> {
     /// Starts a node that is down. The task ends when the node serves clients, or has failed.
     pub fn launch(&self, node: u32) -> JoinHandle<Result<(), String>> {
         tracing::info!(target: "sim", node, "start");
-        let process = self.network.begin_process(node);
         let mut options = self.options(node);
+        let join_secret = self.with(node, |machine| machine.join_secret);
+        let keys = options.cluster.has_join_secret.then(|| Arc::new(Keys::open(&self.disk(node), join_secret)));
+        let process = self.network.begin_process(node, keys);
         options.cluster.peers = Some(Arc::new(process.clone()));
         let before = self.with(node, |machine| machine.process.replace(process.clone()));
         assert!(before.is_none(), "node {node} still runs");
@@ -174,6 +182,11 @@ impl<N: OpenNode> ClusterOf<N> {
     /// Ends the node and gives its machine another disk.
     pub fn set_disk(&self, node: u32, disk: SimStorage) {
         self.end(node, "other disk", disk);
+    }
+
+    /// Gives the node's next starts another join secret. At first all machines have the secret 0.
+    pub fn set_join_secret(&self, node: u32, secret: u32) {
+        self.with(node, |machine| machine.join_secret = secret);
     }
 
     /// Like SIGTERM.
@@ -252,6 +265,15 @@ impl<N: OpenNode> ClusterOf<N> {
     pub fn jump_clock(&self, node: u32, by_ms: i64) {
         tracing::info!(target: "sim", node, by_ms, "clock jump");
         self.with(node, |machine| machine.clock.jumped_ms.fetch_add(by_ms, Ordering::Relaxed));
+    }
+
+    /// Moves the time of day of all running nodes, and waits until they have compared their clocks and use it.
+    pub async fn pass_on_all_clocks(&self, by_ms: i64) {
+        self.running().into_iter().for_each(|node| self.jump_clock(node, by_ms));
+        for node in self.running() {
+            let clock = self.with(node, |machine| machine.clock.clone());
+            Wait::simulated().until("the node uses its clock", async || self.node(node).now() == clock.now()).await;
+        }
     }
 }
 

@@ -17,6 +17,8 @@ mod cluster;
 #[cfg(feature = "engine")]
 mod gate;
 #[cfg(feature = "engine")]
+mod keys;
+#[cfg(feature = "engine")]
 pub mod modules;
 #[cfg(feature = "engine")]
 mod network;

@@ -5,13 +5,14 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{PeerError, PeerFuture, PeerMessage, PeerRejection, Peers};
+use levada_engine::{PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers};
 use levada_history::Dice;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::keys::Keys;
 use crate::node::OpenNode;
 use crate::simulation::pass;
 
@@ -41,6 +42,8 @@ pub enum Effect {
     Hold,
     /// The call runs, and its response arrives when the rule is lifted.
     HoldResponse,
+    /// The node does not know the call, as if it had an older version.
+    Unknown,
 }
 
 /// Identifies a rule.
@@ -62,6 +65,7 @@ pub struct Process<N> {
     network: Arc<Network<N>>,
     node: u32,
     state: Arc<WatchedValue<ProcessState<N>>>,
+    keys: Option<Arc<Keys>>,
 }
 
 #[derive(Default)]
@@ -83,6 +87,8 @@ struct State<N> {
     noise: Noise,
     next_rule: u64,
     processes: BTreeMap<u32, Arc<WatchedValue<ProcessState<N>>>>,
+    /// Of the last process of each node, if it has TLS.
+    keys: BTreeMap<u32, Option<Arc<Keys>>>,
     counts: BTreeMap<&'static str, u64>,
     /// A digest of each message with its time.
     trace: Vec<(Duration, Call, u64)>,
@@ -147,6 +153,7 @@ impl<N: OpenNode> Network<N> {
             noise: Noise::default(),
             next_rule: 0,
             processes: BTreeMap::new(),
+            keys: BTreeMap::new(),
             counts: BTreeMap::new(),
             trace: Vec::new(),
         };
@@ -154,10 +161,11 @@ impl<N: OpenNode> Network<N> {
     }
 
     /// Begins a process that listens at the node's address.
-    pub(crate) fn begin_process(self: &Arc<Self>, node: u32) -> Process<N> {
+    pub(crate) fn begin_process(self: &Arc<Self>, node: u32, keys: Option<Arc<Keys>>) -> Process<N> {
         let state = Arc::<WatchedValue<ProcessState<N>>>::default();
         self.state.lock().processes.insert(node, state.clone());
-        Process { network: self.clone(), node, state }
+        self.state.lock().keys.insert(node, keys.clone());
+        Process { network: self.clone(), node, state, keys }
     }
 
     pub(crate) fn block(&self, calls: Calls, effect: Effect) -> RuleId {
@@ -220,7 +228,7 @@ impl<N: OpenNode> Network<N> {
                 tokio::select! {
                     biased;
                     () = until_ended(&process) => Err(broken()),
-                    response = serve(&process, call.name, request) => response,
+                    response = self.serve(&process, call, request) => response,
                     () = caller.closed(), if notices => return,
                 }
             }
@@ -235,6 +243,26 @@ impl<N: OpenNode> Network<N> {
             }
             drop(caller.send(response));
         }
+    }
+
+    async fn serve(
+        &self,
+        process: &WatchedValue<ProcessState<N>>,
+        call: Call,
+        request: PeerMessage,
+    ) -> Result<PeerMessage, PeerError> {
+        let engine = process.read(ProcessState::engine).ok_or(PeerRejection::NotReady)?;
+        let is_unknown = self.rules.read(|rules| call.suffers(Effect::Unknown, rules));
+        let is_proved = match [call.from, call.to].map(|node| self.state.lock().keys[&node].clone()) {
+            [Some(caller), Some(receiver)] if is_unknown => receiver.check_caller(&caller).map(|()| true)?,
+            [Some(caller), Some(receiver)] => caller.check_call(call.name, &receiver)?,
+            _ => true,
+        };
+        if is_unknown {
+            return Err(PeerRejection::UnknownCall(call.name.to_owned()).into());
+        }
+        let response = Box::pin(engine.serve_peer(call.name, request)).await?;
+        if is_proved { Ok(response) } else { Err(PeerError::Unproved(response.head)) }
     }
 
     /// Waits while a message is on its way. Returns whether it arrives.
@@ -320,6 +348,10 @@ impl<N: OpenNode> Peers for Process<N> {
             }
         })
     }
+
+    fn tls(&self) -> Option<Arc<dyn PeerTls>> {
+        Some(self.keys.clone()?)
+    }
 }
 
 async fn repeat<N: OpenNode>(network: Arc<Network<N>>, call: Call, request: PeerMessage) {
@@ -327,15 +359,6 @@ async fn repeat<N: OpenNode>(network: Arc<Network<N>>, call: Call, request: Peer
     pass(Duration::from_millis(delay_ms as u64)).await;
     let (caller, _response) = oneshot::channel();
     network.carry(call, request, caller).await;
-}
-
-async fn serve<N: OpenNode>(
-    process: &WatchedValue<ProcessState<N>>,
-    name: &'static str,
-    request: PeerMessage,
-) -> Result<PeerMessage, PeerError> {
-    let engine = process.read(ProcessState::engine).ok_or(PeerRejection::NotReady)?;
-    Ok(Box::pin(engine.serve_peer(name, request)).await?)
 }
 
 async fn until_ended<N: OpenNode>(process: &WatchedValue<ProcessState<N>>) {

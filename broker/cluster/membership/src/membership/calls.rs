@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Membership;
 use super::founding::ReadFoundingState;
+use super::standing::ReadStanding;
 use crate::metadata::{Change, Metadata, MetadataError, QuorumCall, QuorumResponse};
 
 /// A node waits for this number of election timeouts when it calls another one back.
@@ -81,6 +82,7 @@ impl Membership {
             ReadFoundingState::NAME => {
                 host.peers.serve_with_parts(message, |request| self.serve_founding(request)).await
             }
+            ReadStanding::NAME => host.peers.serve(message, |call| async move { self.serve_standing(&call) }).await,
             Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
             ReachBack::NAME => host.peers.serve(message, |call| self.serve_reach_back(call)).await,
             ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,

@@ -4,6 +4,8 @@
 //! Each empty node of the list asks all others, in rounds. When all are empty, the first one stores metadata that have all of them
 //! as members. The others copy these metadata from any node that has them. Not here: how any other node joins (`membership`).
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use futures_util::future::join_all;
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId};
@@ -166,8 +168,9 @@ impl Membership {
         tracing::info!(cluster = %self.metadata.image().cluster_id, "the listed nodes have founded a cluster");
     }
 
-    /// Checks that this node can now add the node at an address. The error is a message for that node.
+    /// Notes that the node at an address wants to join, and checks that this node can now add it. The error is a message for that node.
     pub(super) fn check_admission(&self, address: &str) -> Result<(), String> {
+        self.has_joiner.store(true, Ordering::Release);
         let host = &self.metadata.host;
         let identity = host.identity.lock();
         // A listed node can lose its disk before it has registered.

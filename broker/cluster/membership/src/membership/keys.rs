@@ -3,20 +3,22 @@
 //! A node that was down may not know the key of the controller, which then cannot send it the metadata. So a node without a
 //! controller asks the nodes that it knows for their list. Not here: TLS itself (the transport).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_access::{AuditEntry, Fingerprint, Invitation, NodeKeys, TrustChange};
-use levada_metadata::{Command, NodeRefusal};
+use levada_metadata::Command;
 use levada_model::limits::INVITATION_LIFETIME_MS;
 use levada_model::{ClusterCause, ClusterError, ClusterId, DirectoryId, NodeId, Principal};
-use levada_peers::{ENROLL_CALL, PeerCall, PeerError, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
+use levada_peers::{ENROLL_CALL, PeerCall, PeerMessage, PeerRejection, PeerTls, REDEEM_CALL};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::calls::{JoinError, REACH_BACK_TIMEOUTS};
+use super::standing::removal_of;
 use super::{JOIN_TIMEOUTS, Membership};
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, MetadataError};
@@ -137,23 +139,15 @@ impl Membership {
         }
     }
 
-    /// Takes the newest list of keys that the known nodes have. If one of them rejects this node's key, returns its reason.
-    pub(super) async fn refresh_keys(&self) -> Option<String> {
-        let host = &self.metadata.host;
-        let image = self.metadata.image();
-        let tls = host.peers.tls().filter(|tls| tls.keys().version > 0)?;
-        let mut rejection = None;
-        let members = image.nodes.members().map(|(_, node)| &node.details.address);
-        for address in members.chain(&host.options.join).collect::<BTreeSet<_>>() {
-            match host.peers.call_address(address, None, &ReadKeys, Vec::new(), self.after(1)).await {
-                Ok((keys, _)) => tls.offer_keys(&keys),
-                Err(PeerError::Rejected(PeerRejection::Forbidden(reason))) => {
-                    rejection = Some(format!("{address}: {reason}"))
-                }
-                Err(_) => (),
+    /// Takes the newest list of keys that the known nodes have.
+    pub(super) async fn refresh_keys(&self) {
+        let peers = &self.metadata.host.peers;
+        let Some(tls) = peers.tls().filter(|tls| tls.keys().version > 0) else { return };
+        for address in self.other_addresses() {
+            if let Ok((keys, _)) = peers.call_address(&address, None, &ReadKeys, Vec::new(), self.after(1)).await {
+                tls.offer_keys(&keys);
             }
         }
-        rejection
     }
 
     /// As the controller, removes the keys that belong to no node.
@@ -235,19 +229,17 @@ impl Membership {
         if image.trust.nodes.keys.get(&directory) == Some(&key) {
             return Ok(image.trust.nodes.clone());
         }
-        self.check_admission(&address).map_err(JoinError::Later)?;
-        if cluster.is_some_and(|cluster| cluster != image.cluster_id) {
-            return Err(JoinError::Later("it belongs to another cluster than this data directory".to_owned()));
+        if cluster.is_some_and(|cluster| cluster != self.own_cluster()) {
+            return Err(JoinError::Later("it does not belong to the cluster of this data directory".to_owned()));
         }
+        self.check_admission(&address).map_err(JoinError::Later)?;
         if !image.trust.nodes.is_required {
             return Err(JoinError::Later(
                 "a join secret needs a secured cluster; run `levada cluster secure`".to_owned(),
             ));
         }
-        if let Some((id, _)) =
-            image.nodes.0.iter().find(|(id, node)| node.directory == directory && !image.nodes.is_member(**id))
-        {
-            return Err(JoinError::Rejected(NodeRefusal::Removed(*id).to_string()));
+        if let Some(removal) = removal_of(&image, directory) {
+            return Err(JoinError::Rejected(removal.to_string()));
         }
         let change = TrustChange::AddKeys([(directory, key.clone())].into());
         self.accept_key("accept node with join secret", &key, change).await
@@ -255,12 +247,13 @@ impl Membership {
 
     /// Anyone can make this call. A wrong secret costs no call to another node, and a repeated call changes nothing.
     async fn serve_redeem(&self, Redeem { secret, directory, key }: Redeem) -> Result<Arc<NodeKeys>, JoinError> {
-        if !self.node.is_ready() {
-            return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
-        }
         let secret = Fingerprint::of(secret.as_bytes());
         let now = self.directory.clock().wall();
         let trust = self.metadata.image().trust.clone();
+        if !self.node.is_ready() {
+            self.has_joiner.fetch_or(trust.check_invitation(&secret, now).is_ok(), Ordering::AcqRel);
+            return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
+        }
         if trust.nodes.keys.get(&directory) == Some(&key) {
             return Ok(trust.nodes.clone());
         }

@@ -45,7 +45,7 @@ impl ReplicatedMetadata {
         Ok(())
     }
 
-    /// Gives an image without nodes its cluster. One from a backup keeps its principals, and gets no further administrator.
+    /// Gives an image without nodes its cluster. One from a backup has no credentials, so it gets the administrators too.
     pub(super) fn fill_first_image(
         &self,
         image: &mut Image,
@@ -62,7 +62,7 @@ impl ReplicatedMetadata {
             image.apply(&Command::ChangeTrust(TrustChange::RequireKeys))?;
         }
         let admins = &self.host.options.first_admins;
-        if !admins.changes.is_empty() && !image.access.has_principals() {
+        if !admins.changes.is_empty() {
             let command = Box::new(Command::ChangeAccess(admins.changes.clone()));
             image.apply(&Command::Audited { entries: admins.entries.clone(), command })?;
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use levada_metadata::{Command, Image, NodeRefusal, encode_result};
+use levada_metadata::{Command, Image, encode_result};
 use levada_model::{NodeId, SharedMap};
 use levada_peers::{PeerCall, PeerClient};
 use levada_raft::{Host, SendError, SendFuture, State, Write, WriteError};
@@ -135,9 +135,7 @@ impl QuorumHost {
             // The node may have registered again during the call.
             QuorumResponse::Registered(registered) => self.check_own(registered),
             QuorumResponse::LacksWrite(write) => self.check_own_write(write),
-            QuorumResponse::Removed(node) => {
-                self.set_failure(NodeFailure::Rejected(NodeRefusal::Removed(*node).to_string()));
-            }
+            QuorumResponse::Removed(node) => self.set_failure(NodeFailure::Removed(*node)),
             QuorumResponse::Served | QuorumResponse::Greeted { .. } | QuorumResponse::Unavailable => (),
         }
     }

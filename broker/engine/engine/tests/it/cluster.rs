@@ -6,6 +6,8 @@
 mod any_node;
 mod availability;
 mod balance;
+mod belonging;
+mod clocks;
 mod deposed;
 mod forecasts;
 mod founding;

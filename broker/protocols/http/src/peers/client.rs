@@ -15,7 +15,9 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use levada_access::{Fingerprint, NodeKeys, Prover};
-use levada_engine::{JOIN_SECRET_CALLS, PeerError, PeerFuture, PeerMessage, PeerTls, Peers, TLS_CALL_PREFIX};
+use levada_engine::{
+    JOIN_SECRET_CALLS, PeerError, PeerFuture, PeerMessage, PeerTls, Peers, STANDING_CALL, TLS_CALL_PREFIX,
+};
 use levada_model::limits::PEER_BODY_BYTES_MAX;
 use levada_tls::{NodeTls, Stream};
 use tokio::net::TcpStream;
@@ -81,10 +83,8 @@ impl Peers for HttpPeers {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
         // It fails for all later calls.
         let _ = self.first_call.set(());
-        if JOIN_SECRET_CALLS.contains(&name)
-            && let Some(keys) = self.keys.as_ref().filter(|keys| keys.0.join_secrets().is_some())
-        {
-            return Box::pin(call_with_join_secret(keys.0.clone(), address.to_owned(), name, message));
+        if let Some(keys) = self.keys.as_ref().filter(|keys| keys.may_call_any_key(name)) {
+            return Box::pin(call_any_key(keys.0.clone(), address.to_owned(), name, message));
         }
         let is_tls =
             self.keys.as_ref().is_some_and(|keys| keys.keys().is_required || name.starts_with(TLS_CALL_PREFIX));
@@ -104,6 +104,18 @@ impl Peers for HttpPeers {
 
     fn tls(&self) -> Option<Arc<dyn PeerTls>> {
         Some(self.keys.clone()?)
+    }
+}
+
+impl Keys {
+    /// Whether a call may go to a node whose key is not known.
+    fn may_call_any_key(&self, name: &str) -> bool {
+        let has_secret = self.0.join_secrets().is_some();
+        if name == STANDING_CALL {
+            has_secret || self.keys().is_required
+        } else {
+            has_secret && JOIN_SECRET_CALLS.contains(&name)
+        }
     }
 }
 
@@ -145,7 +157,7 @@ impl Service<Uri> for Connector {
 
 /// Makes one call on a connection of its own, because the proofs depend on the key of the other end. The request is sent before that
 /// end has proved anything, so it must have no secret.
-async fn call_with_join_secret(
+async fn call_any_key(
     tls: Arc<NodeTls>,
     address: String,
     name: &str,
@@ -168,10 +180,11 @@ async fn call_with_join_secret(
     let mut running = JoinSet::new();
     running.spawn(connection);
     let response = sender.send_request(request).await.map_err(maybe_sent)?;
-    let is_proved = secrets.accepts(join_proof(response.headers()), Prover::Receiver, &caller, &receiver);
+    let is_proved = secrets.accepts(join_proof(response.headers()), Prover::Receiver, &caller, &receiver)
+        || (name == STANDING_CALL && tls.keys().contains(&receiver));
     // A rejection needs no proof: the caller only tries again.
     let message = read_response(response).await?;
-    if is_proved { Ok(message) } else { Err(maybe_sent("the other end has not proved the join secret")) }
+    if is_proved { Ok(message) } else { Err(PeerError::Unproved(message.head)) }
 }
 
 /// The pool takes another connection if one closes before the first byte is written. So only a failure to connect is left
@@ -255,7 +268,7 @@ mod tests {
             };
             let address = listener.local_addr().expect("it is bound").to_string();
             let (response, _open) =
-                tokio::join!(call_with_join_secret(caller.clone(), address, "x", PeerMessage::default()), serving);
+                tokio::join!(call_any_key(caller.clone(), address, "x", PeerMessage::default()), serving);
             assert_eq!(response.is_ok(), is_accepted);
         }
     }

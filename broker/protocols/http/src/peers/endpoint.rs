@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{Method, StatusCode, header};
 use hyper::body::Incoming;
 use levada_access::{Fingerprint, Prover};
-use levada_engine::{Engine, JOIN_SECRET_CALLS, PeerMessage, PeerRejection, REDEEM_CALL};
+use levada_engine::{Engine, JOIN_SECRET_CALLS, PeerMessage, PeerRejection, REDEEM_CALL, STANDING_CALL};
 use levada_model::limits::PEER_BODY_BYTES_MAX;
 use levada_tls::NodeTls;
 use tokio::sync::SetOnce;
@@ -43,7 +43,7 @@ pub(crate) struct PeerEndpoint {
 pub(crate) enum PeerCaller {
     /// It is a node.
     Node,
-    /// Nothing yet; its call has an invitation.
+    /// Nothing: its call has an invitation, or asks whether it belongs to this cluster.
     Guest,
     /// It has a join secret. The response needs this proof.
     Joining(String),
@@ -76,6 +76,9 @@ impl PeerEndpoint {
                 Some(proof) => return Ok(PeerCaller::Joining(proof)),
                 None => "the nodes have no join secret in common: start all nodes with the same --join-secret-file",
             },
+            Some(key) if call_name(head) == STANDING_CALL => {
+                return Ok(self.answer_join_proof(head, key).map_or(PeerCaller::Guest, PeerCaller::Joining));
+            }
             Some(key) if keys.contains(key) => return Ok(PeerCaller::Node),
             Some(_) if call_name(head) == REDEEM_CALL => return Ok(PeerCaller::Guest),
             Some(_) => {

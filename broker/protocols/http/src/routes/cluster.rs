@@ -47,6 +47,9 @@ async fn ready(State(state): State<AppState>, mut params: Params) -> Result<Json
     let in_sync = params.flag("in_sync")?;
     params.finish()?;
     state.ready()?;
+    if let Some(reason) = state.engine()?.waiting_for() {
+        return Err(Problem::new(ErrorCode::Starting, reason).into());
+    }
     if in_sync {
         state.engine()?.check_in_sync().map_err(|reason| Problem::new(ErrorCode::Starting, reason.to_string()))?;
     }

@@ -260,10 +260,14 @@ impl RestoreReport {
             f,
             "- Producers, idempotency keys and the ids of inlets are forgotten, so a retry can be stored twice."
         )?;
-        writeln!(f, "- A backup has no credentials, and no audit topic. Make all tokens and passwords again.")?;
+        writeln!(
+            f,
+            "- A backup has no credentials, and no audit topic. Make all tokens and passwords again, except the token of \
+             --admin-token-file: the first start stores it."
+        )?;
         write!(
             f,
-            "- It has no keys of nodes. Other nodes join with empty directories; then run `levada cluster secure` again."
+            "- It has no keys of nodes. Other nodes join with empty directories, and with the join secret or a new invitation."
         )
     }
 }

@@ -44,6 +44,7 @@ impl Founding {
     fn new(listed: u32, voters: usize) -> Self {
         let cluster = Cluster::unstarted(listed + 1, move |_, options| {
             options.cluster.join = (1..=listed).map(address).collect();
+            options.cluster.has_join_secret = true;
             options.cluster.voters = voters;
         });
         Self {

@@ -1,11 +1,11 @@
 //! The quorum of the metadata and the life of a node: joining, voters, a lost controller, a lost quorum, and nodes that must
-//! not take part.
+//! not take part. All nodes have a join secret. Not here: nodes that all have one `--join` (`founding`, `belonging`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use levada_engine::{ClusterCause, CreateTopic, Engine, NodeFailure, TopicDescription, TopicError};
+use levada_engine::{ClusterCause, CreateTopic, Engine, EngineOptions, NodeFailure, TopicDescription, TopicError};
 use levada_harness::{
     Calls, Cluster, Effect, Node, address, all, create, eventually, me, name, offsets, pass, produce, set, simulate, to,
 };
@@ -13,6 +13,21 @@ use levada_model::NodeId;
 use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::time::Instant;
+
+pub(super) async fn start_with(
+    nodes: u32,
+    configure: impl Fn(u32, &mut EngineOptions) + Send + Sync + 'static,
+) -> Cluster {
+    let with_secret = Cluster::start_with(nodes, move |node, options| {
+        options.cluster.has_join_secret = true;
+        configure(node, options);
+    });
+    with_secret.await
+}
+
+async fn start(nodes: u32) -> Cluster {
+    start_with(nodes, |_, _| {}).await
+}
 
 async fn try_create(engine: Node, topic: &str) -> Result<TopicDescription, TopicError> {
     engine.create_topic(&me(), CreateTopic { name: name(topic), partitions: 1, config: set(&[]) }).await
@@ -24,7 +39,7 @@ fn voters(cluster: &Cluster, node: u32) -> Vec<u32> {
 
 /// A cluster whose topic `t` has one record.
 async fn with_record(nodes: u32) -> Cluster {
-    let cluster = Cluster::start(nodes).await;
+    let cluster = start(nodes).await;
     create(&cluster.node(1), "t", 1, &[]).await;
     assert_eq!(offsets(&produce(&cluster.node(1), "t", vec![to(0, "a")]).await), [0]);
     cluster
@@ -40,7 +55,7 @@ async fn assert_works(cluster: &Cluster, node: u32) {
 fn a_growing_cluster_has_an_odd_number_of_voters_up_to_the_wanted_one() {
     for (wanted, counts) in [(3, [1, 3, 3, 3]), (5, [1, 3, 3, 5])] {
         simulate(1, async {
-            let cluster = Cluster::start_with(1, move |_, options| options.cluster.voters = wanted).await;
+            let cluster = start_with(1, move |_, options| options.cluster.voters = wanted).await;
             for count in counts {
                 let node = cluster.add_node().await;
                 assert_eq!((cluster.id(node).0, voters(&cluster, node).len()), (node, count));
@@ -53,7 +68,7 @@ fn a_growing_cluster_has_an_odd_number_of_voters_up_to_the_wanted_one() {
 #[test]
 fn a_change_waits_for_the_next_controller_when_the_controller_dies() {
     simulate(2, async {
-        let cluster = Cluster::start(3).await;
+        let cluster = start(3).await;
         for topic in ["a", "b", "c"] {
             let controller = cluster.controller().await;
             cluster.tearing_power_cut(controller);
@@ -70,7 +85,7 @@ fn a_change_waits_for_the_next_controller_when_the_controller_dies() {
 fn five_voters_continue_without_the_controller_and_any_other_one() {
     for other in 0..4 {
         simulate(23, async {
-            let cluster = Cluster::start_with(5, |_, options| options.cluster.voters = 5).await;
+            let cluster = start_with(5, |_, options| options.cluster.voters = 5).await;
             eventually("all nodes vote", async || voters(&cluster, 1).len() == 5).await;
             let settings = [("replication.factor", json!(5)), ("min.insync.replicas", json!(3))];
             create(&cluster.node(1), "t", 1, &settings).await;
@@ -85,7 +100,7 @@ fn five_voters_continue_without_the_controller_and_any_other_one() {
 #[test]
 fn of_nodes_that_create_a_topic_at_the_same_time_one_succeeds() {
     simulate(3, async {
-        let cluster = Cluster::start(3).await;
+        let cluster = start(3).await;
         let results = futures_util::future::join_all([1, 2, 3].map(|node| try_create(cluster.node(node), "t"))).await;
         assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
         assert_eq!(results.iter().filter(|result| matches!(result, Err(TopicError::Exists(_)))).count(), 2);
@@ -95,7 +110,7 @@ fn of_nodes_that_create_a_topic_at_the_same_time_one_succeeds() {
 #[test]
 fn a_node_that_missed_purged_entries_gets_a_snapshot_and_keeps_it() {
     simulate(4, async {
-        let cluster = Cluster::start_with(3, |_, options| options.cluster.kept_entries = 2).await;
+        let cluster = start_with(3, |_, options| options.cluster.kept_entries = 2).await;
         create(&cluster.node(3), "deleted", 1, &[]).await;
         cluster.isolate(3);
         cluster.node(1).delete_topic(&me(), &name("deleted")).await.expect("deleted");
@@ -184,29 +199,6 @@ fn a_single_node_that_is_told_to_join_another_cluster_stops() {
 }
 
 #[test]
-fn a_late_response_of_another_cluster_stops_a_single_node_only_soon_after_its_start() {
-    for (delay_s, stops) in [(5, true), (60, false)] {
-        simulate(8, async {
-            let cluster = with_record(1).await;
-            let other = with_record(1).await;
-            other.stop(1).await;
-            let node = cluster.add_machine();
-            cluster.set_disk(node, other.disk(1));
-            cluster.cut(1, node);
-            cluster.restart(node).await;
-            pass(Duration::from_secs(delay_s)).await;
-            cluster.heal();
-            pass(Duration::from_secs(5)).await;
-            if stops {
-                assert!(matches!(cluster.node(node).failed().await, NodeFailure::OtherCluster { .. }));
-            } else {
-                assert_works(&cluster, node).await;
-            }
-        });
-    }
-}
-
-#[test]
 fn a_node_that_returns_after_its_removal_stops() {
     simulate(9, async {
         let cluster = with_record(3).await;
@@ -234,7 +226,7 @@ fn the_only_voter_passes_its_vote_on_and_stops_when_it_is_removed() {
 #[test]
 fn a_voter_that_stays_dead_is_replaced() {
     simulate(11, async {
-        let cluster = Cluster::start_with(4, |_, options| options.cluster.timing.replace_dead_ms = 10_000).await;
+        let cluster = start_with(4, |_, options| options.cluster.timing.replace_dead_ms = 10_000).await;
         cluster.kill(2);
         pass(Duration::from_secs(9)).await;
         assert_eq!(voters(&cluster, 4), [1, 2, 3]);
@@ -248,7 +240,7 @@ fn a_voter_that_stays_dead_is_replaced() {
 fn a_dead_voter_is_replaced_by_a_node_in_a_rack_without_a_voter() {
     for (racks, expected) in [(["a", "b", "c", "a", "d"], [1, 3, 5]), (["a", "b", "c", "d", "c"], [1, 3, 4])] {
         simulate(24, async {
-            let cluster = Cluster::start_with(5, move |node, options| {
+            let cluster = start_with(5, move |node, options| {
                 options.cluster.rack = Some(racks[node as usize - 1].to_owned());
                 options.cluster.timing.replace_dead_ms = 10_000;
             })
@@ -290,7 +282,7 @@ fn an_old_copy_of_a_directory_stops_also_after_it_has_counted_further() {
 #[test]
 fn an_old_copy_of_the_only_voter_stops_and_changes_no_other_node() {
     simulate(13, async {
-        let cluster = Cluster::start(2).await;
+        let cluster = start(2).await;
         cluster.stop(1).await;
         let copy = cluster.disk(1).restart();
         cluster.restart(1).await;
@@ -321,7 +313,7 @@ fn a_joiner_that_cannot_be_reached_back_waits_and_is_not_added() {
 fn a_joiner_whose_power_fails_at_any_change_of_its_disk_joins_once() {
     for changes in (0..).step_by(quick_or_full(3, 1)) {
         let has_joined = simulate(changes, async {
-            let cluster = Cluster::start(1).await;
+            let cluster = start(1).await;
             let node = cluster.add_machine();
             cluster.disk(node).fail_after(changes);
             let has_joined = cluster.launch(node).await.expect("no panic").is_ok();
@@ -382,7 +374,7 @@ fn a_member_that_cannot_be_reached_at_a_new_address_waits_and_keeps_its_old_one(
         simulate(19, async {
             let advertised = Arc::new(AtomicU32::new(3));
             let of_third = advertised.clone();
-            let cluster = Cluster::start_with(3, move |node, options| {
+            let cluster = start_with(3, move |node, options| {
                 options.cluster.advertise = address(if node == 3 { of_third.load(Ordering::Relaxed) } else { node });
             })
             .await;
@@ -403,7 +395,7 @@ fn a_member_that_cannot_be_reached_at_a_new_address_waits_and_keeps_its_old_one(
 fn a_removed_controller_passes_no_vote_to_a_node_that_has_just_failed() {
     for fail in [Cluster::kill, Cluster::pause] {
         simulate(20, async {
-            let cluster = Cluster::start(3).await;
+            let cluster = start(3).await;
             cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("it drains");
             pass(Duration::from_secs(2)).await;
             fail(&cluster, 2);
@@ -417,7 +409,7 @@ fn a_removed_controller_passes_no_vote_to_a_node_that_has_just_failed() {
 #[test]
 fn the_only_voter_keeps_its_vote_when_it_drains_just_after_the_other_node_has_failed() {
     simulate(21, async {
-        let cluster = Cluster::start(2).await;
+        let cluster = start(2).await;
         pass(Duration::from_secs(2)).await;
         cluster.pause(2);
         cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("it drains");
@@ -431,7 +423,7 @@ fn a_node_that_fails_while_it_gets_the_vote_is_named_as_needed_and_its_return_re
     let mut messages = Vec::new();
     for delay_ms in 0..8 {
         messages.extend(simulate(22, async {
-            let cluster = Cluster::start(2).await;
+            let cluster = start(2).await;
             pass(Duration::from_secs(2)).await;
             cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("it drains");
             pass(Duration::from_millis(delay_ms)).await;

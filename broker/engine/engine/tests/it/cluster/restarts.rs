@@ -7,10 +7,11 @@ use levada_harness::{Cluster, create, eventually, pass, simulate};
 use serde_json::json;
 
 use super::availability::create_on;
+use super::membership::start_with;
 use super::replicas::write;
 
 async fn start_with_slow_copies(nodes: u32) -> Cluster {
-    Cluster::start_with(nodes, |_, options| options.cluster.catch_up_bytes_per_second = Some(10_000)).await
+    start_with(nodes, |_, options| options.cluster.catch_up_bytes_per_second = Some(10_000)).await
 }
 
 /// Records whose copy takes five seconds.

@@ -6,11 +6,11 @@ use levada_harness::patiently;
 
 use super::links::Links;
 use super::nodes::Nodes;
-use crate::program::{run, write_file};
+use crate::program::{http_client, run, write_file};
 
 #[tokio::test]
 async fn only_a_node_with_the_same_secret_joins() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::new().without_join_secret();
     for (node, secret) in [(1, "0123456789abcdef"), (2, "0123456789abcdef\n"), (3, "another secret, long enough")] {
         let file = nodes.path(format!("{node}.secret"));
         write_file(&file, secret);
@@ -38,7 +38,7 @@ async fn a_joiner_that_cannot_be_reached_back_is_no_member_until_its_address_is_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_the_controller_cannot_call_says_so() {
     let links = Links::default();
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::new().without_join_secret();
     let proxy = links.proxy(nodes.address(2)).await;
     nodes.flags.insert(2, format!("--advertise={proxy}"));
     nodes.start(1);
@@ -71,19 +71,46 @@ async fn a_node_whose_clock_has_jumped_since_its_last_run_says_so() {
 
 #[tokio::test]
 async fn a_node_of_another_cluster_stops_and_keeps_its_records() {
+    for mut nodes in [Nodes::new(), Nodes::new().without_join_secret()] {
+        nodes.start(2);
+        nodes.at(2).server.pipe(&["produce", "t"], "1\n").ok();
+        nodes.stop(2);
+        nodes.start(1);
+        assert!(nodes.start_until_stopped(2).contains("is a node of another cluster"));
+        assert_eq!(nodes.levada(1, "topic list").ok(), "no topics\n");
+        nodes.stop(1);
+        nodes.listed = vec![1, 2];
+        drop(nodes.start_until_logged(2, "no node of --join has confirmed it").await);
+        nodes.listed = vec![2, 1];
+        nodes.start(2);
+        assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_with_another_join_secret_only_fails_the_probe_of_a_node() {
     let mut nodes = Nodes::new();
-    nodes.start(2);
-    nodes.at(2).server.pipe(&["produce", "t"], "1\n").ok();
-    nodes.stop(2);
+    write_file(&nodes.path("other"), "another-join-secret-0123456789abcdef");
+    nodes.flags.insert(1, format!("--join-secret-file={}", nodes.path("other").display()));
     nodes.start(1);
-    assert_eq!(nodes.start_until_logged(2, "belongs to cluster").await.wait().code(), Some(1));
-    assert_eq!(nodes.levada(1, "topic list").ok(), "no topics\n");
     nodes.stop(1);
-    let earlier = nodes.log(2).len();
-    nodes.flags.insert(2, format!("--join={}", nodes.address(1)));
     nodes.start(2);
-    assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
-    patiently("it warns", async || nodes.log(2)[earlier..].contains("cannot check --join")).await;
+    nodes.start(3);
+    nodes.stop(3);
+    nodes.stop(2);
+    nodes.listed = vec![1, 2];
+    nodes.start(1);
+    nodes.start(2);
+    patiently("the probe has the reason", async || {
+        let response = http_client().get(format!("{}/readyz", nodes.at(1).server.url)).send().await;
+        let response = response.expect("the node runs");
+        response.status() == 503 && response.text().await.expect("a body").contains("no join secret in common")
+    })
+    .await;
+    assert!(nodes.metrics(1).await.contains("\nlevada_ready 0\n"));
+    nodes.at(2).client.ready().await.expect("the other cluster is ready");
+    nodes.stop(2);
+    patiently("it is ready again", async || nodes.at(1).client.ready().await.is_ok()).await;
 }
 
 #[tokio::test]

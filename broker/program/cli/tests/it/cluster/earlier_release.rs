@@ -76,7 +76,7 @@ async fn a_cluster_of_an_earlier_release_opens_with_all_its_data_and_continues()
 
 /// Nodes that have the directories of a release, and do not run yet.
 fn unpack(fixture: &str) -> Nodes {
-    let nodes = Nodes::new();
+    let nodes = Nodes::new().without_join_secret();
     let archive = File::open(format!("{FIXTURES}/{fixture}.tar.zst")).expect("the fixture");
     let archive = zstd::Decoder::new(archive).expect("a decoder");
     tar::Archive::new(archive).unpack(nodes.path("")).expect("the archive is whole");

@@ -59,9 +59,12 @@ async fn one_configuration_founds_a_secured_cluster_replaces_a_disk_and_grows() 
     assert!(nodes.levada(2, "consume t").code != Some(0), "a client needs a login");
 
     nodes.kill(1);
-    fs::remove_dir_all(nodes.path(1)).expect("it is ours");
+    fs::rename(nodes.path(1), nodes.path("replaced")).expect("it is ours");
     nodes.start(1);
     until_members_are(&nodes, &[2, 3, 4]).await;
+    fs::rename(nodes.path("replaced"), nodes.path(4)).expect("it is ours");
+    assert!(nodes.start_until_stopped(4).contains("node 1 was replaced: node 4"));
+    fs::remove_dir_all(nodes.path(4)).expect("it is ours");
     nodes.stop(3);
     run_as(&nodes, TOKEN, 1, "produce t").ok();
     fs::remove_file(nodes.path(3).join("tls/node.key")).expect("it has a key");

@@ -32,7 +32,7 @@ enum Fault {
 async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
     let seed = seed();
     let links = Links::default();
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::new().without_join_secret();
     for node in 1..=3 {
         let proxy = links.proxy(nodes.address(node)).await;
         nodes.flags.insert(node, format!("--advertise={proxy} --node-timeout-ms=3000 --replica-lag-ms=3000"));

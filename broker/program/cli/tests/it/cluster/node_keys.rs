@@ -101,16 +101,10 @@ async fn kafka_client(port: &ReservedPort, token: &str) -> Result<TestClient, i1
     Ok(client)
 }
 
-/// Starts a node that must fail, and returns its log.
-fn rejected_start(nodes: &Nodes, node: u32) -> String {
-    assert!(!nodes.command(node).status().expect("it starts").success());
-    nodes.log(node)
-}
-
 /// NATS's advisory 2026-16: the port of nodes accepted commands before a login.
 #[tokio::test]
 async fn with_a_login_only_an_unused_invitation_makes_a_node() {
-    let mut nodes = Nodes::patient();
+    let mut nodes = Nodes::patient().without_join_secret();
     nodes.flags.insert(1, "--auth=on".to_owned());
     nodes.start(1);
     let (status, text) = plain_call(&nodes, 1).await;
@@ -124,7 +118,7 @@ async fn with_a_login_only_an_unused_invitation_makes_a_node() {
     invite(&mut nodes, 2);
     nodes.start(2);
     nodes.flags.insert(3, nodes.flags[&2].clone());
-    assert!(rejected_start(&nodes, 3).contains("the invitation was already used"));
+    assert!(nodes.start_until_stopped(3).contains("the invitation was already used"));
     nodes.flags.remove(&3);
     drop(nodes.start_until_logged(3, "the nodes of this cluster use TLS").await);
     assert_eq!(
@@ -138,7 +132,7 @@ async fn with_a_login_only_an_unused_invitation_makes_a_node() {
     nodes.stop(2);
     fs::remove_file(nodes.path(2).join("tls/node.key")).expect("it has a key");
     nodes.flags.remove(&2);
-    assert!(rejected_start(&nodes, 2).contains("does not know the key in tls/node.key"));
+    assert!(nodes.start_until_stopped(2).contains("does not know the key in tls/node.key"));
     fs::remove_file(nodes.path("invitation-2")).expect("it was written");
     invite(&mut nodes, 2);
     nodes.start(2);
@@ -147,7 +141,7 @@ async fn with_a_login_only_an_unused_invitation_makes_a_node() {
 
 #[tokio::test]
 async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key() {
-    let mut nodes = Nodes::patient();
+    let mut nodes = Nodes::patient().without_join_secret();
     nodes.flags.insert(1, "--auth=on".to_owned());
     nodes.start(1);
     for node in 2..=3 {
@@ -181,11 +175,12 @@ async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key
         invitation.expect("it is whole").expect("it is one").nodes.keys.len() == 3
     })
     .await;
+    assert!(nodes.start_until_stopped(1).contains("node 1 was removed"), "the keys of the members are proof enough");
 }
 
 #[tokio::test]
 async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_stop() {
-    let mut nodes = Nodes::patient();
+    let mut nodes = Nodes::patient().without_join_secret();
     write_file(&nodes.path("secret"), "0123456789abcdef");
     let secret = format!("--cluster-secret-file={}", nodes.path("secret").display());
     nodes.flags = (1..=4).map(|node| (node, format!("--auth=off {secret}"))).collect();

@@ -12,19 +12,22 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::module_proofs::broker::Broker;
-use crate::program::{PATIENCE, Printed, ReservedPort, Running, Server, http_client, program, tolerate_slow_syncs};
+use crate::program::{
+    PATIENCE, Printed, ReservedPort, Running, Server, http_client, program, slowly, tolerate_slow_syncs, write_file,
+};
 
 const NODES_MAX: usize = 4;
 /// How much of each node's log a failed test shows.
 const LOG_LINES_SHOWN: usize = 60;
 
-/// Nodes with their ports, directories and logs.
+/// Nodes with their ports, directories and logs. They have a join secret, as in the manual; a flag can name another one.
 pub(crate) struct Nodes {
     running: BTreeMap<u32, Broker>,
     /// Further flags for each start of a node.
     pub(crate) flags: BTreeMap<u32, String>,
     /// The `--join` of all nodes. Without it, a node gets the running ones.
     pub(crate) listed: Vec<u32>,
+    has_join_secret: bool,
     is_patient: bool,
     ports: [ReservedPort; NODES_MAX],
     root: TempDir,
@@ -35,7 +38,16 @@ impl Nodes {
     pub(super) fn new() -> Self {
         let ports = std::array::from_fn(|_| ReservedPort::new());
         let root = TempDir::new().expect("a directory");
-        Self { running: BTreeMap::new(), flags: BTreeMap::new(), listed: Vec::new(), is_patient: false, ports, root }
+        write_file(&root.path().join("join-secret"), "the-join-secret-of-all-nodes-0123456789");
+        Self {
+            running: BTreeMap::new(),
+            flags: BTreeMap::new(),
+            listed: Vec::new(),
+            has_join_secret: true,
+            is_patient: false,
+            ports,
+            root,
+        }
     }
 
     /// The same, but the nodes treat a slow node or disk as failed only after [`PATIENCE`]. They still notice a stop or a kill at once.
@@ -43,6 +55,12 @@ impl Nodes {
         let mut nodes = Self::new();
         nodes.is_patient = true;
         nodes
+    }
+
+    /// The nodes then call each other without TLS, until the cluster is secured.
+    pub(super) fn without_join_secret(mut self) -> Self {
+        self.has_join_secret = false;
+        self
     }
 
     /// Starts nodes 1 to 3, and waits until all of them vote.
@@ -83,6 +101,9 @@ impl Nodes {
         let joined = if self.listed.is_empty() { self.running.keys().copied().collect() } else { self.listed.clone() };
         command.args(joined.iter().map(|other| format!("--join={}", self.address(*other))));
         command.args(self.flags.get(&node).into_iter().flat_map(|flags| flags.split(' ')));
+        if self.has_join_secret {
+            command.env("LEVADA_JOIN_SECRET_FILE", self.path("join-secret"));
+        }
         if self.is_patient {
             tolerate_slow_syncs(&mut command).env("LEVADA_NODE_TIMEOUT_MS", PATIENCE.as_millis().to_string());
         }
@@ -112,6 +133,15 @@ impl Nodes {
         let running = Running::start(&mut self.command(node));
         patiently(words, async || self.log(node)[before..].contains(words)).await;
         running
+    }
+
+    /// Starts a node that must stop by itself, and returns what it has logged.
+    pub(crate) fn start_until_stopped(&self, node: u32) -> String {
+        let before = self.log(node).len();
+        let mut running = Running::start(&mut self.command(node));
+        slowly().block_until("the node stops", || self.log(node)[before..].contains("error: "));
+        assert_eq!(running.wait().code(), Some(1));
+        self.log(node).split_off(before)
     }
 
     /// Takes a node out of the running ones, without ending it.

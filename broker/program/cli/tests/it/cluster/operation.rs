@@ -32,7 +32,7 @@ async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return
     nodes.levada(2, "cluster remove 1").ok();
     patiently("node 1 stops", async || nodes.log(1).contains("\nerror: ")).await;
     assert_eq!(nodes.take(1).ended().0.code(), Some(1));
-    assert_eq!(nodes.start_until_logged(1, "was removed").await.wait().code(), Some(1));
+    assert!(nodes.start_until_stopped(1).contains("node 1 was removed"));
     nodes.until("the others vote", |it| it.nodes.len() == 3 && it.nodes.iter().all(|node| node.voter)).await;
     for topic in ["single", "grown"] {
         assert_eq!(nodes.levada(2, &format!("consume {topic}")).ok(), "1\n2\n");

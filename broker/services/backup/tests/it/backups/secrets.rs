@@ -1,9 +1,9 @@
-//! No credential and no key goes into the bucket.
+//! No credential and no key goes into the bucket, and what a restored cluster has instead.
 
 use std::collections::BTreeMap;
 
-use levada_access::{AccessChange, Fingerprint, Grant, Subject, TrustChange};
-use levada_engine::{CreateTopic, NewToken, Presented};
+use levada_access::{AccessChange, Fingerprint, Grant, SecretKind, Subject, Token, TrustChange};
+use levada_engine::{CreateTopic, NewToken, NodeFailure, Presented};
 use levada_metadata::Command;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{DirectoryId, Operation, RequestSource, Resource, Timestamp};
@@ -88,5 +88,35 @@ fn no_object_has_a_secret_and_a_restore_keeps_principals_and_grants_but_no_token
         for old in [&token, &ticket] {
             assert!(node.authenticate(Presented::Bearer(old.expose()), RequestSource::default()).is_err());
         }
+    });
+}
+
+#[test]
+fn a_restored_cluster_takes_the_token_of_the_administrator_and_stops_an_old_node() {
+    levada_harness::simulate(1, async {
+        let token = Token::new(SecretKind::Token, [7; 40]);
+        let bearer = token.secret.clone();
+        let site = Site::start_with(3, move |_, options| {
+            options.cluster.has_join_secret = true;
+            options.cluster.first_admins.add_token(&token, START);
+            if !options.cluster.join.is_empty() {
+                options.cluster.join = (1..=3).map(levada_harness::address).collect();
+            }
+        });
+        let site = site.await;
+        let log_in = || site.node(1).authenticate(Presented::Bearer(bearer.expose()), RequestSource::default());
+        let admin = log_in().expect("it logs in");
+        site.node(1).backup_service.back_up(&admin, None).await.expect("a backup");
+        (2..=3).for_each(|node| site.kill(node));
+        site.lose_disk(1);
+        levada_backup::restore(site.restore_options(), &|_| ()).await.expect("it is restored");
+
+        drop(site.launch(2));
+        site.restart(1).await;
+        assert!(site.node(1).allows(&log_in().expect("it logs in again"), Operation::Alter, Resource::Cluster));
+        assert!(matches!(site.node(2).failed().await, NodeFailure::OtherCluster { .. }));
+        site.lose_disk(2);
+        site.restart(2).await;
+        assert!(site.node(2).is_cluster_secured());
     });
 }

@@ -94,7 +94,7 @@ fn no_node_joins_one_whose_topics_use_its_default_store_until_it_has_a_url() {
         let reason = site.try_restart(second).await.expect_err("it could not read the cold records");
         assert!(reason.contains("store-required") && reason.contains("--store-url"), "{reason}");
         site.stop(1).await;
-        site.restart(1).await;
+        drop(site.launch(1));
         site.restart(second).await;
         assert_records(&site, 0..7).await;
     });
