@@ -3,16 +3,18 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use levada_model::Header;
 use levada_model::json::{self, JsonPointer};
 use serde_json::value::RawValue;
 
-use crate::InputError;
 use crate::pointer::missing;
+use crate::{InputError, KeptMembers};
 
 /// Opens envelopes by one pointer.
 pub(crate) struct Envelopes {
     /// The parts of the pointer between its `*`.
     steps: Vec<JsonPointer>,
+    members: KeptMembers,
     /// The envelope that is open, and the line in which it begins.
     text: String,
     pub(crate) line: u64,
@@ -21,15 +23,13 @@ pub(crate) struct Envelopes {
 }
 
 impl Envelopes {
-    pub(crate) fn new(pointer: &JsonPointer) -> Self {
-        let names: Vec<&str> = pointer.names().collect();
-        // The last array gives its elements anyway.
-        let names = names.strip_suffix(&["*"]).unwrap_or(&names);
-        let steps = names.split(|name| *name == "*").map(|names| {
-            let parts = names.iter().flat_map(|name| ["/".to_owned(), name.replace('~', "~0").replace('/', "~1")]);
-            parts.collect::<String>().parse().expect("the names are escaped")
-        });
-        Self { steps: steps.collect(), text: String::new(), line: 1, found: Vec::new() }
+    pub(crate) fn new(pointer: &JsonPointer, members: KeptMembers) -> Self {
+        Self { steps: steps_of(pointer), members, text: String::new(), line: 1, found: Vec::new() }
+    }
+
+    /// The kept members around the last value or error.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Header> {
+        self.members.headers(self.found.len())
     }
 
     pub(crate) fn open(&mut self, line: u64, envelope: &RawValue) {
@@ -49,6 +49,7 @@ impl Envelopes {
             let Some(step) = self.steps.get(self.found.len() - 1) else {
                 return Ok(Some(RawValue::from_string(outer.to_owned()).expect("it is a value of valid JSON")));
             };
+            self.members.read(self.found.len() - 1, outer);
             let inner = step.find(outer.as_bytes());
             let inner = inner.ok_or_else(|| missing(step, outer).at(self.line).about(outer.as_bytes()))?;
             let values = match inner {
@@ -66,4 +67,16 @@ impl Envelopes {
         let start = part.as_ptr().addr() - self.text.as_ptr().addr();
         start..start + part.len()
     }
+}
+
+/// The parts of a pointer between its `*`.
+pub(crate) fn steps_of(pointer: &JsonPointer) -> Vec<JsonPointer> {
+    let names: Vec<&str> = pointer.names().collect();
+    // The last array gives its elements anyway.
+    let names = names.strip_suffix(&["*"]).unwrap_or(&names);
+    let steps = names.split(|name| *name == "*").map(|names| {
+        let parts = names.iter().flat_map(|name| ["/".to_owned(), name.replace('~', "~0").replace('/', "~1")]);
+        parts.collect::<String>().parse().expect("the names are escaped")
+    });
+    steps.collect()
 }

@@ -23,6 +23,9 @@ use crate::{ErrorKind, Format, InputError, Options};
 /// It is before each value of a JSON text sequence (RFC 7464).
 const RECORD_SEPARATOR: u8 = 0x1e;
 
+/// So many bytes of a line decide whether its `[` begins an array.
+const LOG_PREFIX_BYTES_MAX: usize = 128;
+
 /// A value with the line in which it begins.
 type Found = (u64, Box<RawValue>);
 
@@ -138,13 +141,31 @@ impl<'a> JsonValues<'a> {
 
     /// Reads the `[` if an array is next.
     fn enter_array(&mut self) -> Result<bool, InputError> {
-        let is_array = self.skip_space()? == Some(b'[');
+        let is_array = self.skip_space()? == Some(b'[') && !is_line_of_log(&self.peek_line()?);
         if is_array {
             self.has_had_values = true;
             self.source.consume(1);
             self.array_line = Some(self.source.line);
         }
         Ok(is_array)
+    }
+
+    /// The start of the present line, which stays unread. Unlike [`Source::head`], it copies only these bytes.
+    fn peek_line(&mut self) -> Result<Vec<u8>, InputError> {
+        let mut start = Vec::new();
+        while start.len() < LOG_PREFIX_BYTES_MAX
+            && let Some(&byte) = self.source.buffer()?.first()
+            && byte != b'\n'
+        {
+            start.push(byte);
+            self.source.consume(1);
+            // A line of a log has none of them in its brackets, and live input may pause after them.
+            if matches!(byte, b'{' | b'"') {
+                break;
+            }
+        }
+        self.source.unread(&start);
+        Ok(start)
     }
 
     /// Reads an element and the `,` or `]` after it. None if the array ends without one.
@@ -177,9 +198,8 @@ impl<'a> JsonValues<'a> {
             (Ok(json), Some(_)) => Ok(Some((line, in_one_line(json.get().as_bytes())))),
             (Err(error), _) if end.is_some() || !error.is_eof() => {
                 let fault = Fault::new(&text, 0, &error);
-                // After other faults it is not certain where the next element begins.
                 let error = fault.element_error(&text, line).about(&text);
-                Err(if fault.is_in_one_token(&text) { error } else { error.fatal() })
+                Err(if end.is_some() && fault.has_certain_end(&text) { error } else { error.fatal() })
             }
             _ => {
                 let cause = format!("the input ends inside of the array that begins in line {array_line}");
@@ -245,6 +265,14 @@ fn skip_gap(text: &[u8], mut at: usize) -> usize {
             _ => return at,
         }
     }
+}
+
+/// Whether a line that begins with `[` is like `[warn]` or `[1234] started`.
+fn is_line_of_log(start: &[u8]) -> bool {
+    let Some(end) = start.iter().position(|&byte| byte == b']') else { return false };
+    let (brackets, after) = start.split_at(end + 1);
+    let is_word = !brackets.contains(&b',') && check_values(brackets).is_err();
+    !brackets[1..].contains(&b'[') && (is_word || !matches!(after.trim_ascii(), [] | [b'[' | b'{', ..]))
 }
 
 /// Whether valid lines begin with an array of objects that has several lines: the form in which programs export records.

@@ -7,7 +7,7 @@ use levada_model::csv::CsvSchema;
 use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
 
-use crate::Encoding;
+use crate::{Encoding, KeptMembers};
 
 /// How a [`Reader`](crate::Reader) reads.
 #[derive(Clone, Debug)]
@@ -20,6 +20,8 @@ pub struct Options {
     pub csv: CsvOptions,
     /// Where the values are in each JSON value: the elements of an array, or one other value. `*` is each element of an array on the way.
     pub values_pointer: Option<JsonPointer>,
+    /// The members around those values that [`Reader::members`](crate::Reader::members) returns.
+    pub kept_members: KeptMembers,
     /// Where the key is in each value. JSON's null is no key.
     pub key_pointer: Option<JsonPointer>,
     /// Where the timestamp is in each value: a date or a number.
@@ -107,6 +109,7 @@ impl Default for Options {
             encoding: None,
             csv: CsvOptions::default(),
             values_pointer: None,
+            kept_members: KeptMembers::default(),
             key_pointer: None,
             time_pointer: None,
             time_unit: None,

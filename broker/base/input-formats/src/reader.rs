@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::io::Read;
 
-use levada_model::Timestamp;
+use levada_model::{Header, Timestamp};
 use serde_json::value::RawValue;
 
 use crate::envelope::Envelopes;
@@ -117,8 +117,14 @@ impl<'a> Reader<'a> {
         self.key_note.as_deref()
     }
 
+    /// The kept members around the last value or error, as headers.
+    pub fn members(&self) -> impl Iterator<Item = &Header> {
+        self.envelopes.iter().flat_map(Envelopes::members)
+    }
+
     fn of(values: Values<'a>, options: Options, notes: Vec<String>) -> Self {
-        let envelopes = options.values_pointer.as_ref().map(Envelopes::new);
+        let envelopes =
+            options.values_pointer.as_ref().map(|pointer| Envelopes::new(pointer, options.kept_members.clone()));
         Self { values: Some(values), options, envelopes, notes, key_note: None }
     }
 

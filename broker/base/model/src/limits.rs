@@ -50,11 +50,15 @@ pub const BATCH_BYTES_MAX: usize = 512 << 20;
 /// record may always contain `max.message.bytes`.
 pub const UNPACKED_BYTES_MAX: usize = 64 << 20;
 /// Most records of one request whose response is complete (JSON, record batches), since each needs space in it. NDJSON has no
-/// such limit.
+/// such limit. An inlet, and `…/values` with `on_error=dead-letter`, store more values in portions of this size.
 pub const REQUEST_RECORDS_MAX: usize = 100_000;
+/// Most invalid records that the response to a request with `on_error` lists.
+pub const LISTED_INVALID_RECORDS_MAX: usize = 10_000;
 /// How many times `--max-body-bytes` the records of a body of `…/values` may have. Each row of CSV repeats the names of the columns, and each
 /// record the headers.
 pub const GROWTH_FACTOR_MAX: usize = 4;
+/// The same for all portions of a body that is stored in portions. A body that grows more becomes one dead letter.
+pub const PORTIONS_GROWTH_FACTOR_MAX: usize = 64;
 /// Longest time to count the records of a topic by period. It is longer than the wait for a leader, whose error is more exact.
 pub const VOLUME_MS_MAX: u64 = 15_000;
 /// Most entries in the `errors` of a problem.
@@ -489,8 +493,6 @@ pub const INLETS_MAX: usize = 1_000;
 pub const INLET_DOCUMENT_BYTES_MAX: usize = 64 << 10;
 /// How long a partition remembers the id of a delivery, among its `max.idempotency.keys`.
 pub const INLET_ID_MS: i64 = 7 * 24 * 60 * 60 * 1000;
-/// Most values of a delivery if each value has its own id.
-pub const INLET_VALUE_IDS_MAX: usize = 10_000;
 /// How long the replaced secret of an inlet stays valid, unless the change sets `old_secret_ms`.
 pub const INLET_OLD_SECRET_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
 /// How far a signed time may be from the broker's, unless the inlet sets `max_age_ms`.

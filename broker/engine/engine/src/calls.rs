@@ -26,8 +26,13 @@ mod replicas;
 mod tickets;
 mod topics;
 mod transactions;
+mod valid_records;
 
 pub use access::OwnAccess;
 pub use credentials::{Issued, NewToken, TokenInfo};
 pub use registry::{FoundSchema, SettingsChange, Versions};
 pub use tickets::TicketScope;
+pub use valid_records::{
+    AppendedRecord, InvalidCause, InvalidRecord, PendingRecord, StorePlan, StorePlanner, ValidProduced,
+    ValidRecordsError,
+};

@@ -41,7 +41,10 @@ mod tests;
 
 pub use background::compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
 pub use background::tier::{Repair, RepairError, UploadMark};
-pub use calls::{FoundSchema, Issued, NewToken, OwnAccess, SettingsChange, TicketScope, TokenInfo, Versions};
+pub use calls::{
+    AppendedRecord, FoundSchema, InvalidCause, InvalidRecord, Issued, NewToken, OwnAccess, PendingRecord,
+    SettingsChange, StorePlan, StorePlanner, TicketScope, TokenInfo, ValidProduced, ValidRecordsError, Versions,
+};
 pub use cluster::{
     ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
 };
@@ -75,7 +78,7 @@ pub use levada_node_context::{DiskReport, EngineStore, Watermarks};
 pub use levada_partition::{Durations, FenceError, Isolation, PartitionError, PartitionUnavailable, SyncStats};
 pub use levada_peers::{
     JOIN_SECRET_CALLS, PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL,
-    TLS_CALL_PREFIX,
+    STANDING_CALL, TLS_CALL_PREFIX,
 };
 pub use levada_reads::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,

@@ -50,7 +50,17 @@ fn an_array_can_be_longer_than_a_value() {
 fn an_array_is_read_until_its_structure_is_uncertain() {
     assert_results(read("[1,\n{\"a\":NaN},\n3]", Format::Array), &["1", "!2: NaN", "3"]);
     assert_results(read("[1,\n'a, 2, b', 3]", Format::Array), &["1", "!!2: single quotes"]);
+    assert_results(read(b"[1,\"caf\xe9, 2\",3]", Format::Array), &["1", "!1: not UTF-8", "3"]);
+    assert_results(read("[1,{\"a\":\"\\q\",},[2,None],3]", Format::Array), &["1", "!1: escape", "!1: dumps", "3"]);
+    assert_results(read("[1,\"a\" \"b, 2, c\" d,3]", Format::Array), &["1", "!!1: not JSON"]);
     assert_results(read("[1,\n23", Format::Array), &["1", "!!2: ends inside of the array"]);
+}
+
+#[test]
+fn a_line_of_a_log_begins_no_array() {
+    for line in ["[warn] slow", "[warn]", "[1234] started", "[2026-01-31 12:00:00,123] a \"b\""] {
+        assert_results(read(format!("1\n{line}\n[2][3]"), Format::Array), &["1", "!2: not JSON", "2", "3"]);
+    }
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub const STEP: &str = "step";
 pub const RESET_EPOCH: &str = "reset_epoch";
 /// Header: [`InletOrigin::inlet`].
 pub const ORIGINAL_INLET: &str = "original_inlet";
-/// Header: [`InletOrigin::request`].
+/// Header: [`InletOrigin::request`] or [`RefusedOrigin::Request`].
 pub const ORIGINAL_REQUEST: &str = "original_request";
 /// Header: [`InletOrigin::id`].
 pub const ORIGINAL_ID: &str = "original_id";
@@ -90,8 +90,17 @@ pub struct RefusedRecord {
     pub record: Record,
     /// Why it was refused.
     pub reason: String,
-    /// The delivery, if the record came through an inlet.
-    pub origin: Option<InletOrigin>,
+    /// What a redrive must know about its request.
+    pub origin: Option<RefusedOrigin>,
+}
+
+/// The request from which a [`RefusedRecord`] comes.
+#[derive(Clone, Debug)]
+pub enum RefusedOrigin {
+    /// A delivery to an inlet.
+    Inlet(InletOrigin),
+    /// Another request, whose whole body is the record's value. This is its [`ORIGINAL_REQUEST`].
+    Request(Bytes),
 }
 
 /// What a dead letter says about the delivery to an inlet from which it comes. Any producer can write it.
@@ -106,6 +115,17 @@ pub struct InletOrigin {
     pub id: Option<String>,
     /// The index of the value, if it shares the id with other dead letters.
     pub part: Option<usize>,
+}
+
+impl RefusedOrigin {
+    /// The last headers of the dead letter.
+    #[must_use]
+    pub fn into_headers(self) -> Vec<Header> {
+        match self {
+            Self::Inlet(origin) => origin.into_headers().collect(),
+            Self::Request(head) => vec![Header { name: ORIGINAL_REQUEST.to_owned(), value: Some(head) }],
+        }
+    }
 }
 
 impl InletOrigin {
@@ -125,7 +145,7 @@ impl InletOrigin {
     }
 
     /// The headers that [`parse`](Self::parse) reads.
-    pub fn into_headers(self) -> impl Iterator<Item = Header> {
+    fn into_headers(self) -> impl Iterator<Item = Header> {
         let all = [
             (ORIGINAL_INLET, Some(self.inlet.to_string().into())),
             (ORIGINAL_REQUEST, self.request),
@@ -176,7 +196,13 @@ pub fn count_header(redrive_count: u32) -> Header {
 #[must_use]
 pub fn was_never_stored(headers: &[Header]) -> bool {
     let names = last_added(headers).iter().map(|header| header.name.as_str());
-    names.take_while(|name| *name != ORIGINAL_INLET).eq([ERROR, ORIGINAL_TOPIC])
+    names.take_while(|name| ![ORIGINAL_INLET, ORIGINAL_REQUEST].contains(name)).eq([ERROR, ORIGINAL_TOPIC])
+}
+
+/// Whether the value of a dead letter is the body of a request, and not a record.
+#[must_use]
+pub fn is_whole_request(headers: &[Header]) -> bool {
+    last_added(headers).iter().any(|header| header.name == ORIGINAL_REQUEST)
 }
 
 /// The [`RESET_EPOCH`] of a processor's dead letter.

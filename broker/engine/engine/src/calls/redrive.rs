@@ -20,7 +20,7 @@ use levada_api::{RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 use levada_engine_errors::{FetchError, GroupError, RedriveError, RedriveFailure};
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
-use levada_model::dead_letter::{DeadLetter, InletOrigin, redrive_group};
+use levada_model::dead_letter::{DeadLetter, InletOrigin, is_whole_request, redrive_group};
 use levada_model::{
     Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp, TopicName, limits,
 };
@@ -325,6 +325,12 @@ impl<'a> Run<'a> {
         result.to = Some(to.to_string());
         match InletOrigin::parse(&letter.record.headers) {
             Some(origin) => self.return_to_inlet(letter, origin, to, inlets, result).await,
+            None if is_whole_request(&letter.record.headers) => {
+                let reason = format!(
+                    "it is the whole body of a request, not a record: mend it, and send it to /v1/topics/{to}/values"
+                );
+                Ok(skip(result, reason))
+            }
             None => Ok(self.append(letter, &to, None, result).await?),
         }
     }

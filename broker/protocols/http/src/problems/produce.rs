@@ -1,7 +1,10 @@
 //! Errors of produces: invalid bodies, rejected requests, and appends that failed.
 
 use levada_api::{Effect, ErrorCode, InvalidRecords, Problem};
-use levada_engine::{DeadLetterError, PartitionError, ProduceError, RecordFault, SchemaCause, SchemaFault, StoreError};
+use levada_engine::{
+    DeadLetterError, InvalidCause, PartitionError, ProduceError, RecordFault, SchemaCause, SchemaFault, StoreError,
+    ValidRecordsError,
+};
 use levada_extension::ModuleCallError;
 use levada_log::AppendError;
 use levada_model::RecordPart;
@@ -89,8 +92,29 @@ pub(crate) fn problem(error: ProduceError, pointer: RecordPointer) -> Problem {
     }
 }
 
+/// A record that was set aside.
+pub(crate) fn invalid(cause: InvalidCause) -> Problem {
+    match cause {
+        InvalidCause::Unreadable(reason) => Problem::new(ErrorCode::InvalidRecord, reason),
+        InvalidCause::Fault(fault) => line_record(&fault),
+        InvalidCause::Validator(module, fault) => {
+            problem(ProduceError::Validator { module, record: None, fault }, no_pointer)
+        }
+    }
+}
+
+/// Records that are neither stored nor set aside.
+pub(crate) fn unfinished(error: ValidRecordsError) -> Problem {
+    let of_letters = match error {
+        ValidRecordsError::Produce(error) => return problem(error, no_pointer),
+        ValidRecordsError::Letters(error) => letters(error),
+        ValidRecordsError::LettersAppend(error) => append(&error),
+    };
+    Problem { detail: format!("the dead letters cannot be stored: {}", of_letters.detail), ..of_letters }
+}
+
 /// The dead letters of a produce were not stored.
-pub(crate) fn letters(error: DeadLetterError) -> Problem {
+fn letters(error: DeadLetterError) -> Problem {
     match error {
         DeadLetterError::Topic(error) => ProblemResponse::from(error).0,
         DeadLetterError::Produce(error) => problem(error, no_pointer),

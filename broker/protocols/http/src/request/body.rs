@@ -80,22 +80,36 @@ impl BodyBytes {
         Ok(Self(bytes, held))
     }
 
-    /// From now on, the memory counts for `owner`.
+    /// From now on, the memory counts for `owner`. A body that cannot be decompressed stays as it is, and comes with its
+    /// problem.
     pub(crate) async fn decompressed(
         self,
         headers: &HeaderMap,
         owner: &Principal,
         state: &AppState,
-    ) -> Result<Self, Problem> {
+    ) -> Result<(Self, Option<Problem>), Problem> {
         let Self(bytes, of_sender) = self;
         drop(of_sender);
         let mut held = state.incoming().of(owner).join();
         if !held.set(bytes.len()) {
             return Err(memory_full());
         }
-        let Some(encoding) = encoding(headers)? else { return Ok(Self(bytes, held)) };
-        let (bytes, held) = decompressed(bytes, encoding, state.limits(), held).await?;
-        Ok(Self(bytes, held))
+        let encoding = match encoding(headers) {
+            Ok(Some(encoding)) => encoding,
+            other => return Ok((Self(bytes, held), other.err())),
+        };
+        let mut as_sent = held.join();
+        match decompressed(bytes.clone(), encoding, state.limits(), held).await {
+            Ok((bytes, held)) => Ok((Self(bytes, held), None)),
+            Err(problem) if problem.code != ErrorCode::InvalidBody => Err(problem),
+            Err(problem) => {
+                if as_sent.set(bytes.len()) {
+                    Ok((Self(bytes, as_sent), Some(problem)))
+                } else {
+                    Err(memory_full())
+                }
+            }
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod records;
 mod refusal;
 mod response;
 mod skipping;
+mod stored;
 mod values;
 
 pub(crate) use digest::add_part;
@@ -23,8 +24,9 @@ pub(crate) use intake::Intake;
 pub(crate) use lines::{Boundary, Line, Nesting};
 pub(crate) use producers::producer;
 pub(crate) use response::{IDEMPOTENT_REPLAYED, failures, placements};
-pub(crate) use skipping::{OnError, store_letters};
-pub(crate) use values::ValuesReader;
+pub(crate) use skipping::{OnError, letter_of};
+pub(crate) use stored::StoreReport;
+pub(crate) use values::{Values, ValuesReader};
 
 use levada_engine::Engine;
 use levada_model::{Principal, TopicName};

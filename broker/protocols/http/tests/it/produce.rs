@@ -1,6 +1,7 @@
 //! Produce requests of every kind: errors, and records that are stored once.
 
 pub(crate) mod batches;
+mod contents;
 mod feeds;
 mod habits;
 mod json;

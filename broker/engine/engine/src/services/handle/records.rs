@@ -195,18 +195,6 @@ impl EngineHandle {
         }
     }
 
-    /// Checks records as [`produce_for_client`](Self::produce_for_client) does, and stores nothing.
-    #[boxed]
-    pub async fn rehearse_produce(
-        &self,
-        who: &Principal,
-        topic: &TopicName,
-        request: ProduceRequest,
-    ) -> Result<(), ProduceError> {
-        self.context.authorize(who, Operation::Write, Resource::Topic(topic))?;
-        self.writer.rehearse(who, topic, request).await
-    }
-
     /// Whether a partition of the topic has committed records with this [lasting key](crate::Idempotence::lasting_key).
     #[boxed]
     pub async fn has_lasting_key(&self, topic: &TopicName, key: &str) -> Result<bool, ClusterError> {

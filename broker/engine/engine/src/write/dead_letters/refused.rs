@@ -1,7 +1,7 @@
 //! The dead letters of a produce: records that their topic has never stored, so they have no partition and no offset.
 
 use levada_access::Quota;
-use levada_model::dead_letter::{InletOrigin, RefusedRecord};
+use levada_model::dead_letter::{RefusedOrigin, RefusedRecord};
 use levada_model::{Header, Principal, TopicName, dead_letter, limits};
 
 use super::{DeadLetterError, DeadLetters};
@@ -45,7 +45,7 @@ fn letter(RefusedRecord { mut record, reason, origin }: RefusedRecord, source: &
     record.headers.truncate(limits::RECORD_HEADERS_MAX);
     let added = [(dead_letter::ERROR, reason), (dead_letter::ORIGINAL_TOPIC, source.to_string())];
     record.headers.extend(added.map(|(name, value)| Header { name: name.to_owned(), value: Some(value.into()) }));
-    record.headers.extend(origin.into_iter().flat_map(InletOrigin::into_headers));
+    record.headers.extend(origin.into_iter().flat_map(RefusedOrigin::into_headers));
     ProduceRecord { record, timestamp: None, partition: None }
 }
 

@@ -34,6 +34,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
         "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",
         "processor_omissions topic_omissions selected_omissions updates_warning restore_warning schema_notes rebuild_status",
     ),
+    ("it stores only through begin_produce and produce_dead_letters, which have rows", "produce_valid"),
     ("only tests call it", "produce_unchecked local_replicas"),
     ("the transport accepts it only from nodes", "serve_peer"),
     (

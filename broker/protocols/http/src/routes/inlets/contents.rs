@@ -1,50 +1,44 @@
-//! What a verified request contains: a challenge, the outputs of the decoder, or values as `/values` reads them.
+//! What a verified request contains: a challenge, the outputs of the decoder, or values as `/values` reads them. A request
+//! that cannot be read is one unreadable value.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use levada_api::{ErrorCode, InletDelivery, Problem, echo};
-use levada_engine::{Idempotence, ProduceRequest};
-use levada_inlets::{DecodeError, Decoded, InletRequest, InletResponse, OpenInlet, Place, Rules};
-use levada_model::{Header, HeldBytes, Record};
+use levada_engine::Idempotence;
+use levada_inlets::{Decoded, InletRequest, InletResponse, OpenInlet, Place, Rules};
+use levada_model::{Header, HeldBytes, Record, Unmarked};
 use levada_threads::{CpuWork, run_for};
 
-use crate::parse_memory::ParseShare;
 use crate::problems::inlets::not_decoded;
 use crate::request::{BodyBytes, Params, memory_full};
 use crate::routes::produce::options::Trace;
-use crate::routes::produce::{OnError, Target, ValuesReader};
+use crate::routes::produce::{OnError, Target, Values, ValuesReader};
 use crate::state::AppState;
 
 /// The headers of a record with its id and its type.
 pub(super) const EVENT_ID: &str = "event_id";
 const EVENT_TYPE: &str = "event_type";
 
+/// A header in the head of a dead letter that lacks the body of its request.
+pub(super) const BODY_OMITTED: HeaderName = HeaderName::from_static("levada-body-omitted");
+
 /// The contents of a request.
-#[derive(Default)]
 pub(super) struct Contents {
     /// The id of the whole request.
     pub(super) id: Option<String>,
-    /// The records to store, if any.
-    pub(super) request: ProduceRequest,
-    /// The values that will be dead letters.
-    pub(super) invalid: Vec<(Record, Problem)>,
+    /// The records to store, and the values that will be dead letters.
+    pub(super) values: Values,
     /// Whether an invalid value fails the request instead.
     pub(super) is_strict: bool,
     /// The request without its credentials, for a dead letter that has all of it.
-    pub(super) whole: Option<InletRequest>,
-    /// Whether the inlet has read no value of the request, so that only the whole request can be sent again.
-    pub(super) is_unread: bool,
+    pub(super) whole: InletRequest,
     /// The response, if it depends on the request.
     pub(super) response: Option<InletResponse>,
-    /// What the reader has guessed or doubts, such as a number that stays text.
-    notes: Vec<String>,
-    /// The memory of the records.
-    held: Option<HeldBytes>,
-    _share: ParseShare,
 }
 
 /// A request without its credentials, and what the rules find in it before its values are read.
@@ -56,40 +50,60 @@ struct Envelope {
     options: Vec<(String, String)>,
 }
 
+/// The values of a request, and the response if it depends on the request.
+type Found = (Values, Option<InletResponse>);
+
 impl Contents {
-    /// `held` is the memory of the decompressed body. The delivery gets its id and its type also if this fails.
+    /// `held` is the memory of the body, which is decompressed unless there is a `fault`. The delivery gets its id and its
+    /// type also if this fails.
     pub(super) async fn read(
         state: &AppState,
         target: &Target,
         inlet: &Arc<OpenInlet>,
-        request: InletRequest,
-        held: HeldBytes,
+        (request, held): (InletRequest, HeldBytes),
+        fault: Option<Problem>,
         delivery: &mut InletDelivery,
     ) -> Result<Self, Problem> {
         let shared = inlet.clone();
-        let envelope =
+        let mut envelope =
             run_for(&target.who, CpuWork::Parse, request.body.len(), move || Envelope::open(&shared.rules, request))
                 .await;
-        if let Some(text) = envelope.challenge {
+        if let Some(text) = envelope.challenge.take() {
             delivery.event_type = Some("challenge".to_owned());
-            return Ok(Self { response: Some(InletResponse::text(text)), ..Self::default() });
+            return Ok(envelope.into_contents((Values::new(&held), Some(InletResponse::text(text))), OnError::Fail));
         }
         delivery.id = envelope.id.as_deref().map(shortened);
         delivery.event_type = envelope.event_type.as_deref().map(shortened);
-        let mut contents = match envelope.decode(state, target, inlet, &held).await? {
-            Some(decoded) => decoded,
-            None => envelope.read_values(state, target, held).await?,
+        let (reader, on_error) = envelope.reader(state)?;
+        let decoded = match fault {
+            Some(fault) => Err(fault),
+            None => envelope.decode(target, inlet, &reader, &held).await,
         };
-        contents.id = envelope.id;
-        contents.whole = Some(envelope.request);
-        contents.is_unread = contents.request.records.is_empty();
-        delivery.reason = (!contents.notes.is_empty()).then(|| contents.notes.join("; "));
+        let found = match decoded {
+            Ok(Some(found)) => found,
+            // These are faults of the broker.
+            Err(problem) if problem.retryable || problem.code == ErrorCode::ModulesOff => return Err(problem),
+            // A decoder may find data in the path.
+            _ if envelope.request.is_address_test() && (decoded.is_ok() || envelope.request.path.is_empty()) => {
+                delivery.event_type = Some("test".to_owned());
+                (Values::new(&held), None)
+            }
+            Ok(None) => match reader.check_type() {
+                // The inlet has removed its secret only from JSON.
+                Err(problem) if inlet.rules.has_secret_in_body() && !begins_like_json(&envelope.request.body) => {
+                    let problem = omit_body(&mut envelope.request, problem);
+                    (envelope.as_letter((reader, on_error), problem, held)?, None)
+                }
+                _ => (envelope.read_values(state, target, (reader, on_error), held).await?, None),
+            },
+            Err(problem) => (envelope.as_letter((reader, on_error), problem, held)?, None),
+        };
+        let mut contents = envelope.into_contents(found, on_error);
+        let notes = &contents.values.notes;
+        delivery.reason = (!notes.is_empty()).then(|| notes.join("; "));
         if places_in_values(&inlet.rules).next().is_some() {
-            let shared = inlet.clone();
-            let bytes = contents.held.as_ref().map_or(0, HeldBytes::bytes);
-            contents =
-                run_for(&target.who, CpuWork::Parse, bytes, move || contents.with_own_labels(&shared.rules)).await;
-            if let Some(first) = contents.request.records.first() {
+            contents.add_own_labels(target, inlet).await;
+            if let Some(first) = contents.values.request.records.first() {
                 delivery.id = label(&first.record, EVENT_ID).as_deref().map(shortened);
                 delivery.event_type = label(&first.record, EVENT_TYPE).as_deref().map(shortened);
             }
@@ -97,15 +111,20 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Gives each record the id and the type that its value has.
-    fn with_own_labels(mut self, rules: &Rules) -> Self {
-        for (name, place) in places_in_values(rules) {
-            for sent in &mut self.request.records {
-                let text = sent.record.value.as_deref().and_then(|value| place.in_value(value));
-                set_label(&mut sent.record.headers, name, text.as_deref());
+    /// Gives each record of the present portion the id and the type that its value has.
+    pub(super) async fn add_own_labels(&mut self, target: &Target, inlet: &Arc<OpenInlet>) {
+        let mut records = take(&mut self.values.request.records);
+        let inlet = inlet.clone();
+        let labeled = run_for(&target.who, CpuWork::Parse, self.values.held.bytes(), move || {
+            for (name, place) in places_in_values(&inlet.rules) {
+                for sent in &mut records {
+                    let text = sent.record.value.as_deref().and_then(|value| place.in_value(value));
+                    set_label(&mut sent.record.headers, name, text.as_deref());
+                }
             }
-        }
-        self
+            records
+        });
+        self.values.request.records = labeled.await;
     }
 }
 
@@ -121,63 +140,82 @@ impl Envelope {
         }
     }
 
+    fn into_contents(self, (values, response): Found, on_error: OnError) -> Contents {
+        Contents { id: self.id, values, is_strict: on_error == OnError::Fail, whole: self.request, response }
+    }
+
     /// None if the inlet has no decoder, or the decoder lets the request pass.
     async fn decode(
         &self,
-        state: &AppState,
         target: &Target,
         inlet: &OpenInlet,
+        reader: &ValuesReader,
         held: &HeldBytes,
-    ) -> Result<Option<Contents>, Problem> {
+    ) -> Result<Option<Found>, Problem> {
         let Some(decoder) = &inlet.decoder else { return Ok(None) };
-        // A decoder reads bodies of any type.
-        let mut headers = self.request.headers.clone();
-        headers.remove(header::CONTENT_TYPE);
-        let (mut reader, on_error) = self.reader(&headers, state)?;
-        Trace::of(&headers).add_to(&mut reader.common.record);
-        let mut contents = Contents { is_strict: on_error == OnError::Fail, ..Contents::default() };
-        match decoder.decode(&target.who, &self.request, self.id.as_deref(), &reader.common).await {
-            Ok(None) => return Ok(None),
-            Ok(Some(Decoded { records, response })) => {
-                let bytes = records.iter().map(|sent| sent.record.size_bytes()).sum();
-                if !contents.held.insert(held.join()).set(bytes) {
-                    return Err(memory_full());
-                }
-                contents.request =
-                    ProduceRequest { records, encoding: reader.encoding.shared(), ..ProduceRequest::default() };
-                contents.response = response;
-            }
-            Err(error @ DecodeError::Rejected(_)) if !contents.is_strict => {
-                let letter = Record { value: Some(self.request.body.clone()), ..reader.common.record };
-                contents.invalid.push((letter, not_decoded(&error)));
-            }
-            Err(error) => return Err(not_decoded(&error)),
+        let mut common = reader.common.clone();
+        Trace::of(&self.request.headers).add_to(&mut common.record);
+        let decoded = decoder.decode(&target.who, &self.request, self.id.as_deref(), &common).await;
+        let Some(Decoded { records, response }) = decoded.map_err(|error| not_decoded(&error))? else {
+            return Ok(None);
+        };
+        let mut values = Values::new(held);
+        if !values.held.set(records.iter().map(|sent| sent.record.size_bytes()).sum()) {
+            return Err(memory_full());
         }
-        Ok(Some(contents))
+        values.request.records = records;
+        values.request.encoding = reader.encoding.clone().shared();
+        Ok(Some((values, response)))
     }
 
-    async fn read_values(&self, state: &AppState, target: &Target, held: HeldBytes) -> Result<Contents, Problem> {
-        let InletRequest { method, headers, body, .. } = &self.request;
-        if !matches!(*method, Method::POST | Method::PUT | Method::PATCH) {
-            let detail = format!("an inlet accepts {method} only with a challenge or a decoder; send values with POST");
-            return Err(Problem::new(ErrorCode::MethodNotAllowed, detail));
+    async fn read_values(
+        &self,
+        state: &AppState,
+        target: &Target,
+        (reader, on_error): (ValuesReader, OnError),
+        held: HeldBytes,
+    ) -> Result<Values, Problem> {
+        let InletRequest { method, query, body, .. } = &self.request;
+        match *method {
+            // Some senders have their data in the query.
+            Method::POST | Method::PUT | Method::PATCH
+                if body.trim_ascii().is_empty() && !query.is_empty() && !reader.takes_whole_body() =>
+            {
+                let detail = "the body has no values, and an inlet reads the query only with a decoder";
+                self.as_letter((reader, on_error), Problem::new(ErrorCode::InvalidRecord, detail), held)
+            }
+            Method::POST | Method::PUT | Method::PATCH => {
+                reader.read(target, BodyBytes(body.clone(), held), state.parsing(), on_error, Idempotence::No).await
+            }
+            Method::GET => {
+                let detail = "an inlet reads the query of a GET only with a decoder; send values with POST";
+                self.as_letter((reader, on_error), Problem::new(ErrorCode::MethodNotAllowed, detail), held)
+            }
+            _ => {
+                let detail =
+                    format!("an inlet accepts {method} only with a challenge or a decoder; send values with POST");
+                Err(Problem::new(ErrorCode::MethodNotAllowed, detail))
+            }
         }
-        let (reader, on_error) = self.reader(headers, state)?;
-        let values =
-            reader.read(target, BodyBytes(body.clone(), held), state.parsing(), on_error, Idempotence::No).await?;
-        Ok(Contents {
-            request: values.request,
-            invalid: values.unreadable.into_iter().map(|value| (value.record, value.problem)).collect(),
-            is_strict: on_error == OnError::Fail,
-            held: Some(values.held),
-            _share: values.share,
-            notes: values.notes,
-            ..Contents::default()
-        })
     }
 
-    fn reader(&self, headers: &HeaderMap, state: &AppState) -> Result<(ValuesReader, OnError), Problem> {
-        let (mut reader, on_error) = read_options(self.options.clone(), headers, state)?;
+    /// The whole request as one unreadable value, unless such a value fails the request.
+    fn as_letter(
+        &self,
+        (reader, on_error): (ValuesReader, OnError),
+        problem: Problem,
+        held: HeldBytes,
+    ) -> Result<Values, Problem> {
+        if on_error == OnError::Fail {
+            return Err(problem);
+        }
+        let mut letter = Record { value: Some(self.request.body.clone()), ..reader.common.record };
+        Trace::of(&self.request.headers).add_to(&mut letter);
+        Ok(Values::of_whole_body(letter, problem, held))
+    }
+
+    fn reader(&self, state: &AppState) -> Result<(ValuesReader, OnError), Problem> {
+        let (mut reader, on_error) = read_options(self.options.clone(), &self.request.headers, state)?;
         set_label(&mut reader.common.record.headers, EVENT_ID, self.id.as_deref());
         set_label(&mut reader.common.record.headers, EVENT_TYPE, self.event_type.as_deref());
         Ok((reader, on_error))
@@ -186,7 +224,15 @@ impl Envelope {
 
 /// Checks the `options` of a document.
 pub(super) fn check_options(options: &BTreeMap<String, String>, state: &AppState) -> Result<(), Problem> {
-    read_options(Vec::from_iter(options.clone()), &HeaderMap::new(), state).map(drop)
+    let (reader, _) = read_options(options.clone().into_iter().collect(), &HeaderMap::new(), state)?;
+    reader.check_type()
+}
+
+/// Removes a body that cannot be read and may have the secret. Returns the problem for the dead letter.
+pub(super) fn omit_body(request: &mut InletRequest, cause: Problem) -> Problem {
+    request.body = Bytes::new();
+    request.headers.insert(BODY_OMITTED, HeaderValue::from_static("true"));
+    cause.hint("the inlet cannot remove its secret from this body, and so does not keep the body")
 }
 
 /// The id or the type of a record.
@@ -220,6 +266,10 @@ fn read_options(
     })?;
     params.finish()?;
     Ok((reader, on_error.unwrap_or(OnError::DeadLetter)))
+}
+
+fn begins_like_json(body: &[u8]) -> bool {
+    matches!(body.unmarked().trim_ascii_start(), [b'{' | b'[', ..])
 }
 
 fn shortened(text: &str) -> String {

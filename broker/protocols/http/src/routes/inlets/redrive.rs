@@ -2,18 +2,17 @@
 //! can forge it. So the work is that of the redrive's caller, and not of the inlet's owner.
 
 use futures_util::future::BoxFuture;
-use levada_api::{InletCounts, InletDelivery};
+use levada_api::InletDelivery;
 use levada_engine::{InletDoor, Passage, RequestLetter};
 use levada_inlets::InletRequest;
 use levada_model::Principal;
 
-use super::contents::Contents;
-use super::door::admit;
+use super::contents::BODY_OMITTED;
+use super::delivery;
 use super::storing::Storing;
-use crate::problems::access::quota_exceeded;
-use crate::request::memory_full;
+use crate::request::BodyBytes;
 use crate::response::ProblemResponse;
-use crate::routes::produce::Target;
+use crate::routes::produce::{StoreReport, Target};
 use crate::state::AppState;
 
 impl InletDoor<ProblemResponse> for AppState {
@@ -32,39 +31,22 @@ async fn pass(state: &AppState, who: &Principal, letter: RequestLetter) -> Resul
     let Some(request) = InletRequest::from_head(&letter.head, letter.body.clone()) else {
         return Ok(Passage::Failed("its original_request is no request".to_owned()));
     };
-    let target = Target { engine: backend.engine.clone(), who: who.clone(), topic: letter.to.clone() };
-    admit(&target, &inlet, request.body.len()).map_err(|exceeded| quota_exceeded(&exceeded))?;
-    let mut held = state.incoming().of(who).join();
-    if !held.set(request.body.len()) {
-        return Err(memory_full().into());
+    if request.body.is_empty() && request.headers.contains_key(BODY_OMITTED) {
+        return Ok(Passage::Failed("it has no body, because the inlet could not remove its secret".to_owned()));
     }
-    let mut contents = Contents::read(state, &target, &inlet, request, held, &mut InletDelivery::default()).await?;
+    let target = Target { engine: backend.engine.clone(), who: who.clone(), topic: letter.to.clone() };
+    let body = BodyBytes(request.body.clone(), state.incoming().of(who).join());
+    let mut contents = delivery::read(state, &target, &inlet, request, body, &mut InletDelivery::default()).await?;
     contents.id.get_or_insert_with(|| letter.id.clone());
     // A new letter would be one of the other topic, where no redrive finds the inlet.
     contents.is_strict |= letter.to != *inlet.topic();
-    if contents.is_strict
-        && let Some((_, problem)) = contents.invalid.first()
-    {
-        return Err(problem.clone().into());
-    }
-    let mut counts = InletCounts::default();
+    let mut stored = StoreReport::default();
     let node = backend.processors.engine();
-    Storing {
-        node,
-        target: &target,
-        inlet: &inlet,
-        contents: &mut contents,
-        counts: &mut counts,
-        redriven: Some(&letter),
-    }
-    .store()
-    .await?;
-    Ok(match contents.invalid.first() {
-        _ if counts.stored > 0 => Passage::Stored,
-        Some((_, problem)) => {
-            Passage::Failed(format!("it has failed again, and is a new dead letter: {}", problem.detail))
-        }
-        None if counts.repeated > 0 => Passage::Repeated,
+    Storing { node, target: &target, inlet: &inlet, redriven: Some(&letter) }.store(&mut contents, &mut stored).await?;
+    Ok(match stored.causes.first() {
+        _ if stored.new > 0 => Passage::Stored,
+        Some(problem) => Passage::Failed(format!("it has failed again, and is a new dead letter: {}", problem.detail)),
+        None if stored.repeated > 0 => Passage::Repeated,
         None => Passage::Stored,
     })
 }

@@ -1,274 +1,270 @@
-//! Stores the contents of a delivery once.
+//! Stores the contents of a delivery once. Not here: how the engine finds the invalid records, and runs the steps.
 //!
-//! The id is the idempotency key of one append, which comes last. So a partition knows an id only when all of one attempt is stored,
-//! and no transaction is needed. Usually that append has all records. Dead letters and the records of other partitions come before
-//! it, with a key of the id and their own bytes: the same body continues a failed attempt, and another body begins a new attempt.
+//! The id is the idempotency key of one append, which comes last. So a partition knows an id only when all of one attempt
+//! is stored, and no transaction is needed. Usually that append has all records. Dead letters, earlier portions and the
+//! records of other partitions come before it, with a key of the id and their own bytes: the same body continues a failed
+//! attempt, and another body begins a new attempt.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::mem::take;
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_api::{Effect, ErrorCode, InletCounts, Problem};
-use levada_engine::{EngineHandle, Idempotence, ProduceError, ProduceRecord, ProduceRequest, Produced, RequestLetter};
+use futures_util::future::BoxFuture;
+use levada_access::Quota;
+use levada_api::{Effect, Problem};
+use levada_engine::{EngineHandle, Idempotence, InvalidRecord, PendingRecord, RequestLetter, StorePlan, StorePlanner};
 use levada_inlets::{OpenInlet, Place};
-use levada_model::dead_letter::{InletOrigin, RefusedRecord, count_header, part_key};
-use levada_model::limits::INLET_VALUE_IDS_MAX;
+use levada_model::dead_letter::{InletOrigin, RefusedOrigin, RefusedRecord, count_header, part_key};
 use levada_model::{Feature, Record};
 use levada_threads::{CpuWork, run_for};
 use sha2::{Digest, Sha256};
 
 use super::contents::{Contents, EVENT_ID, label};
+use crate::problems::access::quota_exceeded;
 use crate::problems::cluster;
-use crate::problems::produce::{append, line_record, no_pointer, problem};
-use crate::routes::produce::{Target, add_part, store_letters};
+use crate::routes::produce::{StoreReport, Target, add_part, letter_of};
 
-/// Records that are checked together. After each record on which a validator fails, the others are checked again.
-const CHECKED_RECORDS_MAX: usize = 64;
 /// Appends of one delivery that wait at the same time. They leave room in the queue of a partition.
 const OPEN_APPENDS_MAX: usize = 256;
 
-/// A delivery while it is stored.
+/// Where a delivery is stored.
 pub(super) struct Storing<'a> {
     pub(super) node: &'a EngineHandle,
     pub(super) target: &'a Target,
-    pub(super) inlet: &'a OpenInlet,
-    pub(super) contents: &'a mut Contents,
-    pub(super) counts: &'a mut InletCounts,
+    pub(super) inlet: &'a Arc<OpenInlet>,
     /// The dead letter that the delivery comes from, if it is redriven.
     pub(super) redriven: Option<&'a RequestLetter>,
 }
 
-impl Storing<'_> {
-    /// Succeeds if each value is stored, is a dead letter, or has a known id.
-    pub(super) async fn store(&mut self) -> Result<(), Problem> {
-        let result = if matches!(self.inlet.rules.id, Place::Value(_)) {
-            Box::pin(self.store_each()).await
-        } else {
-            self.store_all().await
-        };
-        let is_partial = *self.counts != InletCounts::default();
-        result.map_err(|problem| if is_partial { problem.effect(Effect::Partial) } else { problem })
-    }
+/// Plans the steps for the present portion of a delivery.
+struct Planner<'a> {
+    storing: &'a Storing<'a>,
+    /// Without the values of the portion.
+    contents: &'a Contents,
+    /// The values of the whole delivery.
+    total: usize,
+    /// Whether the inlet has read no value of the request, so that only the whole request can be sent again.
+    is_unread: bool,
+}
 
-    async fn store_all(&mut self) -> Result<(), Problem> {
-        let key = self.contents.id.as_deref().map(|id| self.inlet.key_of(id));
-        let count = self.contents.request.records.len() + self.contents.invalid.len();
-        if count == 0 {
+type Stages = Vec<Vec<(Range<usize>, Idempotence)>>;
+
+impl Storing<'_> {
+    /// Succeeds if each value is stored, is a dead letter, or has a known id. `stored` has the counts also after an error.
+    pub(super) async fn store(&self, contents: &mut Contents, stored: &mut StoreReport) -> Result<(), Problem> {
+        let values = &contents.values;
+        let mut total = values.count() + values.left();
+        if total == 0 {
             return Ok(());
         }
         // The engine itself finds the repeat of a single record, in any partition.
-        let is_single = count == 1 && self.contents.invalid.is_empty();
-        if !is_single
-            && let Some(key) = &key
-            && self.is_known(key).await?
-        {
-            self.contents.invalid.clear();
-            self.counts.repeated = count as u64;
+        let is_single = total == 1 && values.unreadable.records.is_empty();
+        if !is_single && self.is_known(contents).await? {
+            stored.repeated = total;
             return Ok(());
         }
-        let once = key.map_or(Idempotence::No, Idempotence::lasting_key);
-        if self.contents.invalid.is_empty() && !self.needs_steps() {
-            match self.produce(self.contents.request.records.clone(), once.clone()).await {
-                Err(ProduceError::Records(_) | ProduceError::Validator { .. }) => {}
-                result => return self.count(result),
-            }
+        self.check_quota()?;
+        let is_unread = values.unreadable.records.len() == total && self.has_origins();
+        if !self.has_origins()
+            && contents.whole.body.is_empty()
+            && let Some(problem) = values.unreadable.problems.first()
+        {
+            // Without its head, the letter would have nothing of the request.
+            return Err(problem.clone());
         }
-        Box::pin(self.store_in_steps(once)).await
+        if is_unread {
+            contents.values.unreadable.records.truncate(1);
+            contents.values.unreadable.problems.truncate(1);
+            total = 1;
+        }
+        loop {
+            let request = take(&mut contents.values.request);
+            let unreadable = take(&mut contents.values.unreadable);
+            let planner = Planner { storing: self, contents, total, is_unread };
+            stored.store_portion(self.target, request, unreadable, &planner).await;
+            let is_refused = contents.is_strict && stored.invalid > 0;
+            if is_refused || !contents.values.advance(&self.target.who, stored).await {
+                break;
+            }
+            contents.add_own_labels(self.target, self.inlet).await;
+        }
+        let refusal = if contents.is_strict { stored.causes.first().cloned() } else { None };
+        let Some(problem) = stored.failure().or(refusal) else { return Ok(()) };
+        let has_letters = stored.invalid > 0 && !contents.is_strict;
+        Err(if has_letters || stored.new > 0 { problem.effect(Effect::Partial) } else { problem })
     }
 
-    /// Whether a delivery with this key is stored, or the first of its dead letters has returned.
-    async fn is_known(&self, key: &str) -> Result<bool, Problem> {
+    /// Whether a delivery with this id is stored, or the first of its dead letters has returned.
+    async fn is_known(&self, contents: &Contents) -> Result<bool, Problem> {
+        let Some(key) = self.key_of(contents) else { return Ok(false) };
         let topic = &self.target.topic;
-        let of_letter = part_key(key, 0);
+        let of_letter = part_key(&key, 0);
         let known =
-            tokio::try_join!(self.node.has_lasting_key(topic, key), self.node.has_lasting_key(topic, &of_letter));
+            tokio::try_join!(self.node.has_lasting_key(topic, &key), self.node.has_lasting_key(topic, &of_letter));
         known.map(|(is_stored, has_returned)| is_stored || has_returned).map_err(|error| cluster::problem(&error))
     }
 
-    async fn store_in_steps(&mut self, once: Idempotence) -> Result<(), Problem> {
-        self.remove_invalid().await?;
-        let attempt = if once == Idempotence::No { Idempotence::No } else { self.attempt_key().await };
-        self.store_invalid(attempt.clone()).await?;
-        let needs_steps = self.needs_steps();
-        let mut first = take(&mut self.contents.request.records);
-        let last = first.split_off(if needs_steps { first.len() - 1 } else { 0 });
-        for (records, once) in [(first, attempt), (last, once)] {
-            if !records.is_empty() {
-                let result = self.produce(records, once).await;
-                self.count(result)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Each value has its own id, and so its own append. The appends begin in order, and share their syncs.
-    async fn store_each(&mut self) -> Result<(), Problem> {
-        if self.contents.request.records.len() > INLET_VALUE_IDS_MAX {
-            let detail = format!(
-                "with an id in each value, a request can have at most {INLET_VALUE_IDS_MAX} values; send it in parts"
-            );
-            return Err(Problem::new(ErrorCode::BodyTooLarge, detail));
-        }
-        self.remove_invalid().await?;
-        if !self.contents.invalid.is_empty() {
-            let attempt = self.attempt_key().await;
-            self.store_invalid(attempt).await?;
-        }
+    /// A delivery that has begun waits for the time of the topic's modules. A new one is refused.
+    fn check_quota(&self) -> Result<(), Problem> {
         let Target { engine, who, topic } = self.target;
-        let records = take(&mut self.contents.request.records);
-        // Open appends to different partitions do not see each other's ids.
+        if self.node.topic(topic).is_some_and(|topic| topic.state().has_modules()) {
+            engine.meter(who).check(Quota::ModuleMs).map_err(|exceeded| quota_exceeded(&exceeded))?;
+        }
+        Ok(())
+    }
+
+    /// The key of the whole delivery.
+    fn key_of(&self, contents: &Contents) -> Option<String> {
+        if self.has_value_ids() { None } else { contents.id.as_deref().map(|id| self.inlet.key_of(id)) }
+    }
+
+    fn has_value_ids(&self) -> bool {
+        matches!(self.inlet.rules.id, Place::Value(_))
+    }
+
+    fn has_origins(&self) -> bool {
+        self.node.image().nodes.has(Feature::InletLetters)
+    }
+}
+
+impl StorePlanner for Planner<'_> {
+    fn plan<'a>(
+        &'a self,
+        pending: &'a [PendingRecord],
+        invalid: &'a [InvalidRecord],
+        _: &'a [InvalidRecord],
+    ) -> BoxFuture<'a, StorePlan> {
+        Box::pin(async move {
+            if self.contents.is_strict && !invalid.is_empty() {
+                return StorePlan::default();
+            }
+            let letters = self.letters(invalid);
+            let key = self.storing.key_of(self.contents);
+            let early = if key.is_some() { self.count_early(pending) } else { 0 };
+            let has_ids = key.is_some() || self.storing.has_value_ids();
+            let attempt = if has_ids && (early > 0 || !letters.is_empty()) {
+                self.attempt_key(pending, &letters).await
+            } else {
+                Idempotence::No
+            };
+            let stages = if self.storing.has_value_ids() {
+                self.append_each(pending)
+            } else {
+                let once = key.map_or(Idempotence::No, Idempotence::lasting_key);
+                let appends = [(0..early, attempt.clone()), (early..pending.len(), once)];
+                appends.into_iter().filter(|(records, _)| !records.is_empty()).map(|append| vec![append]).collect()
+            };
+            StorePlan { letters, letters_once: attempt, stages }
+        })
+    }
+}
+
+impl Planner<'_> {
+    /// How many records come before the append with the id. That append must have one partition. Records without keys
+    /// go to the partition of their id.
+    fn count_early(&self, pending: &[PendingRecord]) -> usize {
+        let Storing { node, target, .. } = self.storing;
+        if self.contents.values.left() > 0 {
+            return pending.len();
+        }
+        let may_spread = pending.len() > 1
+            && (pending.iter().any(|record| record.sent.record.key != pending[0].sent.record.key)
+                || node.topic(&target.topic).is_some_and(|topic| topic.state().partitioner.is_some()));
+        if may_spread { pending.len() - 1 } else { 0 }
+    }
+
+    /// Each value has its own id, and so its own append. Open appends to different partitions do not see each other's
+    /// ids, so a repeated id comes after all first ones.
+    fn append_each(&self, pending: &[PendingRecord]) -> Stages {
+        let Storing { inlet, redriven, .. } = self.storing;
         let mut seen = HashSet::new();
-        let (firsts, repeats): (Vec<&ProduceRecord>, Vec<&ProduceRecord>) =
-            records.iter().partition(|&sent| label(&sent.record, EVENT_ID).is_none_or(|id| seen.insert(id)));
-        let firsts: Vec<_> = firsts.into_iter().enumerate().collect();
-        for part in firsts.chunks(OPEN_APPENDS_MAX) {
-            let mut appends = Vec::with_capacity(part.len());
-            for &(index, sent) in part {
-                // A redrive stores also the values without an id only once.
-                let of_letter = self.redriven.map(|letter| part_key(&self.inlet.key_of(&letter.id), index));
-                let key = label(&sent.record, EVENT_ID).map(|id| self.inlet.key_of(&id)).or(of_letter);
-                let request = self.request(vec![sent.clone()], key.map_or(Idempotence::No, Idempotence::lasting_key));
-                let begun = engine.begin_produce(who, topic, request).await;
-                appends.push(begun.map_err(|error| problem(error, no_pointer).effect(Effect::Possible))?);
-            }
-            for accepted in appends {
-                let produced = accepted.produced().await;
-                self.count(Ok(produced)).map_err(|problem| problem.effect(Effect::Possible))?;
+        let mut firsts: Vec<(Range<usize>, Idempotence)> = Vec::new();
+        let mut repeats = Vec::new();
+        for (index, PendingRecord { position, sent, .. }) in pending.iter().enumerate() {
+            let id = label(&sent.record, EVENT_ID);
+            // A redrive stores also the values without an id only once.
+            let part = self.contents.values.before + position;
+            let of_letter = redriven.map(|letter| part_key(&inlet.key_of(&letter.id), part));
+            let key = id.as_deref().map(|id| inlet.key_of(id)).or(of_letter);
+            let once = key.map_or(Idempotence::No, Idempotence::lasting_key);
+            let appends = if id.is_none_or(|id| seen.insert(id)) { &mut firsts } else { &mut repeats };
+            match appends.last_mut() {
+                // Neighbours without ids share an append.
+                Some((records, Idempotence::No)) if once == Idempotence::No && records.end == index => records.end += 1,
+                _ => appends.push((index..index + 1, once)),
             }
         }
-        self.counts.repeated += repeats.len() as u64;
-        Ok(())
+        firsts.chunks(OPEN_APPENDS_MAX).chain(repeats.chunks(OPEN_APPENDS_MAX)).map(<[_]>::to_vec).collect()
     }
 
-    /// Whether records with one id may go to several partitions. Records without keys go to the partition of their id.
-    fn needs_steps(&self) -> bool {
-        let records = &self.contents.request.records;
-        self.contents.id.is_some()
-            && records.len() > 1
-            && (records.iter().any(|sent| sent.record.key != records[0].record.key)
-                || self.node.topic(&self.target.topic).is_some_and(|topic| topic.state().partitioner.is_some()))
-    }
-
-    /// Sets aside the records that the topic would reject.
-    async fn remove_invalid(&mut self) -> Result<(), Problem> {
-        let records = take(&mut self.contents.request.records);
-        for part in records.chunks(CHECKED_RECORDS_MAX) {
-            let mut part = part.to_vec();
-            while !part.is_empty() {
-                let problems = self.check(part.clone()).await?;
-                if problems.is_empty() {
-                    self.contents.request.records.append(&mut part);
-                }
-                for (removed, (index, problem)) in problems.into_iter().enumerate() {
-                    if self.contents.is_strict {
-                        return Err(problem);
-                    }
-                    self.contents.invalid.push((part.remove(index - removed).record, problem));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The problems of some invalid records, by index; none if all are valid.
-    async fn check(&self, records: Vec<ProduceRecord>) -> Result<BTreeMap<usize, Problem>, Problem> {
-        let Target { who, topic, .. } = self.target;
-        match self.node.rehearse_produce(who, topic, self.request(records, Idempotence::No)).await {
-            Ok(()) => Ok(BTreeMap::new()),
-            Err(ProduceError::Records(faults)) => {
-                Ok(faults.iter().map(|(index, fault)| (*index, line_record(fault))).collect())
-            }
-            Err(error @ ProduceError::Validator { record: Some(index), .. }) => match problem(error, no_pointer) {
-                problem if problem.retryable => Err(problem),
-                problem => Ok(BTreeMap::from([(index, problem)])),
-            },
-            Err(error) => Err(problem(error, no_pointer)),
-        }
-    }
-
-    async fn store_invalid(&mut self, once: Idempotence) -> Result<(), Problem> {
-        if self.contents.invalid.is_empty() {
-            return Ok(());
-        }
-        let mut letters: Vec<_> = self
-            .contents
-            .invalid
-            .iter()
-            .map(|(record, cause)| RefusedRecord { record: record.clone(), reason: cause.detail.clone(), origin: None })
-            .collect();
-        if self.node.image().nodes.has(Feature::InletLetters) {
+    /// The letters, with what a redrive needs.
+    fn letters(&self, invalid: &[InvalidRecord]) -> Vec<RefusedRecord> {
+        let mut letters: Vec<_> = invalid.iter().map(|record| letter_of(record, None)).collect();
+        if !letters.is_empty() && self.storing.has_origins() {
             self.add_origins(&mut letters);
         }
-        if let Some(redriven) = self.redriven {
+        if let Some(redriven) = self.storing.redriven {
             letters.iter_mut().for_each(|letter| letter.record.headers.push(count_header(redriven.redrive_count)));
         }
-        let count = letters.len();
-        store_letters(self.target, letters, once).await?;
-        self.counts.dead_letters = count as u64;
-        Ok(())
+        letters
     }
 
-    /// Gives the letters what a redrive needs. A request of which nothing could be read becomes one letter.
-    fn add_origins(&self, letters: &mut Vec<RefusedRecord>) {
-        let Contents { id, request, whole, is_unread, .. } = &*self.contents;
-        let of_inlet = InletOrigin { inlet: self.inlet.name().clone(), request: None, id: None, part: None };
-        let is_all = request.records.is_empty();
-        if let Some(whole) = whole
-            && (*is_unread || (is_all && letters.len() == 1 && has_value(&letters[0].record, &whole.body)))
+    fn add_origins(&self, letters: &mut [RefusedRecord]) {
+        let Contents { id, whole, .. } = self.contents;
+        let of_inlet = InletOrigin { inlet: self.storing.inlet.name().clone(), request: None, id: None, part: None };
+        let is_all = letters.len() == self.total;
+        if let [letter] = letters
+            && (self.is_unread || (is_all && has_value(&letter.record, &whole.body)))
         {
-            letters.truncate(1);
-            letters[0].record.value = Some(whole.body.clone());
-            letters[0].origin = Some(InletOrigin { request: Some(whole.head()), id: id.clone(), ..of_inlet });
+            letter.record.value = Some(whole.body.clone());
+            let origin = InletOrigin { request: Some(whole.head()), id: id.clone(), ..of_inlet };
+            letter.origin = Some(RefusedOrigin::Inlet(origin));
             return;
         }
         let is_shared = letters.len() > 1;
         for (index, letter) in letters.iter_mut().enumerate() {
             let mut origin = of_inlet.clone();
-            if matches!(self.inlet.rules.id, Place::Value(_)) {
+            if self.storing.has_value_ids() {
                 origin.id = label(&letter.record, EVENT_ID).map(String::from);
             } else if is_all && id.is_some() {
                 origin.id.clone_from(id);
                 origin.part = is_shared.then_some(index);
             }
-            letter.origin = Some(origin);
+            letter.origin = Some(RefusedOrigin::Inlet(origin));
         }
     }
 
     /// The key of all attempts with this id and the same valid and invalid values. Their headers may differ, such as a trace.
-    async fn attempt_key(&self) -> Idempotence {
-        let Contents { id, request, invalid, .. } = &*self.contents;
+    async fn attempt_key(&self, pending: &[PendingRecord], letters: &[RefusedRecord]) -> Idempotence {
+        let Storing { target, inlet, redriven, .. } = self.storing;
+        let Contents { id, values, whole, .. } = self.contents;
         let mut parts = Vec::new();
-        for record in request.records.iter().map(|sent| &sent.record).chain(invalid.iter().map(|(record, _)| record)) {
+        for record in
+            pending.iter().map(|record| &record.sent.record).chain(letters.iter().map(|letter| &letter.record))
+        {
             parts.extend([record.key.clone(), record.value.clone()]);
         }
+        // Two portions can have the same values.
+        if values.before > 0 {
+            parts.push(Some(values.before.to_string().into()));
+        }
+        // Only the head tells such requests apart.
+        if whole.body.is_empty() && id.is_none() {
+            parts.push(Some(whole.head()));
+        }
         let bytes = parts.iter().flatten().map(Bytes::len).sum();
-        let digest = run_for(&self.target.who, CpuWork::Parse, bytes, move || {
+        let digest = run_for(&target.who, CpuWork::Parse, bytes, move || {
             let mut digest = Sha256::new();
             parts.iter().for_each(|part| add_part(&mut digest, part.as_deref()));
             <[u8; 32]>::from(digest.finalize())
         });
         let digest = digest.await;
-        let key = self.inlet.key_of(id.as_deref().unwrap_or_default());
+        let key = inlet.key_of(id.as_deref().unwrap_or_default());
         // A request that fails again in a redrive needs a new letter.
-        let redrive = self.redriven.map_or("", |letter| &letter.letter_key);
-        Idempotence::lasting_key(format!("{digest:?} {}{redrive} {key}", invalid.len()))
-    }
-
-    fn request(&self, records: Vec<ProduceRecord>, once: Idempotence) -> ProduceRequest {
-        ProduceRequest { records, once, encoding: self.contents.request.encoding.clone(), ..ProduceRequest::default() }
-    }
-
-    async fn produce(&self, records: Vec<ProduceRecord>, once: Idempotence) -> Result<Produced, ProduceError> {
-        self.target.engine.produce(&self.target.who, &self.target.topic, self.request(records, once)).await
-    }
-
-    /// Counts the stored records. If any has failed, it returns a problem, and prefers one that the sender retries.
-    fn count(&mut self, result: Result<Produced, ProduceError>) -> Result<(), Problem> {
-        let produced = result.map_err(|error| problem(error, no_pointer))?;
-        let count = if produced.duplicate { &mut self.counts.repeated } else { &mut self.counts.stored };
-        *count += produced.records.iter().flatten().count() as u64;
-        let problems = produced.records.iter().filter_map(|record| record.as_ref().err()).map(|error| append(error));
-        problems.min_by_key(|problem| !problem.retryable).map_or(Ok(()), Err)
+        let redrive = redriven.map_or("", |letter| &letter.letter_key);
+        Idempotence::lasting_key(format!("{digest:?} {}{redrive} {key}", letters.len()))
     }
 }
 

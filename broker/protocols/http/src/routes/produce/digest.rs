@@ -1,12 +1,10 @@
 //! The digest by which a retry with an `Idempotency-Key` is recognized, where the body alone does not decide the records.
 
-use levada_engine::ProduceRecord;
+use levada_engine::{InvalidRecord, ProduceRecord};
 use sha2::{Digest, Sha256};
 
-use super::skipping::Unreadable;
-
 /// The SHA-256 of all parts of the records, each with its length before it.
-pub(super) fn digest(records: &[ProduceRecord], unreadable: &[Unreadable]) -> [u8; 32] {
+pub(super) fn digest(records: &[ProduceRecord], unreadable: &[InvalidRecord]) -> [u8; 32] {
     let mut digest = Sha256::new();
     for sent in records {
         add_part(&mut digest, sent.record.key.as_deref());
@@ -18,7 +16,7 @@ pub(super) fn digest(records: &[ProduceRecord], unreadable: &[Unreadable]) -> [u
             add_part(&mut digest, header.value.as_deref());
         }
     }
-    unreadable.iter().for_each(|it| add_part(&mut digest, it.record.value.as_deref()));
+    unreadable.iter().for_each(|invalid| add_part(&mut digest, invalid.record.value.as_deref()));
     digest.finalize().into()
 }
 

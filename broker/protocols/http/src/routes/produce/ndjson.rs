@@ -25,7 +25,8 @@ use super::intake::Intake;
 use super::lines::{Boundary, Line};
 use super::options::{self, Trace};
 use super::refusal::Refusal;
-use super::skipping::{self, OnError, Outcome};
+use super::skipping::{self, OnError};
+use super::stored::{Outcome, StoreReport};
 use super::{Target, encoding};
 use crate::problems::produce::line;
 use crate::rejections::Causes;
@@ -203,7 +204,7 @@ impl Upload {
             keyless_to: self.keyless_to,
             ..ProduceRequest::default()
         };
-        let stored = skipping::store_valid(&self.target, request, unreadable, OnError::Skip).await;
+        let stored = StoreReport::of_request(&self.target, request, unreadable, OnError::Skip).await;
         let outcomes: Vec<_> = stored.outcomes.into_iter().map(Outcome::into_result).collect();
         let mut of_keyless = outcomes.iter().zip(keyless).filter(|(_, is_keyless)| *is_keyless);
         if let Some(placed) = of_keyless.find_map(|(outcome, _)| outcome.as_ref().ok()) {

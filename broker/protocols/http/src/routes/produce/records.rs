@@ -7,10 +7,11 @@ use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue};
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH, TEXT};
 use levada_api::{
-    AcksWord, ErrorCode, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, RecordIn, ResultsWord,
-    parse_record, parse_records, timestamp_note,
+    AcksWord, ErrorCode, InvalidRecords, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, RecordIn,
+    ResultsWord, parse_record, parse_records, timestamp_note,
 };
 use levada_engine::{BatchesRequest, Idempotence, ProduceRequest};
+use levada_model::limits::REQUEST_RECORDS_MAX;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -19,10 +20,13 @@ use sha2::{Digest, Sha256};
 use super::encoding::{self, EncodingParams};
 use super::response::{self, Partial, RequestInfo};
 use super::skipping::{self, OnError, OnErrorParams, Unreadable};
+use super::stored::StoreReport;
 use super::{Target, ndjson, options};
 use crate::openapi::Binary;
 use crate::problems::produce;
-use crate::request::{BodyBytes, Params, TopicPath, accepts, content_type, read_json, unsupported_media_type};
+use crate::request::{
+    BodyBytes, Params, TopicPath, accepts, content_type, memory_full, read_json, unsupported_media_type,
+};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
@@ -156,7 +160,12 @@ async fn produce_json(
     let (records, encoding) = encoding::convert_all(parsed, encoding);
     let request = ProduceRequest { records, acks, once, expected_offset, encoding, ..Default::default() };
     if on_error != OnError::Fail {
-        let stored = Box::pin(skipping::store_valid(&target, request, unreadable, on_error)).await;
+        // The share of the body has counted only the records that are objects.
+        let mut of_unreadable = state.incoming().of(&target.who).join();
+        if !of_unreadable.set(unreadable.records.iter().map(skipping::memory_of).sum()) {
+            return Err(memory_full().into());
+        }
+        let stored = Box::pin(StoreReport::of_request(&target, request, unreadable, on_error)).await;
         return Ok(response::with_invalid(stored, on_error, request_info, notes));
     }
     let produced = target.engine.produce(&target.who, &target.topic, request).await;
@@ -165,9 +174,9 @@ async fn produce_json(
 }
 
 /// Unless `on_error` is `fail`, a body with a malformed record is read again, one record at a time.
-fn parse_body(body: &Bytes, on_error: OnError) -> Result<(Vec<RecordIn>, Vec<Unreadable>), Problem> {
+fn parse_body(body: &Bytes, on_error: OnError) -> Result<(Vec<RecordIn>, Unreadable), Problem> {
     let error = match parse_records(body) {
-        Ok(records) => return on_error.check_count(records.len()).map(|()| (records, Vec::new())),
+        Ok(records) => return Ok((records, Unreadable::default())),
         Err(error) => error,
     };
     // The records are counted first, which needs no memory.
@@ -176,12 +185,16 @@ fn parse_body(body: &Bytes, on_error: OnError) -> Result<(Vec<RecordIn>, Vec<Unr
         && body.trim_ascii_start().starts_with(b"{")
         && !records.is_empty()
     {
-        on_error.check_count(records.len())?;
+        if records.len() > REQUEST_RECORDS_MAX {
+            return Err(produce::body(InvalidRecords::TooMany));
+        }
         if let Ok(RecordList::<&RawValue> { records }) = serde_json::from_slice(body) {
             let texts: Vec<_> = records.into_iter().map(|record| body.slice_ref(record.get().as_bytes())).collect();
             let (records, mut unreadable) =
                 skipping::separate(texts.iter().map(|text| parse_record(text).map_err(produce::body)));
-            unreadable.iter_mut().for_each(|it| it.record.value = Some(texts[it.position].clone()));
+            for invalid in &mut unreadable.records {
+                invalid.record.value = Some(texts[invalid.position].clone());
+            }
             return Ok((records, unreadable));
         }
     }

@@ -44,11 +44,16 @@ impl Refusal {
 /// The problem of a request of `count` records that is stored in part. None if no record has failed.
 pub(super) fn partial<'a>(failed: impl Iterator<Item = &'a Problem> + Clone, count: usize) -> Option<Problem> {
     let cause = failed.clone().min_by_key(|problem| !problem.retryable)?;
-    let mut detail = format!("{} of {count} records failed: {}", failed.count(), cause.detail);
+    Some(partial_by(cause, failed.count(), count))
+}
+
+/// The same if `failed` records have failed, and `cause` is the problem that matters most.
+pub(super) fn partial_by(cause: &Problem, failed: usize, count: usize) -> Problem {
+    let mut detail = format!("{failed} of {count} records failed: {}", cause.detail);
     if cause.retryable {
         detail.push_str("; send the same request again to store them");
     }
-    Some(Problem { detail, ..cause.clone() }.effect(Effect::Partial))
+    Problem { detail, ..cause.clone() }.effect(Effect::Partial)
 }
 
 /// A client must first learn that a line may be stored, and then that a retry may store one.

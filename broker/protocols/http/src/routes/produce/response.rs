@@ -8,7 +8,8 @@ use levada_engine::{Acks, Idempotence, Produced};
 use serde::Serialize;
 
 use super::refusal::partial;
-use super::skipping::{OnError, Outcome, Stored};
+use super::skipping::OnError;
+use super::stored::{Outcome, StoreReport};
 use crate::problems::produce::append;
 use crate::rejections::Causes;
 use crate::request::Params;
@@ -83,23 +84,41 @@ pub(super) fn records(produced: &Produced, request: RequestInfo, notes: Vec<Stri
 }
 
 /// The response with `on_error=skip` or `dead-letter`. If nothing was stored, it is the problem that matters most.
-pub(super) fn with_invalid(result: Stored, on_error: OnError, request: RequestInfo, notes: Vec<String>) -> Response {
+pub(super) fn with_invalid(
+    mut result: StoreReport,
+    on_error: OnError,
+    mut request: RequestInfo,
+    mut notes: Vec<String>,
+) -> Response {
     let failure = result.failure();
-    let skipped = if on_error == OnError::Skip { result.problems().next() } else { None };
+    let skipped = if on_error == OnError::Skip { result.causes.first() } else { None };
     if !result.has_placed()
         && let Some(problem) = failure.as_ref().or(skipped)
     {
         return with_causes(ProblemResponse(problem.clone()).into_response(), result.problems().collect());
     }
     let status = if skipped.is_some() { StatusCode::MULTI_STATUS } else { stored(request.acks) };
+    if let Some(note) = result.note_on_unlisted() {
+        notes.push(note);
+        // A report would hide the failures of the other records.
+        request.partial = Partial::Fail;
+    }
+    result.causes = result.causes.into_iter().map(|problem| with_fate(problem, on_error)).collect();
+    let causes = result.problems().collect();
+    let duplicate = result.repeated > 0 && result.new == 0 && failure.is_none();
     let records = result.outcomes.into_iter().map(|outcome| match outcome {
         Outcome::Placed(record) => Placement::Placed(placed(&record)),
-        Outcome::Invalid(problem) if on_error == OnError::DeadLetter => {
-            Placement::Failed { problem: Box::new(problem.hint("it is stored as a dead letter")) }
-        }
-        Outcome::Invalid(problem) | Outcome::Failed(problem) => Placement::Failed { problem: Box::new(problem) },
+        Outcome::Invalid(problem) => Placement::Failed { problem: Box::new(with_fate(problem, on_error)) },
+        Outcome::Failed(problem) => Placement::Failed { problem: Box::new(problem) },
     });
-    request.respond(status, failure, ProduceAnswer { records: records.collect(), duplicate: result.duplicate, notes })
+    with_causes(
+        request.respond(status, failure, ProduceAnswer { records: records.collect(), duplicate, notes }),
+        causes,
+    )
+}
+
+fn with_fate(invalid: Problem, on_error: OnError) -> Problem {
+    if on_error == OnError::DeadLetter { invalid.hint("it is stored as a dead letter") } else { invalid }
 }
 
 /// The result of each record. If none was stored, it is the problem of the first, or of the first that may have been stored.

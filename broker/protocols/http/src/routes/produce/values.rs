@@ -1,35 +1,45 @@
 //! `POST …/values`: values without records around them, as webhooks, log shippers and files have them.
 //!
-//! The whole body is read before anything is stored, so it is one produce, like a JSON body of `…/records`. Not here: how values
+//! The whole body is read before anything is stored, so it is one produce, like a JSON body of `…/records`. With
+//! `on_error=dead-letter`, no contents fail the request, and many values are stored in portions. Not here: how values
 //! are read (`levada_input_formats`), which is the same for the command line.
 
+mod portions;
 mod reader;
 mod reading;
 
+use std::mem::take;
+
 use axum::extract::{FromRequest, Request, State};
 use axum::response::Response;
+use bytes::Bytes;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::request::Parts;
 use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
-use levada_engine::{ProduceError, ProduceRequest};
-use levada_model::{Operation, Resource};
+use levada_engine::{Acks, ProduceError, ProduceRequest};
+use levada_model::{Feature, Operation, Resource};
 
 use super::Target;
 use super::encoding::EncodingParams;
 use super::options::{self, OnceHeaders};
 use super::response::{self, Partial, RequestInfo};
-use super::skipping::{self, OnError, OnErrorParams};
+use super::skipping::{OnError, OnErrorParams, OneAppend};
+use super::stored::StoreReport;
 use crate::problems::{denied, produce};
 use crate::request::{BodyBytes, Params, TopicPath, accepts};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
+pub(crate) use portions::Values;
 pub(crate) use reader::ValuesReader;
 use reading::ReadingParams;
 
 /// Store plain values
 ///
 /// For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
-/// problem names its line. A body has at most 100,000 values. Without `format` its Content-Type decides:
+/// problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body that
+/// cannot be read becomes one dead letter. Without `format` its Content-Type decides:
 ///
 /// - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
 ///   row; an array gives its elements. A form with the one field `payload` has them in this field.
@@ -89,9 +99,12 @@ pub(super) async fn produce_values(
     let headers = request.headers();
     accepts(headers, &[JSON])?;
     let target = Target { engine, who, topic };
-    let reader = ValuesReader::new(&mut params, headers, state.limits().bytes_max)?;
+    let mut reader = ValuesReader::new(&mut params, headers, state.limits().bytes_max)?;
     let acks = options::acks(&mut params)?;
     let on_error = OnError::read(&mut params, headers, &target)?;
+    if on_error != OnError::DeadLetter {
+        reader.check_type()?;
+    }
     let partial = Partial::read(&mut params, on_error)?;
     params.finish()?;
     let OnceHeaders(once) = options::once(headers, acks)?;
@@ -99,19 +112,61 @@ pub(super) async fn produce_values(
     let request_info = RequestInfo::new(acks, &once, partial);
 
     let Target { engine, who, topic } = &target;
-    let body = BodyBytes::from_request(Throttle::admit_body(engine, who, request)?, &state).await?;
-    let values = reader.read(&target, body, state.parsing(), on_error, once).await?;
-    let request = ProduceRequest { acks, expected_offset, ..values.request };
-    // An envelope can be empty, and then no call of the engine checks the permission.
-    if request.records.is_empty() && who.ticket_write(topic).is_none() {
-        engine.authorize(who, Operation::Write, Resource::Topic(topic)).map_err(|error| denied(&error))?;
+    let request = Throttle::admit_body(engine, who, request)?;
+    if on_error == OnError::DeadLetter {
+        let (parts, body) = request.into_parts();
+        let body = BodyBytes::as_sent(body, who, &state).await?;
+        let (body, fault) = Box::pin(body.decompressed(&parts.headers, who, &state)).await?;
+        let is_encoded = fault.is_some();
+        reader.set_fault(fault);
+        let mut values = reader.read(&target, body, state.parsing(), on_error, once).await?;
+        authorize_empty(&target, &values)?;
+        let has_heads = state.backend()?.processors.engine().image().nodes.has(Feature::InletLetters);
+        let head = (values.is_whole_body && has_heads).then(|| head_of(&parts, is_encoded));
+        let stored = Box::pin(store_portions(&target, &mut values, acks, head)).await;
+        return Ok(response::with_invalid(stored, on_error, request_info, values.notes));
     }
-    if on_error != OnError::Fail || request.records.is_empty() {
-        let stored = Box::pin(skipping::store_valid(&target, request, values.unreadable, on_error)).await;
+    let body = BodyBytes::from_request(request, &state).await?;
+    let values = reader.read(&target, body, state.parsing(), on_error, once).await?;
+    authorize_empty(&target, &values)?;
+    let request = ProduceRequest { acks, expected_offset, ..values.request };
+    if on_error == OnError::Skip || request.records.is_empty() {
+        let stored = Box::pin(StoreReport::of_request(&target, request, values.unreadable, on_error)).await;
         return Ok(response::with_invalid(stored, on_error, request_info, values.notes));
     }
     let produced = engine.produce(who, topic, request).await.map_err(|error| rejected(error, &values.lines))?;
     Ok(response::records(&produced, request_info, values.notes)?)
+}
+
+/// Without records, no call of the engine checks the permission.
+fn authorize_empty(Target { engine, who, topic }: &Target, values: &Values) -> Result<(), Problem> {
+    if values.request.records.is_empty() && who.ticket_write(topic).is_none() {
+        engine.authorize(who, Operation::Write, Resource::Topic(topic)).map_err(|error| denied(&error))?;
+    }
+    Ok(())
+}
+
+async fn store_portions(target: &Target, values: &mut Values, acks: Acks, head: Option<Bytes>) -> StoreReport {
+    let mut stored = StoreReport::default();
+    loop {
+        let request = ProduceRequest { acks, ..take(&mut values.request) };
+        let planner = OneAppend { on_error: OnError::DeadLetter, once: request.once.clone(), head: head.clone() };
+        stored.store_portion(target, request, take(&mut values.unreadable), &planner).await;
+        if !values.advance(&target.who, &mut stored).await {
+            return stored;
+        }
+    }
+}
+
+/// What a person needs to read the body in a dead letter, in the form of an inlet's letters. The query may have a credential.
+fn head_of(parts: &Parts, is_encoded: bool) -> Bytes {
+    let mut head = format!("{} {}?", parts.method, parts.uri.path()).into_bytes();
+    for (name, value) in &parts.headers {
+        if name == CONTENT_TYPE || (name == CONTENT_ENCODING && is_encoded) {
+            head.extend([b"\n", name.as_str().as_bytes(), b": ", value.as_bytes()].concat());
+        }
+    }
+    head.into()
 }
 
 /// The problem of a produce that was rejected as a whole, with the lines of the records that it is about.

@@ -251,8 +251,8 @@ async fn with_on_error_skip_a_bad_record_of_a_beacon_loses_no_good_one() {
     post(broker, &values, &ticket, &json!(6)).await.expect(200);
     for (path, body, code) in [
         (&values, json!([true]), "schema-mismatch"),
-        (&values, json!(vec![0; 10_001]), "body-too-large"),
-        (&records, json!({ "records": vec![0; 10_001] }), "body-too-large"),
+        (&values, json!(vec![0; 100_001]), "body-too-large"),
+        (&records, json!({ "records": vec![0; 100_001] }), "body-too-large"),
         (&records, json!({ "records": [] }), "invalid-field"),
         (&records, json!({ "records": [{ "value": 7, "key": "bob" }] }), "denied"),
         (&format!("{VALUES}?on_error=maybe"), json!(7), "invalid-parameter"),

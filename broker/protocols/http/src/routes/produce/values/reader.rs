@@ -1,23 +1,27 @@
-//! The records of a body of plain values. Not here: storing them.
+//! The records of a body of plain values. With `on_error=dead-letter`, a body that cannot be read is one unreadable value.
+//!
+//! Not here: single values (`portions`), and storing them.
 
 use bytes::Bytes;
 use http::HeaderMap;
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{Encoding, Idempotence, ProduceRecord, ProduceRequest};
-use levada_input_formats::{Door, Entry, ErrorKind, InputError, Value};
-use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{Header, HeldBytes, Record, RecordPart, json};
+use levada_engine::{Encoding, Idempotence, ProduceRecord};
+use levada_input_formats::{Door, Reader};
+use levada_model::limits::{PORTIONS_GROWTH_FACTOR_MAX, REQUEST_RECORDS_MAX};
+use levada_model::{HeldBytes, Record, RecordPart};
 use levada_threads::{CpuWork, run_for};
 
-use super::reading::{self, Reading};
-use crate::parse_memory::{ParseMemory, ParseShare};
+use super::portions::{Collector, LaterPortions, PortionEnd, Values};
+use super::reading::Reading;
+use crate::parse_memory::ParseMemory;
 use crate::problems::produce;
-use crate::request::{BodyBytes, Params, compression_of, memory_full};
-use crate::routes::produce::digest::digest;
+use crate::request::{BodyBytes, Params, compression_of};
 use crate::routes::produce::headers::{kept_headers, record_headers};
-use crate::routes::produce::options::{self, OnceHeaders, Trace};
-use crate::routes::produce::skipping::{OnError, Unreadable};
+use crate::routes::produce::options::{self, Trace};
+use crate::routes::produce::skipping::OnError;
 use crate::routes::produce::{Target, encoding};
+
+const NO_VALUES: &str = "the body has no values";
 
 /// What a request says about the records of its body.
 pub(crate) struct ValuesReader {
@@ -31,29 +35,16 @@ pub(crate) struct ValuesReader {
     bytes_max: usize,
 }
 
-/// The records of a body.
-pub(crate) struct Values {
-    pub(crate) request: ProduceRequest,
-    pub(crate) unreadable: Vec<Unreadable>,
-    pub(crate) notes: Vec<String>,
-    /// The line of each record of the request.
-    pub(super) lines: Vec<u64>,
-    /// The memory of the records.
-    pub(crate) held: HeldBytes,
-    /// The memory for storing them.
-    pub(crate) share: ParseShare,
+/// A body, with all that decides its records.
+struct ValuesBody {
+    bytes: Bytes,
+    held: HeldBytes,
+    reading: Reading,
+    collector: Collector,
 }
 
-/// Adds the values of a body one by one.
-struct Collector {
-    door: Door,
-    values: Values,
-    common: ProduceRecord,
-    on_error: OnError,
-    bytes_max: usize,
-    /// Each record will get so many more bytes.
-    added_bytes: usize,
-}
+/// The first portion of a body. If others follow: their reader, and the number of all values.
+type FirstPortion = (Values, Option<(Reader<'static>, usize)>);
 
 impl ValuesReader {
     /// Reads the parameters that decide the records. The body may have `bytes_max` when it is decompressed.
@@ -82,7 +73,22 @@ impl ValuesReader {
         self
     }
 
-    /// Reads the body. If `once` is a key, it gets the digest of the records.
+    /// Checks that the Content-Type allows to read a body. Otherwise [`read`](Self::read) finds that.
+    pub(crate) fn check_type(&self) -> Result<(), Problem> {
+        self.reading.fault.clone().map_or(Ok(()), Err)
+    }
+
+    /// Whether any body is one value, also an empty one.
+    pub(crate) fn takes_whole_body(&self) -> bool {
+        self.reading.takes_whole_body()
+    }
+
+    /// Notes why the body cannot be read, if there is such a reason.
+    pub(super) fn set_fault(&mut self, fault: Option<Problem>) {
+        self.reading.fault = fault.or(self.reading.fault.take());
+    }
+
+    /// Reads the body, or its first portion. If `once` is a key, it gets the digest of the records.
     pub(crate) async fn read(
         self,
         Target { engine, who, topic }: &Target,
@@ -110,121 +116,114 @@ impl ValuesReader {
             {
                 reading.set_schema(schema.csv_schema(message, wire));
             }
-            let request = ProduceRequest { encoding: encoding.shared(), ..ProduceRequest::default() };
-            let values = Values {
-                request,
-                unreadable: Vec::new(),
-                notes: Vec::new(),
-                lines: Vec::new(),
-                held: held.join(),
-                share,
-            };
-            let collector = Collector { values, door, common, on_error, bytes_max, added_bytes: trace.size_bytes() };
-            let hint = reading.hint(&body);
-            let mut values =
-                collector.collect(reading, &body).map_err(|problem| hint.into_iter().fold(problem, Problem::hint))?;
-            // A retry may belong to another trace, so the digest does not include the trace.
-            values.request.once = OnceHeaders(once).of_body(|| digest(&values.request.records, &values.unreadable));
-            values.request.records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
-            values.unreadable.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
-            Ok::<_, Problem>(values)
+            let collector = Collector { door, common, encoding: encoding.shared(), trace, on_error, once, bytes_max };
+            let mut values = ValuesBody { bytes: body, held, reading, collector }.read()?;
+            values.share = share;
+            Ok(values)
         });
         read.await
     }
 }
 
-impl Collector {
-    fn collect(mut self, reading: Reading, body: &[u8]) -> Result<Values, Problem> {
-        let body = reading.payload(body);
-        let mut errors = Vec::new();
-        let is_table = reading.is_table();
-        let may_be_empty = reading.has_values_pointer() && !body.trim_ascii().is_empty();
-        let mut reader = reading.open(&body).map_err(|error| self.unreadable(&error))?;
-        for entry in &mut reader {
-            match entry {
-                Ok(entry) => self.push(entry)?,
-                Err(error) if self.on_error != OnError::Fail && error.kind == ErrorKind::Value => {
-                    let problem = self.unreadable(&error);
-                    let record = self.record(None, Some(error.text), error.line.unwrap_or(1))?;
-                    self.reject(record, problem)?;
-                }
-                Err(error) => errors.push(self.unreadable(&error)),
-            }
-            self.on_error.check_count(self.count())?;
-            if errors.len() == PROBLEM_ERRORS_MAX {
-                break;
-            }
+impl ValuesBody {
+    fn read(mut self) -> Result<Values, Problem> {
+        let hint = self.reading.hint(&self.bytes);
+        let first = match self.reading.fault.take() {
+            Some(fault) => Err(fault),
+            None => self.first_portion().map_err(|problem| hint.into_iter().fold(problem, Problem::hint)),
+        };
+        let (mut values, others) = match first {
+            Ok(first) => first,
+            Err(problem) => return self.into_letter(problem),
+        };
+        self.collector.finish(&mut values);
+        if let Some((reader, total)) = others {
+            let left = total - values.count();
+            let reader = reader.into();
+            values.rest =
+                Some(Box::new(LaterPortions { collector: self.collector, reader, total, left, _body: self.held }));
         }
-        if let Some(first) = errors.first().cloned() {
-            return Err(first.at_each(errors.into_iter().map(|error| (String::new(), error.detail))));
-        }
-        if self.count() == 0 && !may_be_empty {
-            return Err(Problem::new(ErrorCode::InvalidRecord, "the body has no values"));
-        }
-        // The other notes on JSON only confirm its form, which is no news to a program.
-        let notes = if is_table { reader.take_notes() } else { Vec::from_iter(reader.key_note().map(str::to_owned)) };
-        Ok(Values { notes, ..self.values })
+        Ok(values)
     }
 
-    fn count(&self) -> usize {
-        self.values.request.records.len() + self.values.unreadable.len()
-    }
-
-    /// Sets the next value aside, or returns its problem.
-    fn reject(&mut self, record: Record, problem: Problem) -> Result<(), Problem> {
-        if self.on_error == OnError::Fail {
+    /// The whole body as one unreadable value, unless its problem fails the request.
+    fn into_letter(self, problem: Problem) -> Result<Values, Problem> {
+        let is_above_limit = problem.code == ErrorCode::BodyTooLarge && compression_of(&self.bytes).is_some();
+        if self.collector.on_error != OnError::DeadLetter || problem.retryable || is_above_limit {
             return Err(problem);
         }
-        let position = self.count();
-        self.values.unreadable.push(Unreadable { position, problem, record });
-        Ok(())
-    }
-
-    fn push(&mut self, Entry { line, key, value, timestamp }: Entry) -> Result<(), Problem> {
-        let is_invalid = matches!(&value, Value::Json(text) if is_too_deep(text.get().as_bytes()));
-        let record = self.record(key, value.into_bytes(), line)?;
-        if is_invalid {
-            let detail = format!("the value is nested deeper than {JSON_DEPTH_MAX}; format=text stores it as text");
-            return self.reject(record, Problem::new(ErrorCode::InvalidRecord, detail).in_line(line));
+        if self.bytes.trim_ascii().is_empty() {
+            let mut values = Values::new(&self.held);
+            values.notes.push(NO_VALUES.to_owned());
+            return Ok(values);
         }
-        self.values.request.records.push(ProduceRecord { record, timestamp, partition: self.common.partition });
-        self.values.lines.push(line);
-        Ok(())
+        let letter = Record { value: Some(self.bytes), ..self.collector.common.record.clone() };
+        let mut values = Values::of_whole_body(letter, problem, self.held);
+        self.collector.finish(&mut values);
+        Ok(values)
     }
 
-    /// The next record, if the limits of the request and the memory allow it.
-    fn record(&mut self, key: Option<Vec<u8>>, value: Option<Vec<u8>>, line: u64) -> Result<Record, Problem> {
-        let key = key.map(Bytes::from).or_else(|| self.common.record.key.clone());
-        let record = Record { key, value: value.map(Bytes::from), headers: self.common.record.headers.clone() };
-        let record_bytes = record.size_bytes() + record.headers.len() * size_of::<Header>() + self.added_bytes;
-        let size_bytes = self.values.held.bytes() + record_bytes;
-        let records_bytes_max = self.bytes_max.saturating_mul(GROWTH_FACTOR_MAX);
-        let exceeded = if self.count() == REQUEST_RECORDS_MAX {
-            Some(("records per request", REQUEST_RECORDS_MAX))
+    fn first_portion(&mut self) -> Result<FirstPortion, Problem> {
+        let payload = self.reading.payload(&self.bytes);
+        self.reading.guess_format(&payload);
+        let mut opened = self.open(&payload);
+        if self.collector.on_error == OnError::DeadLetter
+            && !opened.as_ref().is_ok_and(|(values, ..)| values.unreadable.records.is_empty())
+            && self.reading.guess_again(&payload)
+        {
+            drop(opened);
+            opened = self.open(&payload);
+        }
+        let (mut values, mut reader, end) = opened?;
+        let mut total = values.count();
+        let mut others = None;
+        if end == PortionEnd::Full {
+            total = self.count_all(values, &mut reader)?;
+            let (again, rest, _) = self.open(&payload)?;
+            others = (again.count() < total).then_some((rest, total));
+            values = again;
+        }
+        if total == 0 && !self.may_be_empty(&payload) {
+            return Err(Problem::new(ErrorCode::InvalidRecord, NO_VALUES));
+        }
+        // The other notes on JSON only confirm its form, which is no news to a program.
+        values.notes = if self.reading.is_table() {
+            reader.take_notes()
         } else {
-            (size_bytes > records_bytes_max).then_some(("bytes of records per request", records_bytes_max))
+            reader.key_note().map(str::to_owned).into_iter().collect()
         };
-        if let Some((limit, value)) = exceeded {
-            let detail = format!("the body has more than {value} {limit}; send it in parts, or use `levada produce`");
-            return Err(Problem::new(ErrorCode::BodyTooLarge, detail).limited(limit, value as u64).in_line(line));
-        }
-        if self.values.held.set(size_bytes) { Ok(record) } else { Err(memory_full()) }
+        Ok((values, others))
     }
 
-    fn unreadable(&self, error: &InputError) -> Problem {
-        let detail = error.message(self.door);
-        let problem = match error.kind {
-            ErrorKind::TooLarge => {
-                Problem::new(ErrorCode::BodyTooLarge, detail).limited("--max-body-bytes", self.bytes_max as u64)
+    fn open(&self, payload: &Bytes) -> Result<(Values, Reader<'static>, PortionEnd), Problem> {
+        let mut reader = self.reading.open(payload.clone()).map_err(|error| self.collector.problem(&error))?;
+        let mut values = Values::new(&self.held);
+        let end = self.collector.fill(&mut reader, &mut values)?;
+        Ok((values, reader, end))
+    }
+
+    /// Reads all portions, and keeps none. A body that becomes one dead letter must have stored no value before.
+    fn count_all(&self, mut portion: Values, reader: &mut Reader<'_>) -> Result<usize, Problem> {
+        let size_bytes_max = self.collector.bytes_max.saturating_mul(PORTIONS_GROWTH_FACTOR_MAX);
+        let mut count = 0;
+        let mut size_bytes = 0;
+        while portion.count() > 0 {
+            count += portion.count();
+            size_bytes += portion.held.bytes();
+            if size_bytes > size_bytes_max {
+                let detail = format!("the records of the body would have more than {size_bytes_max} bytes");
+                return Err(Problem::new(ErrorCode::InvalidRecord, detail));
             }
-            ErrorKind::Unsupported => reading::unsupported(detail),
-            ErrorKind::Value | ErrorKind::Input | ErrorKind::Io => Problem::new(ErrorCode::InvalidRecord, detail),
-        };
-        error.line.into_iter().fold(problem, Problem::in_line)
+            portion = Values::new(&self.held);
+            self.collector.fill(reader, &mut portion)?;
+        }
+        Ok(count)
     }
-}
 
-/// Whether valid JSON nests too deeply. Most texts have too few brackets for that.
-fn is_too_deep(text: &[u8]) -> bool {
-    memchr::memchr2_iter(b'[', b'{', text).nth(JSON_DEPTH_MAX).is_some() && json::check(text).is_err()
+    /// Whether a body without values is an empty batch. After `curl -d`, a whole table looks like a header.
+    fn may_be_empty(&self, payload: &Bytes) -> bool {
+        let has_lost_rows = self.reading.is_table() && self.reading.hint(payload).is_some();
+        let accepts_batches = self.reading.has_values_pointer() || self.collector.on_error == OnError::DeadLetter;
+        accepts_batches && !has_lost_rows && !payload.trim_ascii().is_empty()
+    }
 }

@@ -1,13 +1,15 @@
 //! How the values of a body are read: the query parameters, and what the Content-Type says where they say nothing.
 
 use std::borrow::Cow;
+use std::io::Cursor;
 
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use levada_api::media::{CSV, JSON, NDJSON, OCTET_STREAM, TEXT};
 use levada_api::{ErrorCode, Problem, echo};
-use levada_input_formats::{CsvOptions, Encoding, Format, InputError, Options, Reader};
+use levada_input_formats::{CsvOptions, Encoding, Format, InputError, KeptMembers, Options, Reader};
 use levada_model::csv::CsvSchema;
+use levada_model::json::JsonPointer;
 use levada_model::{Header, Unmarked as _};
 use percent_encoding::percent_decode;
 use utoipa::IntoParams;
@@ -26,6 +28,8 @@ pub(super) struct ReadingParams {
     format: Option<String>,
     /// A JSON pointer to the array with the values, like `/batch`. `*` is each element of an array on the way
     values_pointer: Option<String>,
+    /// JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each record gets them as headers
+    keep_members: Option<String>,
     /// A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys
     key_pointer: Option<String>,
     /// A JSON pointer to the time in each value: a date or a number. If it is absent, the records get the current time
@@ -58,14 +62,17 @@ pub(super) struct Reading {
     event_type: Option<Bytes>,
     /// Whether a form needs no `format=form`.
     pub(super) opens_forms: bool,
+    /// Why the body cannot be read, if the headers of the request show that.
+    pub(super) fault: Option<Problem>,
 }
 
 impl Reading {
     /// Reads the parameters of [`ReadingParams`]. The body may have `bytes_max` when it is decompressed.
     pub(super) fn read(params: &mut Params, headers: &HeaderMap, bytes_max: usize) -> Result<Self, Problem> {
         let format = params.parsed::<Format>("format")?;
+        let is_stated = format.is_some();
         let media = content_type(headers).unwrap_or(Cow::Borrowed(OCTET_STREAM)).into_owned();
-        let values_pointer = params.parsed("values_pointer")?;
+        let values_pointer: Option<JsonPointer> = params.parsed("values_pointer")?;
         let is_event = format.is_none() && values_pointer.is_none() && headers.contains_key("ce-specversion");
         let stated_type = headers.get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
         let event_type = is_event.then(|| Bytes::copy_from_slice(stated_type));
@@ -75,11 +82,17 @@ impl Reading {
             stated => stated,
         };
         let is_whole = format == Some(Format::Whole);
+        // With another format, the boundaries of an HTML form would be stored as values.
+        let chosen = match format {
+            Some(format) if is_whole || !media.starts_with("multipart/") => Ok(format),
+            _ => format_of(&media),
+        };
+        let mut fault = chosen.as_ref().err().cloned();
         let options = Options {
-            // With another format, the boundaries of an HTML form would be stored as values.
-            format: format
-                .filter(|_| is_whole || !media.starts_with("multipart/"))
-                .map_or_else(|| format_of(&media), Ok)?,
+            format: chosen.unwrap_or(format.unwrap_or_default()),
+            kept_members: params
+                .value("keep_members", |list| KeptMembers::parse(list, values_pointer.as_ref()))?
+                .unwrap_or_default(),
             values_pointer,
             key_pointer: params.parsed("key_pointer")?,
             time_pointer: params.parsed("time_pointer")?,
@@ -91,7 +104,10 @@ impl Reading {
                         "format=whole keeps all bytes: remove encoding",
                     ));
                 }
-                None if !is_whole => charset(headers)?,
+                None if !is_whole => charset(headers).unwrap_or_else(|problem| {
+                    fault.get_or_insert(problem);
+                    None
+                }),
                 stated => stated,
             },
             csv: CsvOptions {
@@ -108,23 +124,19 @@ impl Reading {
             unpacked_bytes_max: bytes_max as u64,
             ..Options::default()
         };
-        if options.format != Format::Csv && options.csv != CsvOptions::default() {
-            let detail =
-                "delimiter, decimal, quoting, header_line, columns and text_columns are for CSV; add format=csv";
-            return Err(Problem::new(ErrorCode::InvalidParameter, detail));
-        }
-        let has_no_header = media_parameter(headers, "header").is_some_and(|header| header.trim() == "absent");
-        if has_no_header && options.csv.columns == CsvOptions::default().columns {
-            let detail = "the Content-Type says that the table has no header; name its columns, like columns=id,name";
-            return Err(Problem::new(ErrorCode::InvalidParameter, detail));
-        }
         if options.time_unit.is_some() && options.time_pointer.is_none() {
             return Err(Problem::new(ErrorCode::InvalidParameter, "time_unit needs a time_pointer"));
         }
-        if options.values_pointer.is_some() && !matches!(options.format, Format::Json | Format::Array) {
-            return Err(Problem::new(ErrorCode::InvalidParameter, "values_pointer is for JSON; use format=json"));
+        match check_format(&options) {
+            Err(problem) if is_stated => return Err(problem),
+            checked => fault = fault.or(checked.err()),
         }
-        Ok(Self { options, media: format.is_none().then_some(media), event_type, opens_forms: false })
+        let has_no_header = media_parameter(headers, "header").is_some_and(|header| header.trim() == "absent");
+        if has_no_header && options.csv.columns.is_empty() {
+            let detail = "the Content-Type says that the table has no header; name its columns, like columns=id,name";
+            fault.get_or_insert(Problem::new(ErrorCode::InvalidParameter, detail));
+        }
+        Ok(Self { options, media: format.is_none().then_some(media), event_type, opens_forms: false, fault })
     }
 
     /// Reads the data of a binary CloudEvent as `/raw` does, and adds their type to `headers`. A JSON object is one value anyway.
@@ -138,6 +150,10 @@ impl Reading {
         if !media.is_empty() && headers.iter().all(|own| own.name != header::CONTENT_TYPE.as_str()) {
             headers.insert(0, Header { name: header::CONTENT_TYPE.to_string(), value: Some(media) });
         }
+    }
+
+    pub(super) fn takes_whole_body(&self) -> bool {
+        self.options.format == Format::Whole || self.event_type.is_some()
     }
 
     pub(super) fn has_values_pointer(&self) -> bool {
@@ -158,7 +174,7 @@ impl Reading {
     }
 
     /// The remedy if this body cannot be read, and may be a form, or a file that has lost its line breaks. JSON needs none.
-    pub(super) fn hint(&self, body: &[u8]) -> Option<&'static str> {
+    pub(super) fn hint(&self, body: &Bytes) -> Option<&'static str> {
         if body.is_empty() || memchr::memchr2(b'\r', b'\n', body).is_some() {
             None
         } else if self.is_table() {
@@ -175,26 +191,45 @@ impl Reading {
     }
 
     /// The part of a body that has the values. GitHub and Slack send JSON as a form with the one field `payload`.
-    pub(super) fn payload<'b>(&self, body: &'b [u8]) -> Cow<'b, [u8]> {
+    pub(super) fn payload(&self, body: &Bytes) -> Bytes {
         match body.strip_prefix(b"payload=") {
             Some(field) if self.media.as_deref() == Some(FORM) && !field.contains(&b'&') => {
                 let spaced: Vec<u8> = field.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-                Cow::Owned(percent_decode(&spaced).collect())
+                percent_decode(&spaced).collect()
             }
-            _ => Cow::Borrowed(body),
+            _ => body.clone(),
         }
     }
 
-    /// The reader of the values.
-    pub(super) fn open(mut self, body: &[u8]) -> Result<Reader<'_>, InputError> {
+    /// Decides the format where the type of the body allows several.
+    pub(super) fn guess_format(&mut self, body: &[u8]) {
         // Browsers send each string as plain text. The lines of indented JSON would be stored as fragments.
-        if self.media.as_deref() == Some(TEXT) && self.begins_like_json(body) {
+        if self.media.as_deref() == Some(TEXT) && self.lines(body).next().is_some_and(|line| begins_like_json(&line)) {
             self.options.format = Format::Array;
         }
         if self.opens_forms && self.is_form(body) {
             self.options.format = Format::Form;
         }
-        Reader::new(body, self.options)
+    }
+
+    /// For plain text that was taken for JSON and has faults: chooses lines if it is a log that only begins with JSON.
+    /// Returns whether the format has changed.
+    pub(super) fn guess_again(&mut self, body: &[u8]) -> bool {
+        if self.media.as_deref() != Some(TEXT) || self.options.format != Format::Array {
+            return false;
+        }
+        let mut lines = self.lines(body);
+        let is_spread = lines.next().is_some_and(|first| matches!(first.trim_ascii(), [.., b'{' | b'[' | b',']));
+        let is_log = !is_spread && lines.any(|line| !may_be_in_json(&line));
+        if is_log {
+            self.options.format = Format::Text;
+        }
+        is_log
+    }
+
+    /// The reader of the values.
+    pub(super) fn open(&self, body: Bytes) -> Result<Reader<'static>, InputError> {
+        Reader::new(Cursor::new(body), self.options.clone())
     }
 
     /// Whether the body has the type of a form, and begins with the name of a field.
@@ -203,14 +238,37 @@ impl Reading {
         self.media.as_deref() == Some(FORM) && matches!(rest.next(), Some(b'=' | b'&'))
     }
 
-    /// Whether the first line begins an object, or an array of objects or of several lines. Logs often begin with `[` too.
-    fn begins_like_json(&self, body: &[u8]) -> bool {
-        let as_text = Options { key_pointer: None, time_pointer: None, time_unit: None, ..self.options.clone() };
-        let lines = Reader::new(body, as_text).into_iter().flatten().map_while(|line| line.ok()?.value.into_bytes());
-        let Some(first) = lines.into_iter().find(|line| !line.trim_ascii().is_empty()) else { return false };
-        let mut start = first.iter().filter(|byte| !byte.is_ascii_whitespace());
-        matches!((start.next(), start.next()), (Some(b'{'), _) | (Some(b'['), None | Some(b'{')))
+    /// The lines of plain text that are not blank.
+    fn lines<'b>(&self, body: &'b [u8]) -> impl Iterator<Item = Vec<u8>> + use<'b> {
+        let without_pointers =
+            Options { key_pointer: None, time_pointer: None, time_unit: None, ..self.options.clone() };
+        let reader = Reader::new(body, Options { format: Format::Text, ..without_pointers });
+        let lines = reader.into_iter().flatten().map_while(|line| line.ok()?.value.into_bytes());
+        lines.filter(|line| !line.trim_ascii().is_empty())
     }
+}
+
+/// Whether a line begins an object, or an array of objects or of several lines. Logs often begin with `[` too.
+fn begins_like_json(line: &[u8]) -> bool {
+    let mut start = line.iter().filter(|byte| !byte.is_ascii_whitespace());
+    matches!((start.next(), start.next()), (Some(b'{'), _) | (Some(b'['), None | Some(b'{')))
+}
+
+/// Whether a line begins or continues such JSON.
+fn may_be_in_json(line: &[u8]) -> bool {
+    begins_like_json(line) || line.first().is_some_and(|byte| b"}],\" \t".contains(byte))
+}
+
+/// Checks that the other options fit the format.
+fn check_format(options: &Options) -> Result<(), Problem> {
+    let detail = if options.format != Format::Csv && options.csv != CsvOptions::default() {
+        "delimiter, decimal, quoting, header_line, columns and text_columns are for CSV; add format=csv"
+    } else if options.values_pointer.is_some() && !matches!(options.format, Format::Json | Format::Array) {
+        "values_pointer is for JSON; use format=json"
+    } else {
+        return Ok(());
+    };
+    Err(Problem::new(ErrorCode::InvalidParameter, detail))
 }
 
 /// The problem of a body of a kind that has no values.
