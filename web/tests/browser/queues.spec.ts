@@ -243,3 +243,25 @@ test('a letter returns to its queue alone, and the dialog names who else would g
   expect(await receive()).toHaveLength(1);
   expect(await broker.request('GET', '/v1/queues/shipping')).toMatchObject({ lag: 1 });
 });
+
+test('the owner of a result accepts that it counts a redriven record twice', async ({ page, broker }) => {
+  await broker.produce('jobs', [{ value: 1 }]);
+  await broker.request('POST', '/v1/topics', { name: 'copies' });
+  await broker.request('PUT', '/v1/processors/copy', {
+    sources: [{ topic: 'jobs' }],
+    sink: { topic: 'copies' },
+  });
+  const headers = [
+    ['original_topic', 'jobs'],
+    ['group', 'mail'],
+  ];
+  await broker.produce('jobs.dead-letter', [{ value: 1, headers }]);
+  await broker.request('POST', '/v1/topics/jobs.dead-letter/redrive', {});
+
+  await page.goto('/ui/topics/copies');
+  const warning = page.getByRole('note', { name: 'Warning' });
+  await expect(warning).toContainText('copies may count records twice');
+  await page.getByRole('button', { name: 'Accept the repeats' }).click();
+  await page.getByRole('button', { name: 'End the warning' }).click();
+  await expect(warning).toBeHidden();
+});

@@ -113,6 +113,15 @@ impl ResultMark {
     }
 }
 
+impl Command {
+    /// This command and its marks, as one change.
+    #[must_use]
+    pub fn with_marks(self, marks: impl IntoIterator<Item = Self>) -> Self {
+        let mut marks = marks.into_iter().peekable();
+        if marks.peek().is_none() { self } else { Self::All(std::iter::once(self).chain(marks).collect()) }
+    }
+}
+
 impl SourceStart {
     /// The log start of a partition at that time.
     #[must_use]
@@ -195,6 +204,28 @@ impl Image {
         let mark = ResultMark::Add(Flaw::NewTopic);
         let has_query = self.writers_of(topic).any(|writer| self.query_of(writer).is_some());
         (has_query && self.nodes.has(mark.feature())).then(|| Command::MarkResult { topic: topic.clone(), mark })
+    }
+
+    /// The commands that go with the deletion of a topic. A query from before feature level 17 has not noted which
+    /// topic it reads, so its rebuild could not tell a later topic of this name from it.
+    #[must_use]
+    pub fn marks_of_deleted_topic(&self, name: &TopicName) -> Vec<Command> {
+        let Some(topic) = self.topics.get(name) else { return Vec::new() };
+        if !self.nodes.has(Feature::SourceStarts) {
+            return Vec::new();
+        }
+        let start = SourceStart { topic: topic.id, offsets: Vec::new() };
+        let mark = ResultMark::Began(BTreeMap::from([(name.clone(), start)]));
+        let readers = self.processors.iter().filter(|(stage, _)| {
+            self.query_of(stage).is_some_and(|query| query.name() == *stage && query.topics.contains(name))
+        });
+        readers.map(|(_, last)| Command::MarkResult { topic: last.spec.sink.clone(), mark: mark.clone() }).collect()
+    }
+
+    /// The [`ResultImage::repeated_ends`] of a topic.
+    #[must_use]
+    pub fn repeated_ends(&self, topic: &TopicName) -> &[(PartitionIndex, Offset)] {
+        self.results.get(topic).map_or(&[], |result| &result.repeated_ends)
     }
 
     /// Whether a query was planned with an earlier text of a view, a declaration or a function.

@@ -34,9 +34,9 @@ pub(crate) enum DlqCommand {
     Consume(ConsumeCommand),
     /// Send dead letters back to the topics that they come from.
     Redrive(redrive::RedriveCommand),
-    /// Accept that a stored result counts redriven records twice. Its warning ends, and no row changes.
+    /// Accept that a topic or a stored result has redriven records twice. Its warning ends, and no row changes.
     Accept {
-        /// The topic of the result.
+        /// The topic that the warning names.
         topic: String,
     },
 }

@@ -80,6 +80,7 @@ pub use stats::ProcessorStats;
 pub use status::lost_rows::lost_rows;
 pub use status::omissions::Freshness;
 pub use status::omissions::rebuilds::old_rows_warning;
+pub use status::repeated_records::{adds_records, repeat_warning};
 pub use status::writers::WriterLag;
 pub use steps::routes::RouteReader;
 pub use steps::slices::Slices;

@@ -5,5 +5,6 @@ pub(crate) mod double_counts;
 mod forecast;
 pub(crate) mod lost_rows;
 pub(crate) mod omissions;
+pub(crate) mod repeated_records;
 pub(crate) mod state_reads;
 pub(crate) mod writers;

@@ -1,13 +1,13 @@
-//! Notices new causes for which topics lack records, once for all push queries on these topics: records that a writer has left out,
-//! rows that retention has deleted, and a writer that is stopped. Not here: the warnings, which depend on the
-//! permissions of each query (`query::omissions`).
+//! Notices new causes for which topics lack records, once for all push queries on these topics: records that a writer
+//! has left out, rows that retention has deleted, copies that a redrive has stored, and a writer that is stopped. Not
+//! here: the warnings, which depend on the permissions of each query (`query::omissions`).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::{Principal, TopicName};
-use levada_processors::{Freshness, ProcessorService, WriterLag, lost_rows};
+use levada_processors::{Freshness, ProcessorService, WriterLag, lost_rows, repeat_warning};
 use levada_threads::spawn_task;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -55,7 +55,9 @@ impl OmissionWatches {
             let mut causes = BTreeSet::new();
             for topic in topics.iter() {
                 let omissions = processors.topic_omissions(&Principal::broker(), topic, Freshness::Recent).await;
-                let omissions = omissions.into_iter().chain(lost_rows(processors.engine(), topic));
+                let engine = processors.engine();
+                let omissions =
+                    omissions.into_iter().chain(lost_rows(engine, topic)).chain(repeat_warning(engine, topic));
                 causes.extend(omissions.map(|omission| (omission.key, omission.record_keys)));
             }
             let stopped_writer = processors.find_stopped_writer(&topics).await;

@@ -52,7 +52,8 @@ impl TopicChanges {
             run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id())))
                 .await?;
         }
-        let deleted = self.propose(who, Command::DeleteTopic { name: name.clone() }, |image| {
+        let marks = self.context.metadata.image().marks_of_deleted_topic(name);
+        let deleted = self.propose(who, Command::DeleteTopic { name: name.clone() }.with_marks(marks), |image| {
             if_version.zip(image.topics.get(name)).is_none_or(|(wanted, topic)| wanted == (topic.id, topic.version))
         });
         if !deleted.await? {

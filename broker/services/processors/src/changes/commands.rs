@@ -12,7 +12,7 @@ use std::time::Duration;
 use levada_engine::{CommandError, FenceError, GroupError};
 use levada_extension::ModuleDigest;
 use levada_membership::Change;
-use levada_metadata::{Applied, Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
+use levada_metadata::{Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
 use levada_model::{
     Backoff, Feature, GroupName, ModuleRef, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits,
 };
@@ -21,7 +21,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
 
 use super::check::check;
-use super::flaws::{end_mark, flaw_warnings, mark_commands, reset_marks};
+use super::flaws::{end_mark, flaw_warnings, mark_commands, processor_marks, reset_marks};
 use super::generations::state_conflict;
 use super::rebuild_guard::check_rebuilds;
 use crate::definition::Definition;
@@ -65,13 +65,14 @@ impl Processors {
             let changes = this.lock_changes(&name).await;
             let spec = Arc::new(spec);
             this.follow_image();
-            let (before, Change { applied, image }) = loop {
+            let (before, Change { image, .. }) = loop {
                 let known = this.engine.image();
                 // Again, because the processor may have been created or got another owner since.
                 authorize_put(&this.engine, &who, (&name, known.processors.get(&name).map(|old| &**old)), &spec)?;
                 refuse_stage(&known, &name)?;
                 check_processor_share(&known, &who, &[&name], &[], this.limit(&known))?;
-                let command = this.put_command(&known, &who.without_login(), &name, &spec).await?;
+                let marks = mark_commands(&known, &processor_marks(&this.engine, &known, &name, &spec).await);
+                let command = this.put_command(&known, &who.without_login(), &name, &spec).await?.with_marks(marks);
                 let proposed = this.propose_if(&who, command, Some(&spec), |image| {
                     is_unchanged(&known, image, &name)
                         && check_processor_share(image, &who, &[&name], &[], this.limit(image)).is_ok()
@@ -84,7 +85,7 @@ impl Processors {
                 checked = this.check(&who, &spec).await?;
             };
             let definition = Definition::get(&image, &name)?;
-            let is_new = applied == Applied::Processor { is_new: true };
+            let is_new = before.is_none();
             let retries = before.as_ref().is_some_and(|before| Arc::ptr_eq(&before.image, &definition.image));
             this.notify(&name, retries);
             drop(changes);
@@ -382,8 +383,7 @@ pub(crate) fn delete_command(known: &Image, name: ProcessorName, keep_state: boo
     }
     let reset = Arc::new(ResetImage { epoch: known.reset_epoch(&name) + 1, positions: Vec::new() });
     let marks = mark_commands(known, end_mark(known, &name).as_slice());
-    let delete = Command::ResetPositions { name, reset, with: Some(Box::new(delete)) };
-    if marks.is_empty() { delete } else { Command::All([vec![delete], marks].concat()) }
+    Command::ResetPositions { name, reset, with: Some(Box::new(delete)) }.with_marks(marks)
 }
 
 /// Ends the tasks of processors that were deleted since `known`, and deletes their positions unless `keep_state` is set.

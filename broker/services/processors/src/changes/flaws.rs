@@ -18,6 +18,7 @@ use crate::definition::Definition;
 use crate::document::is_table;
 use crate::error::ProcessorError;
 use crate::state::positions::{Position, committed_counts};
+use crate::status::repeated_records::has_both_copies;
 
 /// The marks for the results in these topics.
 type Marks = Vec<(TopicName, ResultMark)>;
@@ -61,6 +62,23 @@ pub async fn statement_marks(
         target.mark(ResultMark::Current(name.clone()));
     }
     target.marks
+}
+
+/// The marks for the new sources of a processor without a query.
+pub(super) async fn processor_marks(
+    engine: &EngineHandle,
+    image: &Image,
+    name: &ProcessorName,
+    spec: &ProcessorSpec,
+) -> Marks {
+    let old = image.processors.get(name);
+    let added = spec.sources.iter().filter(|source| old.is_none_or(|old| old.spec.source(&source.topic).is_none()));
+    for source in added.filter(|source| source.start != StartPosition::Latest) {
+        if reads_both_copies(engine, image, spec, &source.topic, &[]).await {
+            return spec.sinks().map(|sink| (sink.clone(), ResultMark::Add(Flaw::CountedTwice))).collect();
+        }
+    }
+    Marks::new()
 }
 
 /// The marks for a reset that gives the stages of a query these positions.
@@ -325,17 +343,11 @@ pub(crate) async fn reads_both_copies(
     source: &TopicName,
     starts: &[ProcessorTask],
 ) -> bool {
-    let ends = image.results.get(source).map_or(&[][..], |marks| &marks.repeated_ends);
-    if ends.is_empty() || spec.reads_as_table(source) {
+    if image.repeated_ends(source).is_empty() || spec.reads_as_table(source) {
         return false;
     }
     let Some(topic) = engine.topic(source) else { return false };
-    let state = topic.state_full();
     // An old log start only gives a needless mark.
-    _ = refresh_marks(state.partitions()).await;
-    ends.iter().any(|(index, end)| {
-        let task = starts.iter().find(|task| task.topic == source.as_str() && task.partition == index.0);
-        let first = Offset(task.map_or(0, |task| task.position));
-        state.partitions().any(|partition| partition.index() == *index && partition.log_start().max(first) < *end)
-    })
+    _ = refresh_marks(topic.state_full().partitions()).await;
+    has_both_copies(image, &topic, starts)
 }

@@ -97,7 +97,7 @@ impl ResultCheck<'_> {
     /// For an `INSERT` that has ended, its sources decide, if the metadata have them.
     fn is_own_writer(self, processor: &str) -> bool {
         let has_ended_sources =
-            self.image.results.get(&self.result.topic).is_some_and(|it| !it.ended_sources.is_empty());
+            self.image.results.get(&self.result.topic).is_some_and(|result| !result.ended_sources.is_empty());
         processor.starts_with(ID_PREFIX)
             || self.rebuild.processors().any(|name| name.as_str() == processor)
             || (has_ended_sources && processor.starts_with(&format!("{}.insert-", self.result.name)))

@@ -5,9 +5,9 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use levada_metadata::ProcessorSpec;
+use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::TopicName;
-use levada_processors::{Freshness, Omission, ProcessorService, lost_rows};
+use levada_processors::{Freshness, Omission, ProcessorService, adds_records, lost_rows, repeat_warning};
 use levada_sql::RoutingTerm;
 use levada_sql::plan::QueryPlan;
 use tokio::sync::watch;
@@ -26,6 +26,8 @@ pub(super) struct Omissions {
     selectors: Selectors,
     /// The topics that it reads as tables.
     tables: Box<[TopicName]>,
+    /// The topics whose stored records it adds up.
+    added_streams: Box<[TopicName]>,
     /// The first sentence about each cause.
     pub(super) found: Vec<Omission>,
     /// Changes when there may be a new cause. None for a bounded query.
@@ -44,16 +46,18 @@ impl Omissions {
         service: &QueryService,
         permissions: Arc<Permissions>,
         plan: &QueryPlan,
-        selectors: Selectors,
+        specs: &[ProcessorSpec],
+        terms: &[Vec<Option<RoutingTerm>>],
     ) -> Self {
         let processors = service.processors.clone();
         let causes = plan.is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
         let tables = plan.sources.iter().filter(|source| source.is_table);
         Self {
+            added_streams: added_streams(plan, specs),
+            selectors: selectors(&permissions, specs, terms),
             tables: tables.filter_map(|table| TopicName::new(&table.topic).ok()).collect(),
             processors,
             permissions,
-            selectors,
             found: Vec::new(),
             causes,
             watches: service.omission_watches.clone(),
@@ -79,7 +83,9 @@ impl Omissions {
             let who = &self.permissions.who;
             omissions.extend(self.processors.selected_omissions(who, topic, selector.as_ref(), freshness).await);
         }
-        omissions.extend(self.tables.iter().filter_map(|table| lost_rows(self.processors.engine(), table)));
+        let engine = self.processors.engine();
+        omissions.extend(self.tables.iter().filter_map(|table| lost_rows(engine, table)));
+        omissions.extend(self.added_streams.iter().filter_map(|stream| repeat_warning(engine, stream)));
         for omission in omissions {
             // A later check is repeated soon, so a failover needs no warning.
             let is_wanted = omission.is_known || !self.has_checked;
@@ -125,13 +131,22 @@ impl Omissions {
     }
 }
 
+/// The streams of which an aggregate reads records that are stored already.
+fn added_streams(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Box<[TopicName]> {
+    if !specs.iter().any(adds_records) {
+        return Box::default();
+    }
+    let sources = specs.iter().flat_map(|spec| &spec.sources).filter(|source| source.start != StartPosition::Latest);
+    let topics = sources.map(|source| &source.topic);
+    topics
+        .filter(|topic| plan.sources.iter().any(|read| read.topic == topic.as_str() && !read.is_table))
+        .cloned()
+        .collect()
+}
+
 /// `terms` has the routing term for each source of each stage. A topic has a selector only if all its reads have the same term.
 /// A query with a token has none, because its user wants to know of each omitted record.
-pub(super) fn selectors(
-    permissions: &Permissions,
-    specs: &[ProcessorSpec],
-    terms: &[Vec<Option<RoutingTerm>>],
-) -> Selectors {
+fn selectors(permissions: &Permissions, specs: &[ProcessorSpec], terms: &[Vec<Option<RoutingTerm>>]) -> Selectors {
     let of_topics = permissions.topics.iter().map(|topic| {
         let reads = specs.iter().zip(terms).flat_map(|(spec, terms)| spec.sources.iter().zip(terms));
         let mut terms = reads.filter(|(source, _)| source.topic == *topic).map(|(_, term)| term);

@@ -21,7 +21,7 @@ use levada_sql::plan::{self, QueryPlan};
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::{Instant, sleep_until};
 
-use super::omissions::{Omissions, selectors};
+use super::omissions::Omissions;
 use super::once::OnceStage;
 use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceNotes, SourceOptions, Sources, can_route};
 use super::table_scan::RowSelection;
@@ -222,7 +222,7 @@ impl Stages {
             look_ups: LookUps::new(look_ups.cloned().collect()),
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
-            omissions: Omissions::new(service, permissions.clone(), plan, selectors(permissions, specs, terms)),
+            omissions: Omissions::new(service, permissions.clone(), plan, specs, terms),
             topics: permissions.topics.clone(),
             page_times: PageTimes::default(),
             updates_warning,

@@ -222,7 +222,16 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/status",
         parent: &["status"],
-        modules: &["double_counts", "description", "forecast", "writers", "lost_rows", "omissions", "state_reads"],
+        modules: &[
+            "double_counts",
+            "description",
+            "forecast",
+            "writers",
+            "lost_rows",
+            "repeated_records",
+            "omissions",
+            "state_reads",
+        ],
     },
     Order {
         folder: "broker/services/processors/src/tasks",

@@ -43,15 +43,17 @@ struct Cause {
 }
 
 impl Engine {
-    /// Removes the mark of a result that counts redriven records twice. Its rows stay as they are.
+    /// Removes the marks of a topic that has or counts redriven records twice. Its records stay as they are.
     #[boxed]
     pub async fn accept_repeats(&self, who: &Principal, result: &TopicName) -> Result<(), TopicError> {
         let context = &self.parts.context;
         context.authorize(who, Operation::Alter, Resource::Topic(result))?;
         context.catch_up().await?;
         context.existing_topic(result).await?;
-        if context.metadata.image().flaws_of(result).any(|flaw| *flaw == Flaw::CountedTwice) {
-            self.store_marks(vec![(result.clone(), ResultMark::Remove(Flaw::CountedTwice))]).await?;
+        let image = context.metadata.image();
+        if image.flaws_of(result).any(|flaw| *flaw == Flaw::CountedTwice) || !image.repeated_ends(result).is_empty() {
+            let marks = [ResultMark::Remove(Flaw::CountedTwice), ResultMark::Repeated(Vec::new())];
+            self.store_marks(marks.map(|mark| (result.clone(), mark)).into()).await?;
             context.access.audit(TallyKind::Change, who, "accept repeats", result.as_str());
         }
         Ok(())

@@ -1,10 +1,12 @@
 //! Who gets a redriven record twice, and the marks of the results that count it.
 
 use levada_harness::patiently;
+use tokio::time::timeout;
 
 use super::*;
 use crate::queues::{post, put, receive};
-use crate::sql::{lines, run};
+use crate::raw::PATIENCE;
+use crate::sql::{lines, path, run};
 
 /// Payments of 100 and 50 in `t`. The query `total` and the queues `mail` and `shipping` read them, and `mail` has
 /// rejected the first.
@@ -63,6 +65,40 @@ async fn a_redrive_names_the_other_readers_and_marks_their_results_until_the_own
     harness.json(Method::POST, "/v1/topics/t/truncate", &truncation).await.expect(200);
     rebuild(&harness, "later ACCEPT LOSS OF later").await;
     assert!(!is_marked(&harness, "later").await, "the first copy is gone");
+}
+
+#[tokio::test]
+async fn a_sum_that_is_not_stored_and_a_later_processor_warn_until_the_source_has_accepted_the_copy() {
+    let harness = shop().await;
+    let warns = async |columns: &str| {
+        let lines = lines(run(&harness, &format!("SELECT {columns} FROM t")).await);
+        json!(lines).to_string().contains("levada dlq accept t")
+    };
+    let is_copy_marked = async |name: &str| {
+        harness.topic(name).await;
+        let document = json!({ "sources": [{ "topic": "t", "start": "earliest" }], "sink": { "topic": name } });
+        harness.json(Method::PUT, &format!("/v1/processors/{name}"), &document).await.expect(201);
+        is_marked(&harness, name).await
+    };
+    let sum = "SUM(CAST(n AS BIGINT))";
+    assert!(!warns(sum).await);
+    let live = harness.request(Method::GET, &path("LIVE SELECT COUNT(*) FROM t")).header("accept", "text/event-stream");
+    let mut live = live.send().await.expect("a response");
+    let mut events = String::new();
+    let mut live_says = async |words: &str| {
+        while !events.contains(words) {
+            let chunk = timeout(PATIENCE, live.chunk()).await.expect(words).expect("it is open").expect("it continues");
+            events.push_str(&String::from_utf8_lossy(&chunk));
+        }
+    };
+    live_says("caught_up").await;
+    send_back(&harness, json!({})).await;
+    live_says("levada dlq accept t").await;
+    assert!(warns(sum).await && warns("COUNT(*)").await && is_copy_marked("before").await);
+    assert!(!warns("MAX(CAST(n AS BIGINT))").await && !warns("n").await);
+    harness.send(harness.request(Method::POST, "/v1/topics/t/accept-repeats")).await.expect(204);
+    assert!(!warns(sum).await && !is_copy_marked("after").await);
+    assert!(is_marked(&harness, "total").await, "each result has its own owner");
 }
 
 #[tokio::test]
