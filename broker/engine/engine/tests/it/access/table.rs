@@ -53,7 +53,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "all clients share one result, and the interface checks each of them",
         "describe_cluster stats replication_stats module_usage activity group_activity group_lags processor_lags disk \
-         disk_of program_levels sample sync_stats topic_stats queue_stats module_counters",
+         disk_of clock_skew_of program_levels sample sync_stats topic_stats queue_stats module_counters",
     ),
     ("it only ends the locks that a checked call has got, by their random id", "expire_locks expire_locks_later"),
 ];
