@@ -49,7 +49,7 @@ pub struct HostOptions {
     pub directory: PathBuf,
     /// How modules are compiled.
     pub compiler: Compiler,
-    /// The clock for log lines.
+    /// The clock for log lines and for the start of an instance, until an engine sets its own.
     pub clock: Arc<dyn Clock>,
     /// Most memory of all instances together.
     pub memory_bytes_max: usize,
@@ -98,7 +98,7 @@ pub(crate) struct Inner {
     pub(crate) time_limits_max: ModuleTimeLimits,
     pub(crate) budget: Arc<Budget>,
     pub(crate) idle: Arc<IdleInstances>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Mutex<Arc<dyn Clock>>,
     /// Most memory of one instance.
     instance_memory_bytes_max: usize,
     /// How calls outside of dry runs are limited.
@@ -150,7 +150,7 @@ impl Host {
             instance_memory_bytes_max: options.instance_memory_bytes_max.clamp(least, most),
             meter: if options.is_for_dry_runs { Meter::Instructions } else { Meter::Time },
             idle: Arc::default(),
-            clock: options.clock,
+            clock: Mutex::new(options.clock),
             artifacts,
             compiler: options.compiler,
             compiling: Mutex::default(),
@@ -219,6 +219,10 @@ impl ModuleHost for Host {
         }
     }
 
+    fn set_clock(&self, clock: Arc<dyn Clock>) {
+        *self.inner.clock.lock() = clock;
+    }
+
     fn keep_only(&self, known: &BTreeSet<ModuleDigest>) {
         self.inner.metered_interpreters.lock().retain(|digest, _| self.keeps(known, digest));
         if let Err(error) = self.inner.artifacts.delete_except(&|digest| self.keeps(known, digest)) {
@@ -260,7 +264,7 @@ impl Inner {
             pre,
             script: None,
             meter,
-            telemetry: Arc::new(Telemetry::new(Arc::clone(&self.clock))),
+            telemetry: Arc::new(Telemetry::new(Arc::clone(&self.clock.lock()))),
             budget: Arc::clone(&self.budget),
             idle: Arc::downgrade(&self.idle),
             ticker: Arc::clone(self.engines.ticker()),

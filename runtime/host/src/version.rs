@@ -348,7 +348,7 @@ impl Extension {
         }
         let rules = self.version.time_rules();
         let mut limits = rules.of_start();
-        limits.moment.time = host.clock.now();
+        limits.moment.time = host.clock.lock().now();
         let mut instance = match Instance::start(template, limits) {
             Ok((instance, usage)) => {
                 self.version.count_start(CallEnd::Returned, usage);

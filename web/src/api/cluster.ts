@@ -1,6 +1,6 @@
-// The cluster, and what is wrong with the disks of its nodes.
+// The cluster, and what is wrong with the disks and the clocks of its nodes.
 
-import { formatBytes } from '../format';
+import { formatBytes, formatDuration } from '../format';
 import { api, unwrap, type Schemas } from './client';
 
 export type Cluster = Schemas['Cluster'];
@@ -17,6 +17,27 @@ export function findDisks({ nodes }: Cluster, state: 'low' | 'critical') {
     return {
       title: state === 'low' ? `The disk of node ${id} is nearly full` : `The disk of node ${id} is full`,
       reason: `${state === 'low' ? '' : 'The node rejects producers, and reads continue. '}${formatBytes(disk.free_bytes)} are free. ${remedy}`,
+    };
+  });
+}
+
+/** Such as "2 h behind". It is rounded to seconds, because the measurement has a small error. */
+export function formatSkew({ ahead_ms }: Schemas['ClockSkew']): string {
+  return `${formatDuration(Math.round(Math.abs(ahead_ms) / 1000) * 1000)} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
+}
+
+/** The nodes whose clock is far from those of the voters, each with a title and a reason. */
+export function findClocks({ nodes }: { nodes: Pick<Schemas['Node'], 'id' | 'clock_skew'>[] }) {
+  return nodes.flatMap(({ id, clock_skew: skew }) => {
+    if (!skew) return [];
+    if (!skew.uses_majority_time)
+      return {
+        title: 'The clocks of the nodes differ',
+        reason: `No majority of the voters agrees on the time, so node ${id} uses its own clock. Synchronize the clocks.`,
+      };
+    return {
+      title: `The clock of node ${id} is ${formatSkew(skew)}`,
+      reason: "The node uses the majority's time, and deletes nothing by age. Synchronize its clock.",
     };
   });
 }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Schemas } from '../../src/api/client';
+import { findClocks } from '../../src/api/cluster';
 import { describeForecast, findUrgent } from '../../src/forecast';
 import { parseMetrics } from '../../src/pages/server/metrics';
 import { describeMove } from '../../src/pages/server/moves';
@@ -49,6 +50,18 @@ test('a held upgrade waits for the older nodes, and then for the operator', () =
   const older = { id: 2, feature_level: 15 };
   expect(describeUpgrade({ feature_level: 15, nodes: [held, older] })).toContain('waits for node 2.');
   expect(describeUpgrade({ feature_level: 15, nodes: [held] })).toContain('levada cluster finalize');
+});
+
+test('a wrong clock is named only if a majority knows the time', () => {
+  const nodes = [
+    { id: 1 },
+    { id: 2, clock_skew: { ahead_ms: -7_199_998, uses_majority_time: true } },
+    { id: 3, clock_skew: { ahead_ms: 90_000, uses_majority_time: false } },
+  ];
+  expect(findClocks({ nodes }).map(({ title }) => title)).toEqual([
+    'The clock of node 2 is 2 h behind',
+    'The clocks of the nodes differ',
+  ]);
 });
 
 test('metrics are summed over their labels, and forecasts are left out', () => {

@@ -91,6 +91,20 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub disk: Option<NodeDisk>,
+    /// How its clock is wrong; absent if the clock is right, the node does not respond, or a node has an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub clock_skew: Option<ClockSkew>,
+}
+
+/// The clock of a node's machine is more than a minute from those of the voters.
+// Nodes also send it to each other, and those of older releases must be able to read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClockSkew {
+    /// How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it is behind.
+    pub ahead_ms: i64,
+    /// Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the time.
+    pub uses_majority_time: bool,
 }
 
 /// The disk of a node, some seconds ago.

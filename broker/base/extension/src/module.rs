@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::Principal;
 use levada_model::limits::{MODULE_RECORD_MS, MODULE_RECORD_MS_MAX, MODULE_START_MS, MODULE_START_MS_MAX};
+use levada_model::{Clock, Principal};
 
 pub use description::ModuleDescription;
 pub use levada_model::{ModuleDigest, ModuleDigestError, ModuleWorld};
@@ -123,6 +123,9 @@ pub trait ModuleHost: Send + Sync {
     fn time_limits_max(&self) -> ModuleTimeLimits {
         ModuleTimeLimits::DEFAULT_MAX
     }
+
+    /// Replaces the host's clock, if it has one, by that of its node. Call this before a module is loaded.
+    fn set_clock(&self, _clock: Arc<dyn Clock>) {}
 }
 
 /// A compiled module. Its extensions may live longer, and share its log and its statistics.

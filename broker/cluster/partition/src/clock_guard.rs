@@ -5,7 +5,8 @@
 //! last, plus the milliseconds since. If they differ by more than a day, the clock is doubted until the difference has
 //! stayed the same for some hours of uptime, or is gone. While it is doubted, the time of day is a range.
 //!
-//! Not here: what is deleted when.
+//! Not here: what is deleted when, and a clock that differs from those of other nodes. `node_clock` corrects that first, so in a
+//! cluster the guard doubts the majority's time.
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
@@ -118,6 +119,13 @@ impl ClockGuard {
         doubt.map(|doubt| doubt.claimed_origin.saturating_sub(self.trusted_origin.load(Ordering::Relaxed)))
     }
 
+    /// Trusts the present time, whatever was expected.
+    pub fn trust(&self) {
+        let mut doubt = self.doubt.lock();
+        let (wall, tick) = self.read();
+        self.end_doubt(&mut doubt, wall, tick);
+    }
+
     /// Compares the clock with the time that the last broker saved in the data directory; without one, with the
     /// `newest_change` of the logs. Call this before any age is checked.
     pub fn load(
@@ -181,11 +189,7 @@ impl ClockGuard {
         let now = origin(wall, tick);
         let known = doubt.filter(|doubt| is_near(now, doubt.claimed_origin));
         if is_near(now, trusted_origin) || known.is_some_and(|doubt| doubt.passed_ms(tick) >= DOUBT_MS) {
-            if doubt.take().is_some() {
-                tracing::info!(time = %readable(wall), "the clock is trusted again: data is deleted because of its age again");
-            }
-            self.trusted_origin.store(now, Ordering::Relaxed);
-            self.is_doubted.store(false, Ordering::Release);
+            self.end_doubt(&mut doubt, wall, tick);
             return wall.into();
         }
         if known.is_none() {
@@ -193,6 +197,14 @@ impl ClockGuard {
         }
         let expected = at(trusted_origin, tick);
         TimeRange { earliest: wall.min(expected), latest: wall.max(expected) }
+    }
+
+    fn end_doubt(&self, doubt: &mut Option<Doubt>, wall: Timestamp, tick: Tick) {
+        if doubt.take().is_some() {
+            tracing::info!(time = %readable(wall), "the time is trusted again: the clock guard has ended");
+        }
+        self.trusted_origin.store(origin(wall, tick), Ordering::Relaxed);
+        self.is_doubted.store(false, Ordering::Release);
     }
 
     fn begin_doubt(&self, doubt: &mut Option<Doubt>, wall: Timestamp, tick: Tick, before_ms: u64) {

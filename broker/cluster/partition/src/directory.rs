@@ -25,6 +25,7 @@ use crate::durations::{SyncStats, SyncTimer};
 use crate::hang::HangDetector;
 use crate::journal::{DirectoryHost, partition_dir};
 use crate::log_threads::{LogThreads, RunQueue};
+use crate::node_clock::NodeClock;
 use crate::open_files::OpenFiles;
 use crate::partition::TailCacheBudget;
 use crate::partition::local_retention;
@@ -41,7 +42,7 @@ pub struct DirectoryOptions {
     pub storage: Arc<dyn Storage>,
     /// The data directory within the storage.
     pub data_dir: PathBuf,
-    /// The time of day.
+    /// The machine's clock.
     pub clock: Arc<dyn Clock>,
     /// How long a partition remembers a producer after its last append.
     pub producer_expiration: Duration,
@@ -66,6 +67,7 @@ pub struct LogDirectory {
     syncs: Arc<SyncTimer>,
     file_reads: Semaphore,
     data_dir: PathBuf,
+    node_clock: Arc<NodeClock>,
     clock: ClockGuard,
     timing: ClusterTiming,
     producer_expiration: Duration,
@@ -131,6 +133,7 @@ impl LogDirectory {
             hangs: hangs.clone(),
             syncs: syncs.clone(),
         };
+        let node_clock = Arc::new(NodeClock::new(options.clock));
         Self {
             storage: Arc::new(storage),
             open_files: OpenFiles::new(open_files, options.log_files_max),
@@ -138,7 +141,8 @@ impl LogDirectory {
             syncs,
             file_reads: Semaphore::new(FILE_READS_AT_ONCE_MAX),
             data_dir: options.data_dir,
-            clock: ClockGuard::new(options.clock),
+            clock: ClockGuard::new(node_clock.clone()),
+            node_clock,
             timing: options.timing,
             producer_expiration: options.producer_expiration,
             compaction_memory_bytes: options.compaction_memory_bytes,
@@ -262,7 +266,7 @@ impl LogDirectory {
         &self.storage
     }
 
-    /// The time of day according to the clock, for display. Deletions are decided by [`time_range`](Self::time_range).
+    /// The node's time of day. Deletions are decided by [`deletion_range`](Self::deletion_range).
     pub fn now(&self) -> Timestamp {
         self.clock.wall()
     }
@@ -272,7 +276,19 @@ impl LogDirectory {
         self.clock.range()
     }
 
-    /// The clock, and whether it is trusted.
+    /// As [`time_range`](Self::time_range), for work that deletes stored data by age. While the machine's clock is far from the
+    /// majority, the range begins in 1970, so that no data has an age.
+    pub fn deletion_range(&self) -> TimeRange {
+        let range = self.time_range();
+        if self.node_clock.is_far() { TimeRange { earliest: Timestamp(0), ..range } } else { range }
+    }
+
+    /// The source of the node's time of day.
+    pub fn node_clock(&self) -> &Arc<NodeClock> {
+        &self.node_clock
+    }
+
+    /// The node's time of day, and whether it is trusted.
     pub fn clock(&self) -> &ClockGuard {
         &self.clock
     }

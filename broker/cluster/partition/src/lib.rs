@@ -15,6 +15,7 @@ mod isolation;
 mod journal;
 mod latency;
 mod log_threads;
+mod node_clock;
 mod open_files;
 mod partition;
 
@@ -27,6 +28,7 @@ pub use error::{FenceError, PartitionError};
 pub use isolation::Isolation;
 pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
+pub use node_clock::{CLOCK_SKEW_MS_MAX, NodeClock};
 pub use partition::{
     Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionLimit, CompactionPause,
     FetchPosition, FetchReply, Fetcher, LeaderMarks, MappedBatches, NewAppend, Partition, PartitionKey, PartitionSpec,

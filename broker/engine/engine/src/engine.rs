@@ -26,7 +26,7 @@ use crate::background::audit_topic::AuditTopic;
 use crate::background::compaction::Compaction;
 use crate::background::maintenance;
 use crate::background::tier::{LocalRetention, Uploader};
-use crate::cluster::Heartbeats;
+use crate::cluster::{Clocks, Heartbeats};
 use crate::module_changes::ModuleChanges;
 use crate::services::service::Service;
 use crate::start;
@@ -44,7 +44,7 @@ pub struct EngineOptions {
     pub storage: Arc<dyn Storage>,
     /// The data directory within the storage.
     pub data_dir: PathBuf,
-    /// The time of day.
+    /// The machine's clock.
     pub clock: Arc<dyn Clock>,
     /// How clients log in.
     pub access: AccessOptions,
@@ -170,6 +170,7 @@ pub(crate) struct Parts {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) heartbeats: Arc<Heartbeats>,
+    pub(crate) clocks: Arc<Clocks>,
     pub(crate) membership: Arc<Membership>,
     /// Whether a clean close leaves all logs clean: they were at the start, or they have been recovered.
     are_logs_sound: AtomicBool,
@@ -187,7 +188,7 @@ impl Engine {
         self.parts.membership.ready().await
     }
 
-    /// Why the node is not [ready](Self::ready).
+    /// Why the node is not [ready](Self::ready). A node that was ready has a reason again while other nodes only reject it.
     #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
         self.parts.membership.waiting_for()

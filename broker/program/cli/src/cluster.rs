@@ -12,10 +12,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 use levada_api::{
-    Cluster, DiskState, ElectLeaders, Node, NodeDisk, NodeInvitation, PartitionCounts, PartitionReplicas,
+    ClockSkew, Cluster, DiskState, ElectLeaders, Node, NodeDisk, NodeInvitation, PartitionCounts, PartitionReplicas,
     ReassignPartition,
 };
 use levada_client::{Client, ClientError};
+use levada_model::span_text;
 use levada_tls::write_private_file;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
@@ -241,7 +242,8 @@ fn cluster_text(cluster: &Cluster) -> String {
     let Cluster { cluster_id, node, version, .. } = cluster;
     let PartitionCounts { total, under_replicated, below_minimum, leaderless, catching_up } = cluster.partitions;
     let warning = cluster.warning.as_ref().map(|warning| format!("\nwarning: {warning}")).unwrap_or_default();
-    let obstacles: String = cluster.obstacles.iter().map(|obstacle| format!("\nwarning: {obstacle}")).collect();
+    let problems = cluster.obstacles.iter().cloned().chain(cluster.nodes.iter().filter_map(clock_warning));
+    let problems: String = problems.map(|problem| format!("\nwarning: {problem}")).collect();
     let rebalance =
         if cluster.rebalancing { "\na rebalance runs; see `levada cluster rebalance --status`" } else { "" };
     let secured = if cluster.secured { "; the nodes use TLS" } else { "" };
@@ -252,11 +254,24 @@ fn cluster_text(cluster: &Cluster) -> String {
     let in_sync = if warning.is_empty() { "all replicas are in sync" } else { "these numbers may be out of date" };
     let partitions = partition_table(&cluster.out_of_sync, in_sync);
     format!(
-        "cluster {cluster_id}, as node {node} (version {version}{commit}) knows it{secured}{level}{warning}{obstacles}{rebalance}\n\n\
+        "cluster {cluster_id}, as node {node} (version {version}{commit}) knows it{secured}{level}{warning}{problems}{rebalance}\n\n\
          {nodes}\n\n\
          {total} partitions: {under_replicated} under-replicated, {below_minimum} below their minimum, {leaderless} leaderless, \
          {catching_up} catching up\n{partitions}"
     )
+}
+
+fn clock_warning(node: &Node) -> Option<String> {
+    let ClockSkew { ahead_ms, uses_majority_time } = node.clock_skew?;
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let rest = if uses_majority_time {
+        "the majority of the voters; the node uses the majority's time, and deletes nothing by age; synchronize its clock"
+    } else {
+        "a voter, and no majority agrees on the time; the node uses its own clock; synchronize the clocks"
+    };
+    // To the nearest second: an error of one millisecond would make 30 days look like an hour more.
+    let span = span_text(ahead_ms.unsigned_abs().saturating_add(500) / 1_000 * 1_000);
+    Some(format!("the clock of node {} is {span} {direction} {rest}", node.id))
 }
 
 /// Says whether a node can go back to an older version.

@@ -125,8 +125,18 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'levada_clock_doubted_seconds{job="levada", instance="a"}', values: 0x9 90000x60}
-      - {series: 'levada_clock_doubted_seconds{job="levada", instance="b"}', values: 0x70}
+      - {series: 'levada_clock_doubted_seconds{job="levada", instance="b"}', values: 0x9 7200x60}
+      - {series: 'levada_clock_skew_seconds{job="levada", instance="a"}', values: 0x70}
+      - {series: 'levada_clock_skew_seconds{job="levada", instance="b"}', values: 0x9 7200x60}
     alert_rule_test:
+      - {alertname: LevadaClockSkewed, eval_time: 10m, exp_alerts: []}
+      - alertname: LevadaClockSkewed
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, instance: b}
+            exp_annotations:
+              summary: 'The clock of b differs from the clocks of other nodes by about a minute or more.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-wrong-clock
       - {alertname: LevadaClockDoubted, eval_time: 9m, exp_alerts: []}
       - alertname: LevadaClockDoubted
         eval_time: 10m

@@ -67,8 +67,17 @@ groups:
           summary: 'The nodes of {{ $labels.job }} have different versions.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#an-upgrade-is-not-finished
 
+      - alert: LevadaClockSkewed
+        expr: levada_clock_skew_seconds > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The clock of {{ $labels.instance }} differs from the clocks of other nodes by about a minute or more.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-wrong-clock
+
+      # The two metrics are equal on a node that uses the majority's time, which the alert above reports.
       - alert: LevadaClockDoubted
-        expr: levada_clock_doubted_seconds > 0
+        expr: levada_clock_doubted_seconds > 0 unless levada_clock_doubted_seconds == levada_clock_skew_seconds
         labels: {severity: warning}
         annotations:
           summary: 'The clock of {{ $labels.instance }} differs from the expected time by more than a day.'

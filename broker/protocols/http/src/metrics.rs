@@ -356,7 +356,7 @@ fn backend_registry(
     let streams = processors.stats();
     let modules = engine.module_usage().unwrap_or_default();
     let sql = queries.stats();
-    let serving = u64::from(engine.health() == Health::Serving);
+    let serving = u64::from(engine.health() == Health::Serving && engine.waiting_for().is_none());
     let mut registry = Registry::with_prefix("levada");
     for (name, help, value) in [
         ("ready", "1 if writes are accepted", serving),
@@ -368,6 +368,11 @@ fn backend_registry(
             "clock_doubted_seconds",
             "Difference between the clock and the expected time while retention by age is suspended, else 0",
             stats.clock_doubted_ms / 1_000,
+        ),
+        (
+            "clock_skew_seconds",
+            "Difference between the clock and those of the voters while it is far from them, else 0",
+            stats.clock_skew_ms / 1_000,
         ),
         ("reads_held_bytes", "Bytes of the log in memory that clients have not read yet", stats.reads_held_bytes),
         ("damaged_ranges", "Ranges of offsets lost to damage", stats.damaged_ranges),

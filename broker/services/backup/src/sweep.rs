@@ -46,7 +46,7 @@ pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) 
         }
     }
     deleted += sweep.sweep_backups().await?;
-    deleted += store.remove_staging_files(engine.earliest_time()).await?;
+    deleted += store.remove_staging_files(engine.deletion_time()).await?;
     tracing::info!(base = %sweep.base.id, deleted, "the store was swept");
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
@@ -141,7 +141,7 @@ async fn select_base(
         let Ok(index) = own.backups.binary_search(&object.id) else { continue };
         if own.backups.len() - index < BACKUPS_MAX {
             let Some(summary) = object.summary(store).await? else { continue };
-            if i128::from(engine.earliest_time().0) - i128::from(summary.time.0) < keep.as_millis().cast_signed() {
+            if i128::from(engine.deletion_time().0) - i128::from(summary.time.0) < keep.as_millis().cast_signed() {
                 break;
             }
         }

@@ -161,7 +161,7 @@ impl Task {
         let interval = Duration::from_millis(turn.config.commit_ms.unsigned_abs());
         let is_due = self.caught_up_at.is_none_or(|at| at.elapsed() >= interval);
         let expired_before = turn.config.retention_ms.filter(|_| is_due);
-        let expired_before = expired_before.map(|ms| Timestamp(self.engine.earliest_time().0.saturating_sub(ms)));
+        let expired_before = expired_before.map(|ms| Timestamp(self.engine.deletion_time().0.saturating_sub(ms)));
         let positions = Positions::new(&turn.image, turn.row.commit.as_ref());
         let state = turn.topic.state_full();
         let lag = positions.lag(&state);

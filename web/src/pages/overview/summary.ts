@@ -1,6 +1,6 @@
 // The sentence that answers "is everything all right?". It names the worst problem.
 
-import { findDisks, type Cluster } from '../../api/cluster';
+import { findClocks, findDisks, type Cluster } from '../../api/cluster';
 import { faultOf, isStopped, type Store } from '../../api/store';
 import { whyUnavailable } from '../../api/topics';
 import { describeForecast, findUrgent } from '../../forecast';
@@ -54,6 +54,7 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
   }
   yield* findLosses(inventory);
   for (const disk of cluster ? findDisks(cluster, 'low') : []) yield { ...disk, href: href('server') };
+  for (const clock of cluster ? findClocks(cluster) : []) yield { ...clock, href: href('server') };
   const fault = store && faultOf(store);
   const isWaiting = store && isStopped(store);
   if (fault) {

@@ -1,7 +1,7 @@
 <!-- @component Each node with its load, its disk and its replicas. It drains a node, and resumes it. -->
 <script lang="ts">
   import { api, unwrap, type Schemas } from '../../api/client';
-  import type { Cluster } from '../../api/cluster';
+  import { formatSkew, type Cluster } from '../../api/cluster';
   import { listReaders } from '../../api/topics';
   import FormDialog from '../../components/FormDialog.svelte';
   import Meter from '../../components/Meter.svelte';
@@ -67,6 +67,7 @@
             <small class="role">
               {id === cluster.controller ? 'controller' : voter ? 'voter' : 'no voter'}{level}
             </small>
+            {#if node.clock_skew}<small class="role wait">clock {formatSkew(node.clock_skew)}</small>{/if}
           </td>
           <td class="opt"><Sparkline values={rates} /></td>
           {#if isSilent}

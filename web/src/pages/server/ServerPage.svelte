@@ -1,7 +1,7 @@
 <!-- @component The cluster itself: its nodes, its load, and all metrics of the responding node. -->
 <script lang="ts">
   import { api, unwrap } from '../../api/client';
-  import { findDisks, readCluster } from '../../api/cluster';
+  import { findClocks, findDisks, readCluster } from '../../api/cluster';
   import Loaded from '../../components/Loaded.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
   import Plot from '../../components/Plot.svelte';
@@ -24,18 +24,24 @@
 
   const hasPeers = $derived((cluster.value?.nodes.length ?? 0) > 1);
   const upgrade = $derived(cluster.value && describeUpgrade(cluster.value));
-  const [disk] = $derived(
-    cluster.value ? [...findDisks(cluster.value, 'critical'), ...findDisks(cluster.value, 'low')] : [],
+  const [problem] = $derived(
+    cluster.value
+      ? [
+          ...findDisks(cluster.value, 'critical'),
+          ...findDisks(cluster.value, 'low'),
+          ...findClocks(cluster.value),
+        ]
+      : [],
   );
 </script>
 
 <PageTitle
-  title={disk?.title ??
+  title={problem?.title ??
     (cluster.value
       ? `Levada ${cluster.value.version} runs on ${plural(cluster.value.nodes.length, 'node')}`
       : 'Server')}
 >
-  {#if disk}<p>{disk.reason}</p>{/if}
+  {#if problem}<p>{problem.reason}</p>{/if}
   {#if cluster.value}
     <div class="facts">
       <span>this is node <b>{cluster.value.node}</b></span>

@@ -145,6 +145,9 @@ features! {
     RedriveMarks = 17, "marks of results that count a redriven record twice";
     QueueRedrives = 17, "the return of a dead letter to its queue alone";
     InletLetters = 17, "dead letters that name their inlet";
+    ClockComparisons = 17, "the comparison of clocks";
+    InletContext = 17, "the preset svix and the option keep_members of inlets";
+    InletHealth = 17, "the health of inlets in their list";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

@@ -17,6 +17,10 @@ pub trait Clock: Send + Sync + 'static {
     /// Monotonic milliseconds. They nearly stop while the process is stopped (by a signal, or with its machine), so that no client
     /// misses a deadline because the broker was stopped.
     fn tick(&self) -> Tick;
+    /// Monotonic milliseconds that continue while the process is stopped, as the time of day does.
+    fn uptime_ms(&self) -> u64 {
+        self.tick().0
+    }
 }
 
 /// The time of day, if the clock may be wrong: it is between these two values. They are equal while the clock is trusted.
@@ -96,7 +100,7 @@ fn elapsed_ms() -> u64 {
     u64::try_from(ORIGIN.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The machine's clock.
+/// The machine's clock. It may be wrong, so the parts of a node take the time of day from their engine.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct SystemClock;
 
@@ -109,6 +113,10 @@ impl Clock for SystemClock {
 
     fn tick(&self) -> Tick {
         Tick(RUNNING.at(elapsed_ms))
+    }
+
+    fn uptime_ms(&self) -> u64 {
+        elapsed_ms()
     }
 }
 

@@ -211,7 +211,7 @@ impl Partition {
         kept_from: Offset,
     ) -> Result<Option<CompactionPass>, CompactError> {
         loop {
-            let now = self.directory.time_range();
+            let now = self.directory.deletion_range();
             let stable = self.last_stable_offset();
             let limit = self.compaction.passes.lock().limits.iter().filter_map(Weak::upgrade).min();
             let bound = limit.map_or(stable, |limit| stable.min(*limit));

@@ -295,7 +295,7 @@ fn partition_compaction(
 }
 
 fn compaction_state(context: &Context, partition: &Arc<Partition>) -> Result<Option<CompactionState>, Arc<str>> {
-    let now = context.directory.time_range().earliest;
+    let now = context.directory.deletion_range().earliest;
     let state = partition.reader().compaction_state(now, partition.last_stable_offset());
     state.map_err(|error| error.to_string().into())
 }

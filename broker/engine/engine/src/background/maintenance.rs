@@ -88,7 +88,7 @@ fn maintain_logs(context: &Context, depth: Depth) {
     if let Err(error) = remove_old_aside(&context.directory) {
         tracing::warn!(%error, "a copy that was kept aside is removed later");
     }
-    let now = context.directory.time_range();
+    let now = context.directory.deletion_range();
     let image = context.metadata.image();
     let stored = image.stored.keys().filter_map(|id| image.topics.by_id(*id));
     stored.for_each(|(name, _)| context.catalog.follow_tiers(&image, name));

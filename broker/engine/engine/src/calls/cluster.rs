@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use levada_api::ClockSkew;
 use levada_engine_errors::{AdminError, ClusterError};
 use levada_membership::{MetadataError, NotInSync};
 use levada_metadata::{Applied, Command, Image, NodeRefusal, RebalanceChange, RebalancePlan, Refusal};
@@ -27,6 +28,12 @@ impl Engine {
     #[must_use]
     pub fn describe_cluster(&self) -> ClusterDescription {
         ClusterDescription::new(&*self.parts.context.metadata)
+    }
+
+    /// How the clock of a node was wrong a moment ago. None also if that node does not respond.
+    #[must_use]
+    pub fn clock_skew_of(&self, node: NodeId) -> Option<ClockSkew> {
+        self.parts.clocks.skew_of(node)
     }
 
     /// Waits until this node has all changes of the metadata that were complete at the call.

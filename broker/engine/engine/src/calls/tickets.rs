@@ -183,6 +183,7 @@ fn has_only_values(request: &ProduceRequest, own_key: Option<&Bytes>, own_header
         fails_in_doubt: _,
         encoding: None,
         is_erasure: false,
+        accepted_until: None,
     } = request
     else {
         return false;

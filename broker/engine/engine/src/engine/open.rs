@@ -31,7 +31,7 @@ use crate::background::audit_topic::AuditTopic;
 use crate::background::compaction::Compaction;
 use crate::background::maintenance;
 use crate::background::tier::{LocalRetention, Uploader};
-use crate::cluster::{Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};
+use crate::cluster::{Clocks, Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};
 use crate::module_changes::ModuleChanges;
 use crate::module_changes::module_topic::ModuleTopic;
 use crate::services::handle::{EngineHandle, HandleParts, ScriptStore};
@@ -48,8 +48,8 @@ type NewServices<'a> = Box<dyn FnOnce(EngineHandle) -> Vec<Arc<dyn Service>> + '
 impl Engine {
     /// Opens the data directory, or creates a new one. Blocks, but never waits for another node.
     ///
-    /// A node that is the only voter has recovered its logs and is [ready](Self::ready) when this returns. Any other node
-    /// joins and registers afterwards, and needs [`serve_peer`](Self::serve_peer) to be reachable for that.
+    /// The only voter has recovered its logs and is [ready](Self::ready) when this returns, unless it is alone and `--join` names
+    /// other nodes. Any other node gets ready afterwards, and needs [`serve_peer`](Self::serve_peer) to be reachable for that.
     ///
     /// # Errors
     /// When a person has to decide something.
@@ -169,7 +169,7 @@ impl Engine {
             metadata.start_alone(data_dir, start.clean, &|image, node| resignation_of_lost(&directory, image, node))?;
         let parts = Arc::new(Parts::new(options, directory, metadata, reserve, new_services));
         parts.are_logs_sound.store(start.clean, Ordering::Release);
-        if is_registered {
+        if is_registered && !parts.membership.needs_confirmation() {
             parts.start(&start, options.maintenance_interval)?;
         } else {
             let weak = Arc::downgrade(&parts);
@@ -200,6 +200,9 @@ fn open_journal(
 
 async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, start: Start, maintenance: Duration) {
     membership.register(start.clean).await;
+    let Some(clocks) = parts.upgrade().map(|parts| parts.clocks.clone()) else { return };
+    // Before the first record gets a time, or is deleted.
+    clocks.compare_at_start().await;
     let Some(topics) = parts.upgrade().map(|parts| parts.topics.clone()) else { return };
     // A close waits for this lock, so it finds all logs or none.
     let changes = topics.lock().await;
@@ -214,8 +217,12 @@ async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, sta
 
 fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc<ReplicatedMetadata>) -> Context {
     let peers = metadata.peers().clone();
-    let access = Arc::new(Access::new(&options.access, metadata.clone(), options.clock.clone()));
+    let clock = directory.node_clock();
+    let access = Arc::new(Access::new(&options.access, metadata.clone(), clock.clone()));
     let host = options.modules.clone();
+    if let Some(host) = &host {
+        host.set_clock(clock.clone());
+    }
     let data_dir = options.data_dir.clone();
     let modules = Modules::new(host, directory.clone(), data_dir, metadata.clone(), access.clone());
     let store = options.store.as_ref().map(|store| store.root.clone());
@@ -306,6 +313,7 @@ impl Parts {
             audit: Arc::new(AuditTopic::new(topics.clone())),
             topic_totals: Mutex::default(),
             heartbeats: Arc::new(Heartbeats::new(context.clone())),
+            clocks: Arc::new(Clocks::new(context.clone())),
             membership: Arc::new(Membership::new(context.clone(), directory.clone(), metadata)),
             service,
             replicas,
@@ -330,6 +338,7 @@ impl Parts {
         let metadata = &*self.context.metadata;
         // Recovery can take longer than a session.
         self.heartbeats.start();
+        context.spawn(self.clocks.clone().run());
         self.are_logs_sound.store(false, Ordering::Release);
         self.topics.open_all(start.clean)?;
         self.are_logs_sound.store(true, Ordering::Release);

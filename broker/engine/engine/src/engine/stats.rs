@@ -49,9 +49,11 @@ pub struct Stats {
     pub damaged_ranges: u64,
     /// Partitions that can neither be read nor written, since their logs are not in their directories.
     pub partitions_unavailable: u64,
-    /// The difference between the clock and the expected time, while the clock is doubted and nothing is deleted
-    /// because of its age; else 0.
+    /// The difference between the clock and the expected time, or the majority's, while nothing is deleted because of its age;
+    /// else 0.
     pub clock_doubted_ms: u64,
+    /// The difference between the clock and those of the voters, if it is far from them; else 0.
+    pub clock_skew_ms: u64,
     /// Segments that retention removed.
     pub segments_removed: u64,
     /// Successful passes of compaction.
@@ -147,6 +149,9 @@ impl Engine {
         let engine = &context.counters;
         let topics = context.catalog.topics();
         let metadata = context.metadata.image();
+        let skew = self.clock_skew_of(context.node());
+        let majority_difference_ms = skew.filter(|skew| skew.uses_majority_time).map(|skew| skew.ahead_ms);
+        let doubted_ms = context.directory.clock().doubted_difference_ms().or(majority_difference_ms);
         let mut stats = Stats {
             topics: topics.count() as u64,
             appended_records: logs.appended_records.get(),
@@ -159,7 +164,8 @@ impl Engine {
             file_reads: logs.file_reads.get(),
             mapped_bytes: logs.mapped_bytes.get(),
             tail_cache_bytes: context.directory.tail_cache_bytes() as u64,
-            clock_doubted_ms: context.directory.clock().doubted_difference_ms().map_or(0, i64::unsigned_abs),
+            clock_doubted_ms: doubted_ms.map_or(0, i64::unsigned_abs),
+            clock_skew_ms: skew.map_or(0, |skew| skew.ahead_ms.unsigned_abs()),
             reads_held_bytes: context.directory.reads().used_bytes() as u64,
             segments_removed: logs.segments_removed.get(),
             compaction_passes: logs.compaction_passes.get(),

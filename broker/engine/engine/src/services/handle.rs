@@ -114,6 +114,12 @@ impl EngineHandle {
         self.context.directory.time_range().earliest
     }
 
+    /// The same for work that deletes by age. It is in 1970 while this node must delete nothing.
+    #[must_use]
+    pub fn deletion_time(&self) -> Timestamp {
+        self.context.directory.deletion_range().earliest
+    }
+
     /// Whether the disk of this node is below its second watermark, or full. Work that needs space should then wait.
     #[must_use]
     pub fn is_disk_low(&self) -> bool {

@@ -18,7 +18,7 @@ const ASIDE_MS: i64 = 24 * 60 * 60 * 1_000;
 /// Removes the copies that have been aside for a day.
 pub(crate) fn remove_old_aside(directory: &LogDirectory) -> Result<(), StorageError> {
     let aside = directory.aside_dir();
-    let now = directory.time_range().earliest;
+    let now = directory.deletion_range().earliest;
     for name in names_in(directory, &aside)? {
         let moved_at = name.split('_').next().and_then(|time| time.parse::<i64>().ok());
         if moved_at.is_some_and(|moved_at| now.0.saturating_sub(moved_at) >= ASIDE_MS) {

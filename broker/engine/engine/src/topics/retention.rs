@@ -41,7 +41,7 @@ struct TieredLog {
 pub(crate) async fn apply_retention(topics: &Arc<TopicChanges>) {
     let context = topics.context();
     let image = context.metadata.image();
-    let now = context.directory.time_range().earliest;
+    let now = context.directory.deletion_range().earliest;
     let logs = tiered_logs(context, &image);
     let deadline = Instant::now() + MANIFESTS_WAIT;
     let mut raised = Vec::new();
@@ -97,7 +97,7 @@ async fn raise_starts(topics: &Arc<TopicChanges>, raised: &[(&TieredLog, Offset)
                 replica.set_tier(image.tier_marks(topic, replica.index()));
             }
             // An entry that was refused has changed no marks, and so removes nothing.
-            if let Err(error) = replica.retain(context.directory.time_range(), Offset(0))
+            if let Err(error) = replica.retain(context.directory.deletion_range(), Offset(0))
                 && !error.is_out_of_files()
             {
                 context.directory.fence(&error);

@@ -36,6 +36,8 @@ struct SinkTimes {
     has_column: bool,
     /// What the sink accepts; none if it sets the timestamps itself.
     accepted: Option<RangeInclusive<Timestamp>>,
+    /// How far the source lets an event time be ahead of the stored timestamp.
+    ahead_ms: i64,
 }
 
 impl Work for ForwardTask {
@@ -82,18 +84,28 @@ impl Work for ForwardTask {
 }
 
 impl SinkTimes {
-    fn new(plan: &Plan, now: Timestamp) -> Self {
+    fn new(task: &Task, now: Timestamp) -> Self {
+        let plan = &task.plan;
         let sink = plan.sink.state();
         let is_checked = sink.config.timestamp_type == TimestampType::CreateTime;
         Self {
             has_column: has_sink_time(&plan.spec),
             accepted: is_checked.then(|| Timestamp(0)..=latest_time(&sink, now)),
+            ahead_ms: task.sources[0].ahead_ms(),
         }
     }
 
     fn of(&self, output: &Output) -> Timestamp {
         let is_refused = self.accepted.as_ref().is_some_and(|accepted| !accepted.contains(&output.timestamp));
-        if is_refused && self.has_column { output.stored_at } else { output.timestamp }
+        let has_fallback = self.has_column && !(Timestamp(0)..=output.stored_at).contains(&output.timestamp);
+        if is_refused && has_fallback { output.stored_at } else { output.timestamp }
+    }
+
+    /// The latest of their times that the source has accepted. This node's clock, or a stricter sink, is no reason to reject those.
+    fn accepted_until(&self, outputs: &[&Output]) -> Option<Timestamp> {
+        // A record without a timestamp proves no time.
+        let stamped = outputs.iter().filter(|output| output.stored_at.0 >= 0);
+        stamped.map(|output| output.advances_to(self.ahead_ms).max(output.stored_at)).max()
     }
 
     /// The time -1 must not pass for a missing timestamp, for which a record gets the time of the clock.
@@ -112,7 +124,8 @@ async fn store(
     mut portion: Vec<&Output>,
 ) -> Result<Option<FailedPart>, Halt> {
     let plan = task.plan.clone();
-    let times = SinkTimes::new(&plan, processors.engine.now());
+    let times = SinkTimes::new(task, processors.engine.now());
+    task.session.accepted_until = times.accepted_until(&portion);
     for output in portion.iter().filter(|output| times.is_too_early(output)) {
         batch.judged.rejected.entry(output.offset).or_insert_with(|| too_early(&plan.spec, output.timestamp));
     }

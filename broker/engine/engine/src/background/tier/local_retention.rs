@@ -72,7 +72,7 @@ impl LocalRetention {
         let replica = replica.clone();
         let context = context.clone();
         let removed = run_blocking(move || {
-            if let Err(error) = replica.retain_locally(context.directory.time_range(), end)
+            if let Err(error) = replica.retain_locally(context.directory.deletion_range(), end)
                 && !error.is_out_of_files()
             {
                 context.directory.fence(&error);

@@ -68,9 +68,12 @@ pub(super) fn one_partition(records: &[ProduceRecord], what: &'static str) -> Re
 
 /// Everything that is wrong with the records, by their index.
 pub(super) fn check_records(state: &TopicState, request: &ProduceRequest, now: Timestamp) -> Vec<(usize, RecordFault)> {
-    let checked = request.records.iter().map(|record| match check_in_topic(state, record, now) {
-        Err(RecordFault::Retiring(_)) if request.is_erasure => Ok(()),
-        checked => checked,
+    let checked = request.records.iter().map(|record| {
+        let accepted = record.timestamp.filter(|time| request.accepted_until.is_some_and(|until| *time <= until));
+        match check_in_topic(state, record, accepted.map_or(now, |time| time.max(now))) {
+            Err(RecordFault::Retiring(_)) if request.is_erasure => Ok(()),
+            checked => checked,
+        }
     });
     checked.enumerate().filter_map(|(index, checked)| Some((index, checked.err()?))).collect()
 }

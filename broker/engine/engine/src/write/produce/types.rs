@@ -91,6 +91,8 @@ pub struct ProduceRequest {
     /// Whether the records are tombstones for stored values. Their keys are not encoded again, and their partitions may
     /// be retiring.
     pub is_erasure: bool,
+    /// The records are copies, and their source has accepted timestamps up to this one. These are never too far in the future.
+    pub accepted_until: Option<Timestamp>,
 }
 
 /// Batches to store as they are, in one partition.

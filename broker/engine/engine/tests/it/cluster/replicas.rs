@@ -246,7 +246,7 @@ fn a_node_that_missed_a_deletion_keeps_its_copy_aside_for_a_day() {
         cluster.restart(away).await;
         assert_copies(&cluster, &["other"]).await;
         for kept in [1, 0] {
-            cluster.jump_clock(away, DAY_MS / 2);
+            cluster.pass_on_all_clocks(DAY_MS / 2).await;
             cluster.node(away).run_maintenance().await;
             assert_eq!(segments(&cluster, away, "data/aside").len(), kept);
         }

@@ -235,8 +235,8 @@ fn a_deletion_frees_files_and_chunks_but_not_those_of_an_upload_at_the_same_time
             });
         }
         assert!(matches!(cluster.node(3).module(&who, &named("old")).await, Err(ModuleError::NotFound(_))));
+        cluster.pass_on_all_clocks(120_000).await;
         for node in cluster.running() {
-            cluster.jump_clock(node, 120_000);
             eventually("the chunks are gone", async || {
                 let engine = cluster.node(node);
                 engine.run_maintenance().await;

@@ -220,6 +220,7 @@ fn nodes(engine: &Engine, cluster: &ClusterDescription, programs: &BTreeMap<Node
             leaders,
             replicas,
             disk: engine.disk_of(node.id).filter(|_| node.is_live).map(disk),
+            clock_skew: engine.clock_skew_of(node.id),
         }
     });
     nodes.collect()

@@ -19,7 +19,7 @@ const MINUTE_MS: i64 = 60_000;
 /// Lets time pass on all nodes, in steps that they do not doubt.
 async fn age(site: &Site, minutes: i64) {
     for _ in 0..minutes {
-        site.running().into_iter().for_each(|node| site.jump_clock(node, MINUTE_MS));
+        site.pass_on_all_clocks(MINUTE_MS).await;
         maintain(site).await;
     }
 }

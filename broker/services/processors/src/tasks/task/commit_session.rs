@@ -57,6 +57,8 @@ pub(crate) struct CommitSession {
     pending_bytes: usize,
     /// The offset of the last record that it has stored in an internal topic.
     pub(crate) last_internal: Option<Offset>,
+    /// The outputs' source has accepted times up to this one, so no topic refuses them.
+    pub(crate) accepted_until: Option<Timestamp>,
     /// Tells a backup whether the task has uncommitted work.
     ticket: Option<Ticket>,
 }
@@ -151,7 +153,9 @@ impl CommitSession {
         let bytes = records.iter().map(|record| record.record.size_bytes()).sum();
         // A transaction usually stores its positions next, without a wait for these records.
         let waits_for_next = matches!(once, Idempotence::Transaction { .. });
-        let request = ProduceRequest { records, once, encoding, waits_for_next, ..ProduceRequest::default() };
+        let accepted_until = self.accepted_until;
+        let request =
+            ProduceRequest { records, once, encoding, waits_for_next, accepted_until, ..ProduceRequest::default() };
         let accepted = match processors.engine.produce_to(owner, topic, request).await {
             Err(ProduceError::Records(wrong))
                 if wrong

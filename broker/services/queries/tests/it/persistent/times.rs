@@ -29,6 +29,30 @@ fn a_row_before_1970_is_a_dead_letter_and_makes_no_other_row_late() {
 }
 
 #[test]
+fn a_task_whose_clock_is_behind_keeps_the_times_that_the_source_has_accepted() {
+    const HOUR_MS: i64 = 60 * 60 * 1_000;
+    simulate(1, async {
+        let cluster = Cluster::start(1).await;
+        let node = cluster.node(1);
+        node.sql("CREATE STREAM plain (k STRING); CREATE STREAM timed (at BIGINT) WITH (TIMESTAMP='at')").await;
+        let now = node.now().0;
+        node.write("plain", &[("", "{}", now)]).await;
+        let values = [now - 5, now + 5, now + 9 * HOUR_MS].map(|at| json!({"at": at}).to_string());
+        node.write("timed", &values.each_ref().map(|value| ("", &**value, now))).await;
+        cluster.jump_clock(1, -2 * HOUR_MS);
+        node.sql(
+            "CREATE STREAM a AS SELECT k FROM plain; CREATE STREAM b AS SELECT at + 1 AS next FROM timed;
+             CREATE STREAM c WITH (TIMESTAMP='at') AS SELECT at FROM timed",
+        )
+        .await;
+        assert_eq!(times(&node, "a").await, [now]);
+        assert_eq!(times(&node, "b").await, [now - 5, now + 5]);
+        assert_eq!(total(&node, "b", |task| task.errors).await, 1, "the source has not accepted the last time");
+        assert_eq!(times(&node, "c").await, [now - 5, now, now]);
+    });
+}
+
+#[test]
 fn rows_before_1970_count_wherever_no_window_needs_their_time() {
     on_one_node(async |node| {
         node.sql(
