@@ -54,7 +54,9 @@ test('a user creates an inlet, sees why a delivery has failed, and changes the s
   await deliver('second', 'd5');
   await expect(warning).toContainText('github has forgotten ids early');
 
+  await deliver('wrong', 'd6');
   await page.goto('/ui/inlets');
+  await expect(page.getByRole('row', { name: 'commits' })).toContainText('failed with 401');
   await page.getByRole('link', { name: 'commits' }).click();
   await page.getByRole('button', { name: 'Delete inlet' }).click();
   await confirm(page, 'commits', 'Delete inlet');

@@ -16,7 +16,7 @@ use crate::strict::{object_if_there, secret_if_there, unique_names, whole_if_the
 pub struct PutInlet {
     /// The topic that gets the records.
     pub topic: String,
-    /// Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe` or `twilio`.
+    /// Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`, `svix` or `twilio`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub preset: Option<String>,
@@ -87,7 +87,8 @@ pub struct InletSignature {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub template: Option<String>,
-    /// Where `{time}` is, in seconds since 1970: `header:NAME`, or `entry:PREFIX` in the signature's header.
+    /// Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size shows
+    /// its unit, such as seconds or milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub time: Option<String>,
@@ -121,7 +122,7 @@ pub enum SignatureEncoding {
     Base64,
 }
 
-/// A request that is not stored, and gets a part of itself as the response.
+/// A request that is not stored, and gets a part of itself as the response. It needs no signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InletChallenge {
@@ -172,6 +173,24 @@ pub struct Inlet {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub changed: Option<bool>,
+    /// Only in the list: how its requests have ended. It is absent if no node has got one since its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub health: Option<InletHealth>,
+}
+
+/// The last request to an inlet, and the time of its last success. The list of its deliveries has the reasons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct InletHealth {
+    /// When the last request arrived, in milliseconds since 1970.
+    pub at: i64,
+    /// The status of its response.
+    pub status: u16,
+    /// What has happened to its values.
+    pub counts: InletCounts,
+    /// When the last request arrived that got 200 and had no dead letter.
+    #[schema(required = true)]
+    pub last_success_at: Option<i64>,
 }
 
 /// The inlets whose topics the client may describe.
@@ -179,6 +198,10 @@ pub struct Inlet {
 pub struct InletList {
     /// In the order of their names.
     pub inlets: Vec<Inlet>,
+    /// The nodes that have not answered, so that `health` lacks their requests.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub missing_nodes: Vec<u32>,
 }
 
 /// The last requests to an inlet, at all nodes, since each node has started.
@@ -201,7 +224,7 @@ pub struct InletDelivery {
     pub at: i64,
     /// The node that has received it.
     pub node: u32,
-    /// The status of the response.
+    /// The status of the response, also if the sender has not waited for it.
     pub status: u16,
     /// Its id, or that of its first value.
     #[schema(required = true)]
@@ -225,6 +248,15 @@ pub struct InletCounts {
     pub repeated: u64,
     /// They are dead letters.
     pub dead_letters: u64,
+}
+
+impl InletHealth {
+    /// The health after the requests of both. Of two requests with the same time, that of `other` is the last.
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        let last = if self.at > other.at { self } else { other };
+        Self { last_success_at: self.last_success_at.max(other.last_success_at), ..last }
+    }
 }
 
 impl PutInlet {

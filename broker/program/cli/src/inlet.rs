@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use levada_api::{ErrorCode, Inlet, InletDecoder, InletDelivery, PutInlet};
+use levada_api::{ErrorCode, Inlet, InletDecoder, InletDelivery, InletHealth, InletList, PutInlet};
 use levada_client::Client;
 use serde_json::json;
 
@@ -16,7 +16,7 @@ use crate::output::{Printer, note, plain, table, time_text};
 pub(crate) enum InletCommand {
     /// Create or change an inlet, and print its address.
     Set(Box<Set>),
-    /// List the inlets.
+    /// List the inlets with their health.
     List,
     /// Show an inlet with its last deliveries, and why any have failed.
     #[command(alias = "describe")]
@@ -46,7 +46,7 @@ pub(crate) struct Set {
     /// The topic that gets the records.
     #[arg(long)]
     topic: Option<String>,
-    /// The sender: github, segment, shopify, slack, standard-webhooks, stripe or twilio.
+    /// The sender: github, segment, shopify, slack, standard-webhooks, stripe, svix or twilio.
     #[arg(long)]
     preset: Option<String>,
     /// The sender's secret, best as `@FILE` or `env:VARIABLE`. Without a secret, the sender needs a token.
@@ -82,9 +82,10 @@ pub(crate) async fn run(command: InletCommand, client: &Client, mut printer: Pri
             printer.result(&inlet, describe(&inlet))?;
         }
         InletCommand::List => {
-            let inlets = client.inlets().await?;
-            let rows = inlets.iter().map(|it| [it.name.clone(), it.document.topic.clone(), login(it), it.url.clone()]);
-            printer.list(&inlets, table(["INLET", "TOPIC", "LOGIN", "ADDRESS"], rows))?;
+            let InletList { inlets, missing_nodes } = client.inlet_list().await?;
+            let columns = ["INLET", "TOPIC", "LOGIN", "ADDRESS", "HEALTH", "LAST SUCCESS"];
+            printer.list(&inlets, table(columns, inlets.iter().map(inlet_row)))?;
+            note_missing(&missing_nodes);
         }
         InletCommand::Show { name } => show(&name, client, &mut printer).await?,
         InletCommand::Delete { name, yes } => {
@@ -146,10 +147,30 @@ async fn show(name: &str, client: &Client, printer: &mut Printer) -> anyhow::Res
     for warning in last.iter().flat_map(|last| &last.warnings) {
         note(format!("warning: {warning}"));
     }
-    for node in last.iter().flat_map(|last| &last.missing_nodes) {
+    note_missing(last.as_ref().map_or(&[], |last| &last.missing_nodes));
+    Ok(())
+}
+
+fn note_missing(nodes: &[u32]) {
+    for node in nodes {
         note(format!("node {node} does not answer, so its deliveries are missing"));
     }
-    Ok(())
+}
+
+fn inlet_row(inlet: &Inlet) -> [String; 6] {
+    let last_success = inlet.health.and_then(|health| health.last_success_at).map_or("-".to_owned(), time_text);
+    [inlet.name.clone(), inlet.document.topic.clone(), login(inlet), inlet.url.clone(), health(inlet), last_success]
+}
+
+fn health(inlet: &Inlet) -> String {
+    match inlet.health {
+        _ if inlet.needs_secret => "needs its secret".to_owned(),
+        _ if inlet.waiting.is_some() => "waits for its owner".to_owned(),
+        None => "no deliveries".to_owned(),
+        Some(InletHealth { status: 200, counts, .. }) if counts.dead_letters == 0 => "ok".to_owned(),
+        Some(InletHealth { status: 200, .. }) => "dead letters".to_owned(),
+        Some(InletHealth { status, .. }) => format!("failed with {status}"),
+    }
 }
 
 fn describe(inlet: &Inlet) -> String {

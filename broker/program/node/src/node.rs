@@ -405,7 +405,8 @@ impl Node {
         self.engine.wait().await.failed().await
     }
 
-    /// First gives its leaderships to other nodes, which takes a few seconds at most.
+    /// First finishes the running deliveries of inlets, in at most half of `shutdown_timeout`. Then gives its leaderships to
+    /// other nodes, which takes a few seconds at most.
     ///
     /// Then stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs. Accepted
     /// records are stored, and their requests get responses. It takes at most `shutdown_timeout`, and a little more if closing
@@ -417,15 +418,20 @@ impl Node {
     pub async fn shutdown(mut self) -> Result<(), ShutdownError> {
         self.server.announce_shutdown();
         drop(self.waits_for_cluster.take());
+        // A delivery that waits for a failover needs the vote and the replicas of this node.
+        let began = Instant::now();
+        self.server.finish_deliveries(began + self.shutdown_timeout / 2).await;
+        let time_left = self.shutdown_timeout.saturating_sub(began.elapsed());
         if let Some(engine) = self.engine.get() {
             // The other nodes call this one meanwhile, so it still listens.
             engine.hand_over().await;
         }
-        let deadline = Instant::now() + self.shutdown_timeout;
+        let deadline = Instant::now() + time_left;
         if let Some(kafka) = &self.kafka {
             kafka.drain();
         }
-        self.server.drain(DRAIN_TIME_MAX.min(self.shutdown_timeout / 4)).await;
+        let deliveries_end = deadline - self.shutdown_timeout / 2;
+        self.server.drain(DRAIN_TIME_MAX.min(self.shutdown_timeout / 4), deliveries_end).await;
         // If the engine could not be opened, `opened` has returned the error, and there is nothing to close.
         let _ = self.opened().await;
         let closing = self.engine.get().cloned().map(|engine| {

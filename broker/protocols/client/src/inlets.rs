@@ -22,8 +22,12 @@ impl Client {
 
     /// The inlets whose topics the client may describe.
     pub async fn inlets(&self) -> Result<Vec<Inlet>, ClientError> {
-        let list: InletList = self.send_for_json(self.request(Method::GET, &["v1", INLETS])?).await?;
-        Ok(list.inlets)
+        Ok(self.inlet_list().await?.inlets)
+    }
+
+    /// The same, with the nodes whose requests their health lacks.
+    pub async fn inlet_list(&self) -> Result<InletList, ClientError> {
+        self.send_for_json(self.request(Method::GET, &["v1", INLETS])?).await
     }
 
     /// An inlet, without its secret.

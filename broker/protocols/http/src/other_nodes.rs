@@ -1,9 +1,10 @@
 //! What only the server of a node knows, and the others ask it for: its latest metric sample, its WebSockets and event streams,
 //! its rejected writes and its queries. A node that does not answer soon is named as missing, and fails nothing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use levada_api::{InletDelivery, Reader, RejectedWrites, RunningQuery};
+use levada_api::{InletDelivery, InletHealth, Reader, RejectedWrites, RunningQuery};
 use levada_engine::{PeerCall, PeerMessage, PeerRejection};
 use levada_model::limits::READERS_LISTED_MAX;
 use levada_model::{Feature, InletName, Principal, TopicId, TopicName};
@@ -73,6 +74,15 @@ impl PeerCall for ReadDeliveries {
     type Response = Vec<InletDelivery>;
 }
 
+/// Asks a node for the health of the inlets that have got requests there, by their names.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadInletHealth;
+
+impl PeerCall for ReadInletHealth {
+    const NAME: &'static str = "read-inlet-health";
+    type Response = BTreeMap<String, InletHealth>;
+}
+
 /// Asks a node which ids of an inlet its replicas have forgotten early.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadForgottenIds(pub(crate) InletName);
@@ -112,6 +122,7 @@ pub(crate) async fn serve(state: &AppState, name: &str, message: PeerMessage) ->
         ReadDeliveries::NAME => {
             engine.serve(message, |ReadDeliveries(inlet)| async move { backend.inlets.deliveries_here(&inlet) }).await
         }
+        ReadInletHealth::NAME => engine.serve(message, |ReadInletHealth| async { backend.inlets.health_here() }).await,
         ReadForgottenIds::NAME => {
             engine
                 .serve(message, |ReadForgottenIds(inlet)| async move { backend.inlets.forgotten_ids_here(&inlet) })
@@ -132,6 +143,7 @@ pub(crate) fn is_for_server(name: &str) -> bool {
         ReadStreams::NAME,
         ReadQueries::NAME,
         ReadDeliveries::NAME,
+        ReadInletHealth::NAME,
         ReadForgottenIds::NAME,
     ]
     .contains(&name)

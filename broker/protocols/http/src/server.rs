@@ -55,8 +55,8 @@ pub struct Server {
     permits: Arc<Permits>,
     peers: Arc<HttpPeers>,
     accepting: JoinHandle<()>,
-    /// One task, which ends when this is dropped.
-    sampling: JoinSet<()>,
+    /// They end when this is dropped.
+    tasks: JoinSet<()>,
 }
 
 impl Server {
@@ -78,6 +78,7 @@ impl Server {
         let listener =
             listen(options.listen).map_err(|source| StartError::Listen { address: options.listen, source })?;
         let address = listener.local_addr().map_err(|source| StartError::Listen { address: options.listen, source })?;
+        let warning = gate.warn_of_public_name();
         let service = HttpService::new(router(state.clone(), options.dashboard), gate, state.clone());
         let (phase, phase_changes) = watch::channel(Phase::Serving);
         let permits = Arc::new(Permits::new(connections_max, state.metrics().connections().clone()));
@@ -90,8 +91,9 @@ impl Server {
         ));
         let acceptor = Acceptor::new(options, service, phase_changes, Arc::clone(&permits), endpoint);
         let accepting = tokio::spawn(acceptor.run(listener));
-        let sampling = JoinSet::from_iter([take_samples(state.clone())]);
-        Ok(Self { address, state, phase, permits, peers, accepting, sampling })
+        let mut tasks = JoinSet::from_iter([take_samples(state.clone())]);
+        tasks.spawn(warning);
+        Ok(Self { address, state, phase, permits, peers, accepting, tasks })
     }
 
     /// The address on which the server listens, with the port that the system selected.
@@ -122,15 +124,24 @@ impl Server {
         self.state.metrics().add(registry);
     }
 
+    /// Waits until `deadline` for the verified deliveries of inlets that run now. Their senders may never retry.
+    #[boxed]
+    pub async fn finish_deliveries(&self, deadline: Instant) {
+        let _ = timeout_at(deadline, self.state.finish_deliveries()).await;
+    }
+
     /// Stops accepting connections, and waits for at most `time_max` until the running requests have finished. Then it notifies
     /// the responses without an end that the engine will close.
+    ///
+    /// The deliveries of inlets have time until `deliveries_end`.
     #[boxed]
-    pub async fn drain(&mut self, time_max: Duration) {
+    pub async fn drain(&mut self, time_max: Duration, deliveries_end: Instant) {
         self.phase.send_replace(Phase::Draining);
-        self.sampling.shutdown().await;
+        self.tasks.shutdown().await;
         // The task owns the listener.
         let _ = (&mut self.accepting).await;
         let _ = timeout(time_max, self.permits.all_closed()).await;
+        self.finish_deliveries(deliveries_end).await;
         self.state.close();
     }
 

@@ -82,6 +82,8 @@ struct Shared {
     unread_responses: ByteBudget,
     parsing: ParseMemory,
     closing: watch::Sender<bool>,
+    /// Each running delivery of an inlet has a receiver.
+    deliveries: Mutex<watch::Sender<()>>,
 }
 
 impl AppState {
@@ -115,6 +117,7 @@ impl AppState {
             unread_responses: ByteBudget::new(MemoryBudget::Answers.bytes(), ANSWER_BYTES_FREE),
             parsing: ParseMemory::new(MemoryBudget::Parsing.bytes()),
             closing: watch::Sender::new(false),
+            deliveries: Mutex::default(),
         }))
     }
 
@@ -132,6 +135,17 @@ impl AppState {
     /// It is set before clients get the engine: a node must respond to its peers while it joins them.
     pub(crate) fn engine_for_peers(&self) -> Arc<SetOnce<Engine>> {
         Arc::clone(&self.0.engine_for_peers)
+    }
+
+    /// A shutdown waits for a delivery of an inlet until it drops the result.
+    pub(crate) fn begin_delivery(&self) -> watch::Receiver<()> {
+        self.0.deliveries.lock().subscribe()
+    }
+
+    /// Waits for the deliveries that have begun since the last call. Later ones do not delay it.
+    pub(crate) async fn finish_deliveries(&self) {
+        let running = std::mem::take(&mut *self.0.deliveries.lock());
+        running.closed().await;
     }
 
     /// Notifies the responses without an end that the engine closes.

@@ -13,6 +13,7 @@ use levada_threads::boxed;
 
 use crate::decoder::Decoder;
 use crate::error::InletError;
+use crate::presets::KEEP_MEMBERS;
 use crate::rules::Rules;
 use crate::service::{InletService, document_of, permissions};
 
@@ -35,6 +36,10 @@ impl InletService {
         engine.access().authorize(who, Operation::Alter, Resource::Topic(&topic))?;
         engine.catch_up().await?;
         engine.image().nodes.require(Feature::Inlets)?;
+        // An older node could not use such a document, and would refuse each request.
+        if document.preset.as_deref() == Some("svix") || document.options.contains_key(KEEP_MEMBERS) {
+            engine.image().nodes.require(Feature::InletContext)?;
+        }
         loop {
             let image = engine.image();
             let old = image.inlets.get(name);
@@ -144,6 +149,7 @@ impl InletService {
                 _ => None,
             },
             changed: None,
+            health: None,
         })
     }
 }

@@ -4,32 +4,33 @@ use levada_model::json::JsonPointer;
 
 use crate::request::InletRequest;
 
-/// A field at the top of a JSON body, of a form, or of the JSON in a form's `payload`.
+/// A field of a JSON body, of a form, or of the JSON in a form's `payload`.
 pub(crate) struct CredentialField {
-    name: String,
     pointer: JsonPointer,
 }
 
 impl CredentialField {
-    pub(crate) fn new(name: &str) -> Self {
-        Self { name: name.to_owned(), pointer: format!("/{name}").parse().expect("a preset has a plain name") }
+    pub(crate) fn new(pointer: &str) -> Self {
+        Self { pointer: pointer.parse().expect("a preset has valid pointers") }
     }
 
     pub(crate) fn empty_in(&self, request: &mut InletRequest) {
-        if request.body.first().is_some_and(u8::is_ascii_alphabetic) {
-            let pairs = request.body.split(|byte| *byte == b'&');
-            let pairs: Vec<Vec<u8>> =
-                pairs.map(|pair| self.emptied_pair(pair).map_or_else(|| pair.to_vec(), String::into_bytes)).collect();
-            request.body = pairs.join(&b'&').into();
-        } else if let Some(json) = self.emptied_json(request.json()) {
-            request.body = json.into();
+        let emptied = match request.form_pairs() {
+            Some(pairs) => {
+                let pairs = pairs.map(|pair| self.emptied_pair(pair).map_or_else(|| pair.to_vec(), String::into_bytes));
+                Some(pairs.collect::<Vec<_>>().join(&b'&'))
+            }
+            None => self.emptied_json(request.json()),
+        };
+        if let Some(body) = emptied {
+            request.body = body.into();
         }
     }
 
     fn emptied_pair(&self, pair: &[u8]) -> Option<String> {
         let (name, value) = form_urlencoded::parse(pair).next()?;
         if name != "payload" {
-            return (name == self.name).then(|| format!("{name}="));
+            return self.pointer.names().eq([&*name]).then(|| format!("{name}="));
         }
         let json = self.emptied_json(value.as_bytes())?;
         Some(format!("{name}={}", form_urlencoded::byte_serialize(&json).collect::<String>()))

@@ -78,6 +78,12 @@ impl Credentials {
         Err(VerifyError::Secret(self.expected.clone()))
     }
 
+    /// Whether only a signature can prove the secret, and the request has none.
+    pub(crate) fn lacks_signature(&self, request: &InletRequest) -> bool {
+        self.places.is_empty()
+            && self.signature.as_ref().is_some_and(|signature| !request.headers.contains_key(signature.header()))
+    }
+
     pub(crate) fn is_credential(&self, name: &HeaderName) -> bool {
         CREDENTIAL_WORDS.iter().any(|word| name.as_str().contains(word))
             || self.signature.as_ref().is_some_and(|signature| signature.header() == name)

@@ -55,7 +55,7 @@ pub enum VerifyError {
     #[error("the signature in {0} does not match; check the secret, and that no proxy changes the request")]
     Signature(HeaderName),
     /// The signed time is missing.
-    #[error("the header {0} has no time in seconds since 1970")]
+    #[error("the header {0} has no time: expected a whole number that counts from 1970")]
     NoTime(HeaderName),
     /// The signature is right, but too old or too new.
     #[error(

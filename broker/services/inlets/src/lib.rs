@@ -18,5 +18,5 @@ mod signature;
 pub use decoder::{Decoded, Decoder, InletResponse};
 pub use error::{DecodeError, InletError, VerifyError};
 pub use request::{InletRequest, Place};
-pub use rules::Rules;
+pub use rules::{Rules, options_to_check};
 pub use service::{InletService, OpenInlet};

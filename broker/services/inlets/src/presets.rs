@@ -8,17 +8,49 @@ use serde_json::{Map, Value};
 use crate::credential_field::CredentialField;
 use crate::error::InletError;
 
-/// The document with those fields of its preset that it lacks, and the field of a body in which the sender has another credential.
-pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, Option<CredentialField>), InletError> {
-    let Some(name) = &document.preset else { return Ok((document.clone(), None)) };
+/// The option of `/values` that keeps the members around the values of a batch.
+pub(crate) const KEEP_MEMBERS: &str = "keep_members";
+/// These options are lists, and a document adds to those of its preset.
+const LIST_OPTIONS: [&str; 2] = ["keep_headers", KEEP_MEMBERS];
+
+/// What only a preset can say about its sender.
+#[derive(Default)]
+pub(crate) struct SenderRules {
+    /// The fields of a body in which the sender has other credentials.
+    pub(crate) credential_fields: Vec<CredentialField>,
+    /// A form with this `NAME=VALUE` is a challenge, and gets an empty response.
+    pub(crate) challenge_pair: Option<String>,
+}
+
+/// The document with those fields and options of its preset that it lacks.
+pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderRules), InletError> {
+    let Some(name) = &document.preset else { return Ok((document.clone(), SenderRules::default())) };
     let mut presets: BTreeMap<String, Map<String, Value>> =
         serde_json::from_str(include_str!("presets.json")).expect("the file has an object for each name");
     let Some(mut fields) = presets.remove(name) else {
-        let names = Vec::from_iter(presets.into_keys()).join(", ");
+        let names = presets.into_keys().collect::<Vec<_>>().join(", ");
         return Err(InletError::field("/preset", format!("unknown preset {:?}: expected one of {names}", echo(name))));
     };
-    let Ok(Value::Object(own)) = serde_json::to_value(document) else { unreachable!("a document is an object") };
+    let pointers = fields.remove("credential_fields").unwrap_or_default();
+    let pointers = pointers.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let of_sender = SenderRules {
+        credential_fields: pointers.map(CredentialField::new).collect(),
+        challenge_pair: fields.remove("challenge_pair").as_ref().and_then(Value::as_str).map(str::to_owned),
+    };
+    let without_options = PutInlet { options: BTreeMap::new(), ..document.clone() };
+    let Ok(Value::Object(own)) = serde_json::to_value(without_options) else { unreachable!("a document is an object") };
     fields.extend(own);
-    let credential = fields.remove("credential_field").as_ref().and_then(Value::as_str).map(CredentialField::new);
-    Ok((serde_json::from_value(fields.into()).expect("a preset has the fields of a document"), credential))
+    let mut merged: PutInlet = serde_json::from_value(fields.into()).expect("a preset has the fields of a document");
+    if document.batch_pointer.is_some() {
+        // The preset knows only the members around its own batch.
+        merged.options.remove(KEEP_MEMBERS);
+    }
+    for (name, own) in &document.options {
+        let value = match merged.options.get(name) {
+            Some(of_preset) if LIST_OPTIONS.contains(&name.as_str()) => format!("{of_preset},{own}"),
+            _ => own.clone(),
+        };
+        merged.options.insert(name.clone(), value);
+    }
+    Ok((merged, of_sender))
 }

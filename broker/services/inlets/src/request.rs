@@ -136,6 +136,17 @@ impl InletRequest {
         head.into()
     }
 
+    /// Whether it only tests the address, and has nothing to store. Remove the credentials first.
+    #[must_use]
+    pub fn is_address_test(&self) -> bool {
+        self.method == Method::HEAD || (self.method == Method::GET && self.query.is_empty() && self.body.is_empty())
+    }
+
+    /// Each `NAME=VALUE` of a body that begins like a form, as it was sent.
+    pub(crate) fn form_pairs(&self) -> Option<impl Iterator<Item = &[u8]>> {
+        self.body.first()?.is_ascii_alphabetic().then(|| self.body.split(|byte| *byte == b'&'))
+    }
+
     /// The body, for a JSON pointer.
     pub(crate) fn json(&self) -> &[u8] {
         self.body[..].unmarked()

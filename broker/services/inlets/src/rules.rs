@@ -1,14 +1,16 @@
 //! A checked document with its preset, in the form that requests use. Not here: permissions, and the check of the decoder (`calls`).
 
+use std::collections::BTreeMap;
+
 use levada_api::{InletChallenge, PutInlet};
 use levada_metadata::InletLogin;
 use levada_model::Timestamp;
 use levada_model::json::JsonPointer;
+use levada_model::limits::INCOMING_BYTES_FREE;
 
-use crate::credential_field::CredentialField;
 use crate::credentials::Credentials;
 use crate::error::{InletError, VerifyError};
-use crate::presets::with_preset;
+use crate::presets::{KEEP_MEMBERS, SenderRules, with_preset};
 use crate::request::{InletRequest, Place};
 
 const VALUES_POINTER: &str = "values_pointer";
@@ -24,7 +26,7 @@ pub struct Rules {
     /// The text of each successful response.
     pub response: Option<String>,
     credentials: Credentials,
-    credential_field: Option<CredentialField>,
+    of_sender: SenderRules,
     challenge: Option<Challenge>,
     batch_pointer: Option<JsonPointer>,
     options: Vec<(String, String)>,
@@ -38,7 +40,7 @@ struct Challenge {
 
 impl Rules {
     pub(crate) fn new(document: &PutInlet, login: &InletLogin) -> Result<Self, InletError> {
-        let (document, credential_field) = with_preset(document)?;
+        let (document, of_sender) = with_preset(document)?;
         let batch_pointer = document.batch_pointer.as_deref().map(str::parse::<JsonPointer>).transpose();
         if document.batch_pointer.is_some() && document.options.contains_key(VALUES_POINTER) {
             return Err(InletError::field(
@@ -55,7 +57,7 @@ impl Rules {
                 .map(|text| Place::parse_joined("/event_type", text))
                 .transpose()?,
             credentials: Credentials::new(&document, login)?,
-            credential_field,
+            of_sender,
             challenge: document.challenge.map(Challenge::new).transpose()?,
             batch_pointer: batch_pointer.map_err(|error| InletError::field("/batch_pointer", error))?,
             response: document.response,
@@ -82,7 +84,7 @@ impl Rules {
     /// Removes the secret, signatures, tokens and cookies from a request whose body is decompressed.
     pub fn remove_credentials(&self, request: &mut InletRequest) {
         self.credentials.remove_from(request);
-        if let Some(field) = &self.credential_field {
+        for field in &self.of_sender.credential_fields {
             field.empty_in(request);
         }
     }
@@ -96,6 +98,11 @@ impl Rules {
     /// The text of the response, if the request is a challenge.
     #[must_use]
     pub fn answer_challenge(&self, request: &InletRequest) -> Option<String> {
+        if let Some(expected) = &self.of_sender.challenge_pair
+            && request.form_pairs().is_some_and(|mut pairs| pairs.any(|pair| pair == expected.as_bytes()))
+        {
+            return Some(String::new());
+        }
         let Challenge { when, expected, echo } = self.challenge.as_ref()?;
         if when.in_request(request)? != *expected {
             return None;
@@ -103,17 +110,43 @@ impl Rules {
         echo.in_request(request).map(String::from)
     }
 
+    /// The same for a request that is not verified. A challenge stores nothing, so it needs no signature. But a wrong signature
+    /// fails, so that the user learns of a wrong secret at once.
+    #[must_use]
+    pub fn answer_unsigned_challenge(&self, mut request: InletRequest) -> Option<String> {
+        // A stranger gets no large response.
+        if !self.credentials.lacks_signature(&request) || request.body.len() > INCOMING_BYTES_FREE {
+            return None;
+        }
+        self.remove_credentials(&mut request);
+        self.answer_challenge(&request)
+    }
+
     /// The query parameters with which `/values` would read this request.
     #[must_use]
     pub fn options_for(&self, request: &InletRequest) -> Vec<(String, String)> {
         let mut options = self.options.clone();
-        if let Some(pointer) = &self.batch_pointer
-            && pointer.find(request.json()).is_some_and(|batch| batch.starts_with('['))
-        {
+        let Some(pointer) = &self.batch_pointer else { return options };
+        if pointer.find(request.json()).is_some_and(|batch| batch.starts_with('[')) {
             options.push((VALUES_POINTER.to_owned(), pointer.to_string()));
+        } else {
+            options.retain(|(name, _)| name != KEEP_MEMBERS);
         }
         options
     }
+}
+
+/// The query parameters of `/values` that must be valid for a document. Its kept members are those around a batch.
+///
+/// # Errors
+/// If its preset is unknown.
+pub fn options_to_check(document: &PutInlet) -> Result<BTreeMap<String, String>, InletError> {
+    if !document.options.contains_key(KEEP_MEMBERS) {
+        return Ok(document.options.clone());
+    }
+    let (PutInlet { mut options, batch_pointer, .. }, _) = with_preset(document)?;
+    options.extend(batch_pointer.map(|pointer| (VALUES_POINTER.to_owned(), pointer)));
+    Ok(options)
 }
 
 impl Challenge {

@@ -1,9 +1,9 @@
 //! The inlets that have got requests at this node. Not here: the calls of clients (`calls`).
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use levada_api::{InletDelivery, PutInlet};
+use levada_api::{InletDelivery, InletHealth, PutInlet};
 use levada_engine::EngineHandle;
 use levada_metadata::{InletImage, InletLogin};
 use levada_model::{Denied, InletName, Operation, Principal, Resource, TopicName};
@@ -74,6 +74,12 @@ impl InletService {
         Ok(inlet)
     }
 
+    /// Whether this node knows an inlet with this name that accepts no request without its secret.
+    #[must_use]
+    pub fn demands_secret(&self, name: &InletName) -> bool {
+        self.engine.image().inlets.get(name).is_some_and(|inlet| inlet.login != InletLogin::Token)
+    }
+
     /// The principal for which an inlet writes.
     ///
     /// # Errors
@@ -92,6 +98,17 @@ impl InletService {
             (Some(inlet), Some(image)) if inlet.shares_deliveries_with(image) => inlet.recent.lock().all(),
             _ => Vec::new(),
         }
+    }
+
+    /// The health of the inlets that have got requests at this node, by their names. It checks no permission.
+    #[must_use]
+    pub fn health_here(&self) -> BTreeMap<String, InletHealth> {
+        let all = self.engine.image();
+        let open = self.open.read();
+        let present = open
+            .values()
+            .filter(|inlet| all.inlets.get(&inlet.name).is_some_and(|image| inlet.shares_deliveries_with(image)));
+        present.filter_map(|inlet| Some((inlet.name.to_string(), inlet.recent.lock().health?))).collect()
     }
 
     /// The warnings for the ids that this node's replicas of the inlet's topic have forgotten early. It checks no

@@ -1,18 +1,20 @@
 //! Verifies the HMAC of a request. Not here: secrets that a request has as they are (`credentials`).
 
-use aws_lc_rs::{constant_time, hmac};
+use aws_lc_rs::{constant_time, digest, hmac};
 use data_encoding::{BASE64_NOPAD, HEXLOWER_PERMISSIVE};
 use http::HeaderName;
 use levada_access::Secret;
 use levada_api::{InletSignature, SignatureEncoding, SignatureHash, echo};
-use levada_model::Timestamp;
 use levada_model::limits::INLET_AGE_MS_DEFAULT;
+use levada_model::{Counting, TimeReading, TimeUnit, Timestamp};
 
 use crate::error::{InletError, VerifyError};
 use crate::request::InletRequest;
 
 /// Most fields of a signed form. They are sorted before the sender is known.
 const FIELDS_MAX: usize = 1_000;
+/// For a body that is no form, Twilio signs only the address, and adds this parameter to it.
+const BODY_HASH: &str = "bodySHA256";
 
 /// How the requests of an inlet are signed.
 pub(crate) struct Signature {
@@ -121,6 +123,7 @@ impl Signature {
                     let value = request.headers.get(name).ok_or_else(|| VerifyError::NoHeader(name.clone()))?;
                     context.update(value.as_bytes());
                 }
+                Piece::Fields if self.has_body_in_url(request)? => {}
                 Piece::Fields => {
                     let mut fields = Vec::from_iter(form_urlencoded::parse(&request.body).take(FIELDS_MAX + 1));
                     if fields.len() > FIELDS_MAX {
@@ -137,6 +140,21 @@ impl Signature {
         }
         Ok(context.sign())
     }
+
+    /// Whether the signed address has the hash of the body. It fails if the address has another hash.
+    fn has_body_in_url(&self, request: &InletRequest) -> Result<bool, VerifyError> {
+        if !self.template.contains(&Piece::Url) {
+            return Ok(false);
+        }
+        let mut parameters = form_urlencoded::parse(request.query.as_bytes());
+        let Some((_, hash)) = parameters.find(|(name, _)| name == BODY_HASH) else { return Ok(false) };
+        let of_body = digest::digest(&digest::SHA256, &request.body);
+        if decode(SignatureEncoding::Hex, &hash).is_some_and(|hash| hash == of_body.as_ref()) {
+            Ok(true)
+        } else {
+            Err(VerifyError::Signature(self.header().clone()))
+        }
+    }
 }
 
 impl HeaderEntry {
@@ -149,11 +167,14 @@ impl HeaderEntry {
         rests.filter_map(|rest| rest.strip_prefix(self.prefix.as_str())?.split(SEPARATORS).next())
     }
 
-    /// The first entry as it is signed, and as a time.
+    /// The first entry as it is signed, and as a time. Its size shows its unit.
     fn time<'r>(&self, request: &'r InletRequest) -> Result<(&'r str, Timestamp), VerifyError> {
         let text = self.texts(request).next().unwrap_or_default();
-        let seconds: i64 = text.parse().map_err(|_| VerifyError::NoTime(self.header.clone()))?;
-        Ok((text, Timestamp(seconds.saturating_mul(1_000))))
+        let counting = Counting::Stated(TimeUnit::guess(text).unwrap_or(TimeUnit::Seconds));
+        let reading = text.parse().ok().and_then(|number| TimeReading::of_integer(number, counting).ok());
+        let reading = reading.ok_or_else(|| VerifyError::NoTime(self.header.clone()))?;
+        // A doubtful time fails by its age.
+        Ok((text, reading.or_warn(drop).ms))
     }
 }
 

@@ -1,26 +1,27 @@
 <!-- @component All inlets with their addresses. -->
 <script lang="ts">
-  import { listInlets } from '../../api/lists';
+  import { api, unwrap } from '../../api/client';
   import Loaded from '../../components/Loaded.svelte';
   import PageButtons from '../../components/PageButtons.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
   import Scroller from '../../components/Scroller.svelte';
   import State from '../../components/State.svelte';
   import Status from '../../components/Status.svelte';
+  import Time from '../../components/Time.svelte';
   import { plural } from '../../format';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { session } from '../../state/session.svelte';
-  import { loginOf, senderOf } from './inlet';
+  import { healthOf, loginOf, senderOf } from './inlet';
   import InletDialog from './InletDialog.svelte';
 
   const PAGE_SIZE = 15;
 
-  const list = new Resource(listInlets, 5000);
+  const list = new Resource(() => unwrap(api.GET('/v1/inlets')), 5000);
   let page = $state(0);
 
-  const inlets = $derived(list.value ?? []);
+  const inlets = $derived(list.value?.inlets ?? []);
 </script>
 
 <PageTitle title={inlets.length ? plural(inlets.length, 'inlet') : 'Inlets'}>
@@ -37,10 +38,16 @@
     />
   {:else}
     <section>
+      {#each list.value?.missing_nodes ?? [] as node (node)}
+        <p class="wait">Node {node} does not answer, so its deliveries are missing.</p>
+      {/each}
       <Scroller label="Inlets">
         <table>
           <thead>
-            <tr><th>Inlet</th><th>Topic</th><th>Login</th><th class="opt">Address</th></tr>
+            <tr>
+              <th>Inlet</th><th>Topic</th><th>Last delivery</th><th class="opt">Last success</th>
+              <th class="opt">Login</th><th class="opt">Address</th>
+            </tr>
           </thead>
           <tbody>
             {#each inlets.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE) as inlet (inlet.name)}
@@ -50,15 +57,11 @@
                   {#if senderOf(inlet)}<span class="tag">{senderOf(inlet)}</span>{/if}
                 </td>
                 <td class="mid">{inlet.document.topic}</td>
-                <td class="mid">
-                  {#if inlet.needs_secret}<Status
-                      kind="failed"
-                      text="needs its secret"
-                    />{:else if inlet.waiting}<Status
-                      kind="failed"
-                      text="waits for its owner"
-                    />{:else}{loginOf(inlet)}{/if}
+                <td><Status {...healthOf(inlet)} /></td>
+                <td class="mid opt">
+                  {#if inlet.health?.last_success_at}<Time ms={inlet.health.last_success_at} ago />{/if}
                 </td>
+                <td class="mid opt">{loginOf(inlet)}</td>
                 <td class="mono mid opt">{inlet.url}</td>
               </tr>
             {/each}

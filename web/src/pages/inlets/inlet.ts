@@ -14,6 +14,7 @@ export const PRESETS: Record<string, { sender: string; secret: string }> = {
   slack: { sender: 'Slack', secret: 'The signing secret of the app' },
   segment: { sender: 'Segment', secret: 'The write key of the library, or the shared secret of the webhook' },
   twilio: { sender: 'Twilio', secret: 'The auth token of the account' },
+  svix: { sender: 'Svix or Clerk', secret: 'The signing secret of the endpoint, whsec_…' },
   'standard-webhooks': { sender: 'Standard Webhooks', secret: 'The signing secret, whsec_…' },
 };
 
@@ -28,7 +29,15 @@ export function loginOf({ document, has_secret, needs_secret }: Inlet): string {
   return (document.preset ?? document.signature) ? 'signature' : 'secret';
 }
 
-export function outcomeOf({ status, counts: { stored, repeated, dead_letters } }: Delivery) {
+/** What stops the inlet, or else how its last request has ended. */
+export function healthOf({ needs_secret, waiting, health }: Inlet) {
+  if (needs_secret) return { kind: 'failed', text: 'needs its secret' } as const;
+  if (waiting) return { kind: 'failed', text: 'waits for its owner' } as const;
+  return health ? outcomeOf(health) : ({ kind: 'idle', text: 'no deliveries' } as const);
+}
+
+export function outcomeOf({ status, counts }: Pick<Delivery, 'status' | 'counts'>) {
+  const { stored, repeated, dead_letters } = counts;
   if (status >= 300) return { kind: 'failed', text: `failed with ${status}` } as const;
   const parts = [
     stored && `${plural(stored, 'record')} stored`,

@@ -50,7 +50,8 @@ async fn a_script_decodes_requests_without_their_credentials_and_the_command_sho
     assert!(server.levada(&["dlq", "redrive", "t.dead-letter"]).ok().contains("sent back to t through inlet a"));
     assert_eq!(json!(texts(&broker.all("t").await)), json!(["good", "day", "3 true", "4 true"]));
 
-    assert!(server.levada(&["inlet", "list"]).ok().contains(&address));
+    let list = server.levada(&["inlet", "list"]).ok();
+    assert!(list.contains(&address) && list.contains("dead letters"), "{list}");
     server.levada(&["inlet", "delete", "a", "--yes"]).ok();
     assert!(!server.levada(&["inlet", "list"]).ok().contains(&address));
 }

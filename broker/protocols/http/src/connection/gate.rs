@@ -7,12 +7,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::request::Parts;
-use http::{HeaderValue, Method, header};
+use http::{HeaderMap, HeaderValue, Method, header};
 use levada_access::{ExternalIdentity, LoginError};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{CountedConnection, Engine, Meter, Permit, PermitPool, Presented, RecentLogin};
 use levada_model::limits::TICKET_BYTES_MAX;
-use levada_model::{Login, Principal, RequestSource, leaves_reserve};
+use levada_model::{InletName, Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
 use super::head_rules::{Destination, Exemptions, HeadRules};
@@ -129,6 +129,18 @@ impl Gate {
         })
     }
 
+    /// Waits for the engine. Then warns if the options name another machine, through which all could reach a broker without
+    /// a login.
+    pub(crate) fn warn_of_public_name(&self) -> impl Future<Output = ()> + use<> {
+        let state = self.state.clone();
+        let site = Arc::clone(&self.site);
+        async move {
+            if !state.opened_backend().await.engine.needs_login() {
+                site.watch_for_proxy(&HeaderMap::new());
+            }
+        }
+    }
+
     /// Whether a page of any origin may read the response: its request has a ticket, or is the preflight of one that may have one.
     /// A browser never adds a ticket by itself, so a page that has one has got it from its own server.
     pub(super) fn is_for_any_page(&self, parts: &Parts) -> bool {
@@ -169,12 +181,11 @@ impl Gate {
         let is_open = self.is_open(parts);
         let sent = if is_open { None } else { Sent::find(&parts.headers, &parts.uri) };
         let has_ticket = sent.as_ref().is_some_and(Sent::is_ticket);
-        self.head_rules.check(
-            parts,
-            &client.destination,
-            Exemptions { any_host: needs_login, any_origin: has_ticket },
-        )?;
-        if !needs_login {
+        let any_source = self.is_for_inlet_with_secret(parts);
+        let exemptions = Exemptions { any_host: needs_login, any_origin: has_ticket, any_source };
+        self.head_rules.check(parts, &client.destination, exemptions)?;
+        // A proxy whose host is not allowed reaches only such inlets.
+        if !needs_login && (!any_source || self.head_rules.refused_host(parts, &client.destination)?.is_none()) {
             self.site.watch_for_proxy(&parts.headers);
         }
         // A node that starts has only the metrics of its listeners.
@@ -213,6 +224,12 @@ impl Gate {
     /// Whether a node that is not ready seems to need no login. Only its open engine knows.
     fn starts_open(&self) -> bool {
         self.state.engine_for_peers().get().map_or(self.site.is_local, |engine| !engine.needs_login())
+    }
+
+    fn is_for_inlet_with_secret(&self, parts: &Parts) -> bool {
+        split_inlet_path(parts.uri.path())
+            .and_then(|(name, _)| InletName::new(name).ok())
+            .is_some_and(|name| self.state.backend().is_ok_and(|backend| backend.inlets.demands_secret(&name)))
     }
 
     fn is_open(&self, parts: &Parts) -> bool {

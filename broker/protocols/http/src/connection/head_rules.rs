@@ -38,6 +38,8 @@ pub(super) struct Exemptions {
     pub(super) any_host: bool,
     /// It passes only with its ticket.
     pub(super) any_origin: bool,
+    /// It passes only with the secret of its inlet, so neither its host nor its origin counts.
+    pub(super) any_source: bool,
 }
 
 /// Where a connection has arrived.
@@ -93,12 +95,19 @@ impl HeadRules {
         self.check_size(parts)?;
         check_transfer_encoding(&parts.headers)?;
         let host = self.named_host(parts, local)?;
-        let refused = host.as_deref().filter(|host| !host.is_allowed).map(|host| &host.authority);
+        if exemptions.any_source {
+            return Ok(());
+        }
         if !(exemptions.any_host && self.hosts.is_empty())
-            && let Some(other) = refused.or(parts.uri.authority().filter(|name| !self.allows_host(name, local.address)))
+            && let Some(other) = self.refused_host(parts, local)?
             && !HEALTH_PATHS.contains(&parts.uri.path())
         {
-            let detail = format!("the host {other} is not allowed; allow it with --allowed-hosts");
+            // That flag would open the whole API to a tunnel.
+            let remedy = match split_inlet_path(parts.uri.path()) {
+                Some(_) => "only an inlet with a secret accepts any host, so check its name, and give it a secret",
+                None => "allow it with --allowed-hosts",
+            };
+            let detail = format!("the host {other} is not allowed; {remedy}");
             return Err(Problem::new(ErrorCode::MisdirectedRequest, detail));
         }
         if exemptions.any_origin
@@ -120,6 +129,17 @@ impl HeadRules {
             tracing::info!(%origin, path = logged_path(&parts.uri), remedy, "another site's web page cannot read the response");
         }
         Ok(())
+    }
+
+    /// The host that a request names in its header or its target, if it is not allowed.
+    ///
+    /// # Errors
+    /// When the header is invalid.
+    pub(super) fn refused_host(&self, parts: &Parts, local: &Destination) -> Result<Option<Authority>, Problem> {
+        Ok(match self.named_host(parts, local)? {
+            Some(host) if !host.is_allowed => Some(host.into_owned().authority),
+            _ => parts.uri.authority().filter(|name| !self.allows_host(name, local.address)).cloned(),
+        })
     }
 
     /// Checks that a request with the cookie of a session comes from one of the server's own pages. `SameSite` ignores ports, so a

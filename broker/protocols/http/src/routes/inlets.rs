@@ -4,8 +4,10 @@
 
 mod admin;
 mod contents;
+mod delivery;
 mod door;
 mod redrive;
+mod sender;
 mod storing;
 
 use axum::Router;

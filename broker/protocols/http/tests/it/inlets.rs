@@ -1,6 +1,8 @@
 //! Inlets. Not here: decoders and clusters (the tests of the program), and the libraries of the presets' makers (`.ci/presets`).
 
+mod context;
 mod documents;
+mod hang_ups;
 mod letters;
 mod logins;
 mod repeats;

@@ -14,6 +14,7 @@ import { ApiVersion, LogSeverity, shopifyApi } from '@shopify/shopify-api';
 import bolt from '@slack/bolt';
 import { Webhook } from 'standardwebhooks';
 import Stripe from 'stripe';
+import { Webhook as SvixWebhook } from 'svix';
 import twilio from 'twilio';
 
 /** @typedef {Record<string, string>} Fields */
@@ -51,9 +52,10 @@ async function create(preset, name = preset) {
   return (await response.json()).url;
 }
 
-/** The id and the type of each record of an inlet. @type {(url: string) => Promise<unknown[][]>} */
+/** The values of the headers of each record of an inlet. @type {(url: string) => Promise<unknown[][]>} */
 async function labels(url) {
-  const response = await fetch(`${origin}/v1/topics/${url.split('/').pop()}/records?from=earliest`);
+  const topic = new URL(url).pathname.split('/').pop();
+  const response = await fetch(`${origin}/v1/topics/${topic}/records?from=earliest`);
   const { records } = await response.json();
   assert.ok(!JSON.stringify(records).includes(secret));
   return records.map(({ headers }) => headers.map(([, value]) => value));
@@ -129,7 +131,7 @@ test('shopify', async () => {
     rawRequest: new Request(url, { method: 'POST', headers }),
   });
   assert.ok(verdict.valid);
-  await check(url, event(), headers, [verdict.webhookId, 'orders/paid']);
+  await check(url, event(), headers, [verdict.domain, verdict.webhookId, 'orders/paid']);
   for (const [id, topic] of [
     ['w2', 'orders/paid'],
     ['w3', 'orders/paid'],
@@ -143,7 +145,7 @@ test('shopify', async () => {
     });
   }
   assert.deepEqual(
-    (await labels(url)).map(([id]) => id),
+    (await labels(url)).map(([, id]) => id),
     ['w1', 'e1 orders/paid', 'e1 orders/updated'],
   );
 });
@@ -161,6 +163,8 @@ test('slack', async () => {
   const url = await create('slack');
   const challenge = event({ type: 'url_verification', challenge: 'c1' });
   assert.equal(await (await send('POST', url, challenge, signForSlack(challenge, 0))).text(), 'c1');
+  const form = { 'content-type': 'application/x-www-form-urlencoded' };
+  assert.equal((await send('POST', url, 'ssl_check=1&token=t', form)).status, 200);
   const body = event({ type: 'event_callback', event_id: 'Ev1', event: { type: 'message' } });
   assert.equal((await send('POST', url, body, signForSlack(body, 400))).status, 401);
   await check(url, body, signForSlack(body, 0), ['Ev1', 'message']);
@@ -182,6 +186,17 @@ test('standard-webhooks', async () => {
   for (const wrong of [old, { ...fresh, 'webhook-id': 'm2' }])
     assert.equal((await send('POST', url, body, wrong)).status, 401);
   await check(url, body, fresh, ['m1', 'invoice.paid']);
+});
+
+test('svix', async () => {
+  const body = event({ type: 'user.created' });
+  const time = seconds();
+  const headers = {
+    'svix-id': 'm1',
+    'svix-timestamp': String(time),
+    'svix-signature': new SvixWebhook(secret).sign('m1', new Date(time * 1000), body),
+  };
+  await check(await create('svix'), body, headers, ['m1', 'user.created']);
 });
 
 test('segment, from its library in batches that overlap', async () => {
@@ -217,4 +232,12 @@ test('twilio', async () => {
     'I-Twilio-Idempotency-Token': 't1',
   };
   await check(url, new URLSearchParams(fields).toString(), headers, ['t1']);
+});
+
+test('twilio, with JSON', async () => {
+  const address = await create('twilio', 'twilio-json');
+  const url = `${address}?bodySHA256=${twilio.getExpectedBodyHash(event())}`;
+  const signature = twilio.getExpectedTwilioSignature(secret, url, {});
+  assert.ok(twilio.validateRequestWithBody(secret, signature, url, event()));
+  await check(url, event(), { 'X-Twilio-Signature': signature, 'I-Twilio-Idempotency-Token': 't1' }, ['t1']);
 });

@@ -32,6 +32,12 @@ async fn a_changed_repeat_is_known_at_another_node_and_after_a_failover() {
     }
     let listed = nodes.at(2).client.inlet_deliveries("shop").await.expect("a list");
     assert!(listed.deliveries.len() >= 8 * (3 - listed.missing_nodes.len()), "{listed:?}");
+    let wrong = http_client().post(format!("http://{}/in/shop/wrong", nodes.address(3))).send().await;
+    assert_eq!(wrong.expect("a response").status(), 401);
+    patiently("the list has the failure at another node", async || {
+        nodes.levada(2, "inlet list").ok().contains("failed with 401")
+    })
+    .await;
 
     nodes.fail_over(1).await;
     for id in 0..12 {

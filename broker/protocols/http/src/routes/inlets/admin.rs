@@ -4,29 +4,46 @@ use std::cmp::Reverse;
 
 use axum::extract::{FromRequest, Request, State};
 use http::StatusCode;
-use levada_api::{Inlet, InletDeliveries, InletList, PutInlet};
+use levada_api::{Inlet, InletDeliveries, InletHealth, InletList, PutInlet};
+use levada_inlets::options_to_check;
 use levada_model::{Feature, Operation};
 
 use super::contents::check_options;
 use crate::backend::Backend;
 use crate::login::Origin;
-use crate::other_nodes::{ReadDeliveries, ReadForgottenIds, ask_others};
+use crate::other_nodes::{ReadDeliveries, ReadForgottenIds, ReadInletHealth, ask_others};
 use crate::problems::invalid_field;
 use crate::request::{InletPath, JsonBody, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenBackend};
 
 /// List the inlets
+///
+/// Each inlet that has got a request has its `health`, from all nodes.
 #[utoipa::path(get, path = "/v1/inlets", operation_id = "list_inlets", tag = "Inlets",
     responses((status = 200, description = "The inlets whose topics the client may describe", body = InletList)))]
 pub(super) async fn list(
-    OpenBackend(Backend { inlets, .. }): OpenBackend,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     origin: Origin,
     _: NoParams,
 ) -> Result<Json<InletList>, ProblemResponse> {
-    let inlets = inlets.list(&who).await?.into_iter().map(|inlet| at_origin(inlet, &origin)).collect();
-    Ok(Json(InletList { inlets }))
+    let inlets = backend.inlets.list(&who).await?.into_iter().map(|inlet| at_origin(inlet, &origin)).collect();
+    let mut list = InletList { inlets, missing_nodes: Vec::new() };
+    if list.inlets.is_empty() {
+        return Ok(Json(list));
+    }
+    let mut of_nodes = vec![backend.inlets.health_here()];
+    for (node, answer) in ask_others(&backend, &ReadInletHealth, Feature::InletHealth).await {
+        match answer {
+            Some(health) => of_nodes.push(health),
+            None => list.missing_nodes.push(node),
+        }
+    }
+    for inlet in &mut list.inlets {
+        inlet.health = of_nodes.iter().filter_map(|all| all.get(&inlet.name).copied()).reduce(InletHealth::merge);
+    }
+    Ok(Json(list))
 }
 
 /// Create or replace an inlet
@@ -56,7 +73,8 @@ pub(super) async fn put(
     let is_dry_run = params.flag("dry_run")?;
     params.finish()?;
     let JsonBody(document) = JsonBody::<PutInlet>::from_request(request, &state).await?;
-    check_options(&document.options, &state).map_err(|problem| invalid_field("/options", problem.detail))?;
+    check_options(&options_to_check(&document)?, &state)
+        .map_err(|problem| invalid_field("/options", problem.detail))?;
     let (inlet, is_new) = state.backend()?.inlets.put(&who, &name, document, is_dry_run).await?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(at_origin(inlet, &origin))))
 }

@@ -1,5 +1,6 @@
 //! Signatures, secrets and tokens of senders, and the permissions and quotas of owners.
 
+use aws_lc_rs::digest;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use levada_model::Clock;
 use levada_model::limits::{INLET_AGE_MS_DEFAULT, INLET_DELIVERIES_LISTED_MAX};
@@ -34,6 +35,14 @@ async fn a_signature_covers_the_sent_bytes_and_a_recent_time() {
     let headers = column(&broker, "t", "headers").await.to_string();
     assert!(headers.contains("evt_1") && headers.contains("charge.succeeded"), "{headers}");
 
+    for (seconds, status) in [(now, 200), (now - age, 401)] {
+        for zeros in ["000", "000000", "000000000"] {
+            let signature = sign(SECRET, format!("{seconds}{zeros}.{EVENT}").as_bytes());
+            let header = format!("t={seconds}{zeros}, v1={signature}");
+            deliver(&broker, "a", &[("stripe-signature", &header)], EVENT).await.expect(status);
+        }
+    }
+
     let packed = gzip(EVENT.as_bytes());
     let header = format!("t={now},v1={}", sign(SECRET, &[format!("{now}.").as_bytes(), &packed].concat()));
     let request =
@@ -42,12 +51,16 @@ async fn a_signature_covers_the_sent_bytes_and_a_recent_time() {
 }
 
 #[tokio::test]
-async fn a_signed_challenge_is_echoed_in_a_sandbox_and_not_stored() {
+async fn a_challenge_is_echoed_in_a_sandbox_and_not_stored() {
     const BODY: &str = r#"{"type":"url_verification","challenge":"<b>3e"}"#;
     let broker = Secured::start(|_| {}).await;
     broker.topic("t").await;
     put(&broker, "a", json!({ "preset": "slack", "secret": SECRET })).await.expect(201);
-    deliver(&broker, "a", &[], BODY).await.expect(401);
+    assert_eq!(deliver(&broker, "a", &[], BODY).await.expect(200).body, "<b>3e");
+    assert_eq!(deliver(&broker, "a", &[], "ssl_check=1&token=legacy").await.expect(200).body, "");
+    assert_eq!(broker.get("/v1/inlets").await.json()["inlets"][0].get("health"), None);
+    deliver(&broker, "a", &[("x-slack-signature", "v0=00")], BODY).await.expect(401);
+    deliver(&broker, "a", &[], r#"{"text":"&ssl_check=1&"}"#).await.expect(401);
     let time = (broker.clock.now().0 / 1_000).to_string();
     let signature = format!("v0={}", sign(SECRET, format!("v0:{time}:{BODY}").as_bytes()));
     let answer =
@@ -61,8 +74,63 @@ async fn a_signed_challenge_is_echoed_in_a_sandbox_and_not_stored() {
         .await
         .expect(201);
     assert_eq!(broker.get(&format!("/in/b?token={SECRET}&mode=subscribe&text=a+b")).await.body, "a b");
-    broker.get(&format!("/in/b?token={SECRET}")).await.expect(405);
+    broker.get("/in/b?token=wrong&mode=subscribe&text=a").await.expect(401);
+    put(&broker, "c", json!({ "preset": "github", "secret": SECRET, "challenge": challenge })).await.expect(201);
+    assert_eq!(broker.get("/in/c?mode=subscribe&text=a").await.expect(200).body, "a");
+    broker.get("/in/c?mode=other&text=a").await.expect(401);
     assert_eq!(count(&broker, "t").await, 0);
+}
+
+#[tokio::test]
+async fn a_test_of_the_address_needs_the_secret_and_a_get_with_data_is_not_lost() {
+    let harness = Harness::start(|_| {}).await;
+    put(&harness, "a", json!({ "secret": "s", "secret_in": ["path", "query:key"] })).await.expect(201);
+    for method in [Method::GET, Method::HEAD] {
+        for (path, status) in [("/in/a/s", 200), ("/in/a?key=s", 200), ("/in/a/wrong", 401)] {
+            harness.send(harness.request(method.clone(), path)).await.expect(status);
+        }
+    }
+    assert_eq!(counts(harness.get("/in/a/s").await), [0, 0, 0]);
+    assert_eq!(harness.get("/v1/inlets").await.json()["inlets"][0]["health"]["status"], 401);
+    assert_eq!(counts(harness.get("/in/a/s?Body=tea").await), [0, 0, 1]);
+}
+
+#[tokio::test]
+async fn only_an_inlet_with_a_secret_accepts_any_host_and_origin() {
+    for hosts in [vec![], vec!["localhost".to_owned()]] {
+        let harness = Harness::start(|options| options.server.allowed_hosts = hosts).await;
+        put(&harness, "secret", json!({ "secret": "s" })).await.expect(201);
+        put(&harness, "open", json!({})).await.expect(201);
+        for (header, refusal) in [(("host", "tunnel.example"), 421), (("origin", "https://other.example"), 403)] {
+            for (path, status) in [("secret/s", 200), ("secret/wrong", 401), ("open", refusal), ("absent", refusal)] {
+                deliver(&harness, path, &[header], "1").await.expect(status);
+            }
+        }
+        let through_tunnel = [("host", "tunnel.example"), ("x-forwarded-for", "192.0.2.1")];
+        deliver(&harness, "secret/s", &through_tunnel, "1").await.expect(200);
+        harness.send(harness.request(Method::GET, "/v1/inlets").header("host", "tunnel.example")).await.expect(421);
+        let login = harness.get("/v1/login").await.expect(200).json().to_string();
+        assert!(!login.contains("behind-proxy"), "{login}");
+    }
+}
+
+#[tokio::test]
+async fn a_signed_address_covers_the_body_whose_hash_it_has() {
+    const BODY: &str = r#"{"a":1}"#;
+    let harness = Harness::start(|_| {}).await;
+    let hash = digest::digest(&digest::SHA256, BODY.as_bytes());
+    let hash: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    for (name, template, body, status) in
+        [("a", "{url}{fields}", BODY, 200), ("b", "{url}{fields}", "", 401), ("c", "{fields}", BODY, 401)]
+    {
+        let signature = json!({ "header": "x-signature", "template": template });
+        put(&harness, name, json!({ "secret": SECRET, "signature": signature })).await.expect(201);
+        let path = format!("{name}?bodySHA256={hash}");
+        let signed = template.replace("{url}", &format!("https://tunnel.example/in/{path}")).replace("{fields}", "");
+        let signature = sign(SECRET, signed.as_bytes());
+        let headers = [("host", "tunnel.example"), ("x-forwarded-proto", "https"), ("x-signature", &signature)];
+        deliver(&harness, &path, &headers, body).await.expect(status);
+    }
 }
 
 #[tokio::test]
@@ -189,7 +257,7 @@ async fn a_secret_can_be_the_whole_header_or_the_whole_pair_of_basic() {
 }
 
 #[tokio::test]
-async fn no_record_has_the_verification_token_of_slack() {
+async fn no_record_has_a_token_of_slack() {
     const FORM: &str = "application/x-www-form-urlencoded";
     let broker = Secured::start(|_| {}).await;
     broker.topic("t").await;
@@ -197,7 +265,9 @@ async fn no_record_has_the_verification_token_of_slack() {
     let time = (broker.clock.now().0 / 1_000).to_string();
     for (media, body) in [
         ("application/json", r#"{"event":{"token":"it stays"},"token": "legacy"}"#),
+        ("application/json", r#"{"event":{"bot_access_token":"legacy","text":"it stays &ssl_check=1&"}}"#),
         (FORM, "token=legacy&text=it+stays"),
+        (FORM, "payload=%7B%22bot_access_token%22%3A%22legacy%22%2C%22text%22%3A%22it+stays%22%7D"),
         (FORM, "payload=%7B%22token%22%3A%22legacy%22%2C%22text%22%3A%22it+stays%22%7D"),
     ] {
         let signature = format!("v0={}", sign(SECRET, format!("v0:{time}:{body}").as_bytes()));
@@ -206,19 +276,30 @@ async fn no_record_has_the_verification_token_of_slack() {
         assert_eq!(deliver(&broker, "a", &headers, body).await.status, 200);
     }
     let seen = json!(read(&broker, "t", 0, "").await).to_string();
-    assert_eq!(["it stays", "legacy"].map(|text| seen.matches(text).count()), [3, 0], "{seen}");
+    assert_eq!(["it stays", "legacy"].map(|text| seen.matches(text).count()), [5, 0], "{seen}");
 }
 
 #[tokio::test]
-async fn a_body_from_which_the_secret_cannot_be_removed_is_refused() {
+async fn a_body_from_which_the_secret_cannot_be_removed_is_not_kept() {
     let broker = Secured::start(|_| {}).await;
     put(&broker, "a", json!({ "preset": "segment", "secret": SECRET })).await.expect(201);
     let text = json!({ "writeKey": SECRET }).to_string();
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let packed = gzip(text.as_bytes());
-    for (header, body) in [("x-plain", utf16), ("x-plain", gzip(&packed)), ("ce-specversion", packed)] {
+    let cut = packed[..packed.len() - 4].to_vec();
+    for (header, body, expected) in [
+        ("x-plain", utf16, [1, 0, 0]),
+        ("x-plain", gzip(&packed), [0, 0, 1]),
+        ("x-cut", cut, [0, 0, 1]),
+        ("ce-specversion", packed, [0, 0, 1]),
+    ] {
         let request = broker.request_without_login(Method::POST, "/in/a").bearer_auth(SECRET);
-        let problem = broker.send(request.header(header, "1.0").body(body)).await.expect(415).json();
-        assert!(problem["detail"].to_string().contains("cannot remove its secret"), "{problem}");
+        assert_eq!(counts(broker.send(request.header(header, "1.0").body(body)).await), expected, "{header}");
     }
+    assert_eq!(read(&broker, "t", 0, "").await["records"][0]["value"], json!({ "writeKey": "" }));
+    for offset in 0..3 {
+        assert_eq!(crate::produce::raw_value(&broker, "t.dead-letter", 0, offset).await, b"");
+    }
+    let report = crate::redrive::redrive(&broker, "t.dead-letter", json!({})).await.expect(200).json();
+    assert_eq!(crate::redrive::outcomes(&report), ["skipped"; 3]);
 }
