@@ -52,8 +52,8 @@ pub use access::{
     StorageQuota, StorageQuotas,
 };
 pub use cluster::{
-    ChangedPartitions, Cluster, DiskState, ElectLeaders, HealthReport, HealthStatus, Node, NodeDisk, NodeInvitation,
-    PartitionCounts, PartitionReplicas, ReassignPartition,
+    ChangedPartitions, ClockSkew, Cluster, DiskState, ElectLeaders, HealthReport, HealthStatus, Node, NodeDisk,
+    NodeInvitation, PartitionCounts, PartitionReplicas, ReassignPartition,
 };
 pub use error::{Effect, ErrorCode};
 pub use forecast::{Forecast, ForecastState};
@@ -64,8 +64,8 @@ pub use groups::{
     ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult,
 };
 pub use inlets::{
-    Inlet, InletChallenge, InletCounts, InletDecoder, InletDeliveries, InletDelivery, InletList, InletSignature,
-    PutInlet, SignatureEncoding, SignatureHash,
+    Inlet, InletChallenge, InletCounts, InletDecoder, InletDeliveries, InletDelivery, InletHealth, InletList,
+    InletSignature, PutInlet, SignatureEncoding, SignatureHash,
 };
 pub use login::{
     CreateSession, CreateToken, CreatedToken, LoginCode, LoginInfo, LoginWarning, LoginWarningCode, RotateToken,
