@@ -13,6 +13,8 @@ pub struct InputError {
     pub kind: ErrorKind,
     /// The bytes of an invalid value, if the kind is [`ErrorKind::Value`].
     pub text: Vec<u8>,
+    /// The key of that value, if the error came after it was found.
+    pub key: Option<Vec<u8>>,
     cause: String,
     remedies: Vec<Remedy>,
 }
@@ -63,7 +65,7 @@ impl InputError {
     }
 
     pub(crate) fn new(kind: ErrorKind, cause: impl Into<String>) -> Self {
-        Self { line: None, kind, text: Vec::new(), cause: cause.into(), remedies: Vec::new() }
+        Self { line: None, kind, text: Vec::new(), key: None, cause: cause.into(), remedies: Vec::new() }
     }
 
     /// An error of one value.

@@ -32,6 +32,7 @@ type Found = (u64, Box<RawValue>);
 pub(crate) struct JsonValues<'a> {
     source: Source<'a>,
     splits_arrays: bool,
+    stops_at_array_faults: bool,
     bytes_max: usize,
     /// Whole lines with valid values, of which those from `at` on are not returned yet.
     lines: Vec<u8>,
@@ -45,10 +46,17 @@ pub(crate) struct JsonValues<'a> {
 
 impl<'a> JsonValues<'a> {
     pub(crate) fn new(source: Source<'a>, options: &Options) -> Self {
-        let splits_arrays = options.format == Format::Array;
-        let bytes_max = options.value_bytes_max;
-        let lines = Vec::new();
-        Self { source, splits_arrays, bytes_max, lines, at: 0, line: 1, array_line: None, has_had_values: false }
+        Self {
+            source,
+            splits_arrays: options.format == Format::Array,
+            stops_at_array_faults: options.stops_at_array_faults,
+            bytes_max: options.value_bytes_max,
+            lines: Vec::new(),
+            at: 0,
+            line: 1,
+            array_line: None,
+            has_had_values: false,
+        }
     }
 
     pub(crate) fn read(&mut self, notes: &mut Vec<String>) -> Result<Option<Found>, InputError> {
@@ -141,7 +149,8 @@ impl<'a> JsonValues<'a> {
 
     /// Reads the `[` if an array is next.
     fn enter_array(&mut self) -> Result<bool, InputError> {
-        let is_array = self.skip_space()? == Some(b'[') && !is_line_of_log(&self.peek_line()?);
+        let is_array =
+            self.skip_space()? == Some(b'[') && (self.stops_at_array_faults || !is_line_of_log(&self.peek_line()?));
         if is_array {
             self.has_had_values = true;
             self.source.consume(1);
@@ -199,7 +208,8 @@ impl<'a> JsonValues<'a> {
             (Err(error), _) if end.is_some() || !error.is_eof() => {
                 let fault = Fault::new(&text, 0, &error);
                 let error = fault.element_error(&text, line).about(&text);
-                Err(if end.is_some() && fault.has_certain_end(&text) { error } else { error.fatal() })
+                let is_enclosed = !self.stops_at_array_faults && end.is_some() && is_enclosed(&text);
+                Err(if is_enclosed || fault.is_in_one_token(&text) { error } else { error.fatal() })
             }
             _ => {
                 let cause = format!("the input ends inside of the array that begins in line {array_line}");
@@ -264,6 +274,19 @@ fn skip_gap(text: &[u8], mut at: usize) -> usize {
             _ if text[at..].starts_with(BYTE_ORDER_MARK.as_bytes()) => at += BYTE_ORDER_MARK.len(),
             _ => return at,
         }
+    }
+}
+
+/// Whether brackets or quotes show that an invalid element ends where it seems to. In `'a, 2, b'`, the 2 only looks
+/// like an element.
+fn is_enclosed(element: &[u8]) -> bool {
+    match element.trim_ascii() {
+        [b'{', .., b'}'] | [b'[', .., b']'] => true,
+        [open @ .., b'"'] => {
+            let mut nesting = Nesting::default();
+            !open.is_empty() && open.iter().all(|&byte| nesting.read(byte))
+        }
+        _ => false,
     }
 }
 

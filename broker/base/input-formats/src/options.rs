@@ -32,6 +32,8 @@ pub struct Options {
     pub key_separator: Option<Vec<u8>>,
     /// What ends a line instead of a line break; not empty. For JSON and text.
     pub terminator: Option<Vec<u8>>,
+    /// Whether a syntax error in an array ends the input, also where the next element could be found.
+    pub stops_at_array_faults: bool,
     /// Whether a CR before a line break belongs to the text.
     pub keeps_cr: bool,
     /// Whether an empty value after a key is a tombstone.
@@ -115,6 +117,7 @@ impl Default for Options {
             time_unit: None,
             key_separator: None,
             terminator: None,
+            stops_at_array_faults: false,
             keeps_cr: false,
             has_tombstones: false,
             value_bytes_max: MESSAGE_BYTES_CEILING,

@@ -133,6 +133,7 @@ impl<'a> Reader<'a> {
         if let Err(error) = entry.follow_pointers(&self.options) {
             let mut error = error.at(entry.line);
             error.text = entry.value.into_bytes().unwrap_or_default();
+            error.key = entry.key;
             return Err(error);
         }
         if self.key_note.is_none() {

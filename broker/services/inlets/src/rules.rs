@@ -127,7 +127,9 @@ impl Rules {
     pub fn options_for(&self, request: &InletRequest) -> Vec<(String, String)> {
         let mut options = self.options.clone();
         let Some(pointer) = &self.batch_pointer else { return options };
-        if pointer.find(request.json()).is_some_and(|batch| batch.starts_with('[')) {
+        // The body may have another encoding.
+        let json = String::from_utf8_lossy(request.json());
+        if pointer.find(json.as_bytes()).is_some_and(|batch| batch.starts_with('[')) {
             options.push((VALUES_POINTER.to_owned(), pointer.to_string()));
         } else {
             options.retain(|(name, _)| name != KEEP_MEMBERS);

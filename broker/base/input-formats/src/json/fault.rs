@@ -1,6 +1,5 @@
 //! Says why text is not JSON, in the words of the mistakes that people and programs often make.
 
-use super::nesting::Nesting;
 use crate::InputError;
 use crate::error::Remedy;
 use crate::source::line_breaks;
@@ -38,12 +37,9 @@ impl Fault {
         Self { at, is_at_end: false, cause: "trailing characters".to_owned() }
     }
 
-    /// Whether an invalid element of an array ends where it seems to, so that the next element begins after it.
-    /// Brackets and quotes show that. In `'a, 2, b'`, the 2 only looks like an element.
-    pub(super) fn has_certain_end(&self, element: &[u8]) -> bool {
-        matches!(element.trim_ascii(), [b'{', .., b'}'] | [b'[', .., b']'])
-            || is_one_string(element.trim_ascii())
-            || matches!(explain(element, self.at), Some(NOT_A_NUMBER | INFINITY))
+    /// Whether the brackets and strings of the text are as they seem.
+    pub(super) fn is_in_one_token(&self, text: &[u8]) -> bool {
+        matches!(explain(text, self.at), Some(NOT_A_NUMBER | INFINITY))
     }
 
     /// The error for a text of whole lines, of which the first has this number.
@@ -87,11 +83,6 @@ impl Fault {
 }
 
 const AS_TEXT: Remedy = Remedy { option: "format", value: "text", effect: "accepts any line" };
-
-fn is_one_string(text: &[u8]) -> bool {
-    let mut nesting = Nesting::default();
-    text.strip_suffix(b"\"").is_some_and(|open| !open.is_empty() && open.iter().all(|&byte| nesting.read(byte)))
-}
 
 fn explain(text: &[u8], at: usize) -> Option<&'static str> {
     let (before, rest) = text.split_at(at);

@@ -151,6 +151,36 @@ async fn each_body_is_stored_or_is_a_dead_letter_and_a_repeat_adds_nothing() {
 }
 
 #[tokio::test]
+async fn with_skip_a_syntax_error_in_an_array_fails_the_request() {
+    let harness = Harness::start(|_| {}).await;
+    topic(&harness, "t", 1, json!({})).await;
+    for body in [&b"[1,{a},2]"[..], b"[1,\"caf\xe9\",2]", b"1\n[warn] slow\n2"] {
+        post(&harness, "/v1/topics/t/values?on_error=skip", JSON, body).await.expect(422);
+    }
+    assert_eq!(count(&harness, "t").await, 0);
+}
+
+#[tokio::test]
+async fn the_letter_of_a_value_without_a_time_has_its_key() {
+    let harness = Harness::start(|_| {}).await;
+    for door in Door::BOTH {
+        let address = door.open(&harness, "t", json!({}), "key_pointer=/id&time_pointer=/t").await;
+        address.send_twice(&harness, JSON, br#"[{"id":"a","t":"2026-01-01"},{"id":"b","t":"x"}]"#).await;
+        assert_eq!(column(&harness, &address.letters, "key").await, json!(["b"]), "{door:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_in_another_encoding_is_split() {
+    let harness = Harness::start(|_| {}).await;
+    let document = json!({ "topic": "t", "batch_pointer": "/batch" });
+    harness.json(Method::PUT, "/v1/inlets/a", &document).await.expect(201);
+    let latin = &[("content-type", "application/json; charset=iso-8859-1")];
+    post(&harness, "/in/a", latin, b"{\"batch\":[\"tea\",\"caf\xe9\"]}").await.expect(200);
+    assert_eq!(column(&harness, "t", "value").await, json!(["tea", "café"]));
+}
+
+#[tokio::test]
 async fn data_in_the_query_of_an_empty_delivery_are_a_dead_letter() {
     let harness = Harness::start(|_| {}).await;
     let address = Door::Inlet.open(&harness, "t", json!({}), "").await;

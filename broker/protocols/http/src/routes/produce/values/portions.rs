@@ -144,7 +144,7 @@ impl Collector {
                 Ok(entry) => self.push(entry, reader, values)?,
                 Err(error) if self.on_error != OnError::Fail && error.kind == ErrorKind::Value => {
                     let problem = self.problem(&error);
-                    let record = self.record(None, Some(error.text), reader);
+                    let record = self.record(error.key, Some(error.text), reader);
                     self.count(&record, error.line.unwrap_or(1), values)?;
                     self.reject(record, problem, values)?;
                 }

@@ -98,6 +98,7 @@ impl ValuesReader {
         once: Idempotence,
     ) -> Result<Values, Problem> {
         let Self { mut common, mut reading, encoding, trace, door, bytes_max } = self;
+        reading.set_on_error(on_error);
         reading.keep_event_whole(&body, &mut common.record.headers);
         let choice = encoding.all[RecordPart::Value as usize].clone();
         let mut schema = None;

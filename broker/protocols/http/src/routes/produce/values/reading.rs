@@ -15,6 +15,7 @@ use percent_encoding::percent_decode;
 use utoipa::IntoParams;
 
 use crate::request::{Params, content_type, json_integer};
+use crate::routes::produce::skipping::OnError;
 
 /// What curl and PowerShell send if they are told no type, whatever the body is.
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -166,6 +167,11 @@ impl Reading {
 
     pub(super) fn has_key_pointer(&self) -> bool {
         self.options.key_pointer.is_some()
+    }
+
+    /// Only a request with dead letters continues after a syntax error in an array. Any other fails as a whole.
+    pub(super) fn set_on_error(&mut self, on_error: OnError) {
+        self.options.stops_at_array_faults = on_error != OnError::DeadLetter;
     }
 
     /// Gives the columns of a table the fields of a schema.
