@@ -36,7 +36,7 @@ pub enum NodeFailure {
     /// An address to join belongs to another cluster.
     #[error(
         "{address} is a node of another cluster, {other}; this data directory belongs to cluster {own}; correct --join, or \
-         join with an empty data directory"
+         join with an empty data directory; keep this directory, because the other cluster lacks its records"
     )]
     OtherCluster {
         /// The directory's cluster.
