@@ -13,7 +13,8 @@ use tempfile::TempDir;
 
 use crate::module_proofs::broker::Broker;
 use crate::program::{
-    PATIENCE, Printed, ReservedPort, Running, Server, http_client, program, slowly, tolerate_slow_syncs, write_file,
+    PATIENCE, Printed, ReservedPort, Running, Server, http_client, program, run, slowly, tolerate_slow_syncs,
+    write_file,
 };
 
 const NODES_MAX: usize = 4;
@@ -115,6 +116,22 @@ impl Nodes {
     pub(crate) fn start(&mut self, node: u32) {
         let server = Server::when_ready(Running::start(&mut self.command(node)), &self.path(node));
         self.running.insert(node, Broker::of(server));
+    }
+
+    /// Starts a node whose time of day is 30 days ahead, and waits until it is ready. libfaketime hangs with jemalloc.
+    pub(crate) fn start_a_month_ahead(&mut self, node: u32) {
+        const SOURCE: &str = "#include <sys/syscall.h>
+            #include <time.h>
+            #include <unistd.h>
+            int clock_gettime(clockid_t clock, struct timespec *time) {
+                int result = syscall(SYS_clock_gettime, clock, time);
+                if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += 30 * 86400;
+                return result;
+            }";
+        let library = self.path("a-month-ahead.so");
+        run(Command::new("cc").args(["-shared", "-fPIC", "-xc", "-", "-o"]).arg(&library), SOURCE.as_bytes()).ok();
+        let running = Running::start(self.command(node).env("LD_PRELOAD", library));
+        self.running.insert(node, Broker::of(Server::when_ready(running, &self.path(node))));
     }
 
     /// Starts members of a cluster that need each other for a quorum, and waits until they are ready.

@@ -20,6 +20,8 @@ pub(super) const EVENTS: &[Event] = &[
     short("weeks pass: retention", pass_weeks),
     long("all nodes restart", |shop| shop.site.restart()),
     long("a node fails", fail_over),
+    long("a disk is replaced, and the old one is started again", replace_disk),
+    long("the clock of a node is a month ahead", set_clock_ahead),
     long("partitions are added", |shop| edit(shop, |project| project.partitions += 1)),
     long("partitions are retired", |shop| edit(shop, |project| project.partitions = (project.partitions - 1).max(1))),
     long("a topic is created again", recreate_topic),
@@ -125,6 +127,26 @@ fn fail_over(shop: &mut Shop) {
     let node = *shop.dice.pick(&NODES);
     shop.note(&format!("node {node} is killed"));
     shop.site.kill(node);
+}
+
+fn replace_disk(shop: &mut Shop) {
+    let node = *shop.dice.pick(&NODES);
+    shop.note(&format!("node {node} gets an empty disk"));
+    let said = shop.site.replace_disk(node);
+    if !said.contains("replaced") {
+        shop.violate(&format!("the old disk does not say that it was replaced: {said}"));
+    }
+}
+
+/// A month is more than the default retention. The clock stays wrong until the next event.
+fn set_clock_ahead(shop: &mut Shop) {
+    let node = *shop.dice.pick(&NODES);
+    shop.note(&format!("it is that of node {node}"));
+    shop.site.set_clock_ahead(node);
+    slowly().block_until("the cluster names the wrong clock", || {
+        let cluster = shop.site.call(Login::Operator, "GET /v1/cluster", Value::Null);
+        list(&cluster["nodes"]).iter().any(|node| node["clock_skew"]["uses_majority_time"] == true)
+    });
 }
 
 fn recreate_topic(shop: &mut Shop) {

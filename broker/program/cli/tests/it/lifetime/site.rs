@@ -41,6 +41,7 @@ pub(super) struct Request {
     /// The method, a space and the path.
     pub(super) line: String,
     pub(super) header: Option<(&'static str, String)>,
+    /// A string is sent as lines of JSON.
     pub(super) body: Value,
 }
 
@@ -53,6 +54,8 @@ pub(super) struct Site {
     pub(super) runtime: Runtime,
     /// The node that was killed, until it starts again.
     dead: Option<u32>,
+    /// The node whose clock is wrong, until it starts again.
+    ahead: Option<u32>,
     tokens: BTreeMap<Login, String>,
     nodes: Nodes,
     kafka_ports: [ReservedPort; 3],
@@ -83,8 +86,18 @@ impl Site {
         nodes.start_together(&NODES);
         let tokens = BTreeMap::new();
         let compiled = compile_interpreter();
-        let mut site =
-            Self { door: 1, endpoint, http: http_client(), runtime, dead: None, tokens, nodes, kafka_ports, compiled };
+        let mut site = Self {
+            door: 1,
+            endpoint,
+            http: http_client(),
+            runtime,
+            dead: None,
+            ahead: None,
+            tokens,
+            nodes,
+            kafka_ports,
+            compiled,
+        };
         NODES.into_iter().for_each(|node| site.share_interpreter(node));
         site.wait_until_stable();
         site.create_tokens();
@@ -131,9 +144,11 @@ impl Site {
         if let Some((name, value)) = &request.header {
             builder = builder.header(*name, value);
         }
-        if !request.body.is_null() {
-            builder = builder.json(&request.body);
-        }
+        builder = match &request.body {
+            Value::Null => builder,
+            Value::String(lines) => builder.header("content-type", "application/x-ndjson").body(lines.clone()),
+            body => builder.json(body),
+        };
         self.runtime.block_on(Wait::patient().until_ok(async || {
             let sent = builder.try_clone().expect("the body is in memory").send().await;
             let response = sent.map_err(|error| format!("{}: {error:?}", request.line))?;
@@ -175,8 +190,20 @@ impl Site {
         self.wait_until_stable();
     }
 
+    /// Gives a node a wrong clock until [`revive`](Self::revive), and sends the requests there.
+    pub(super) fn set_clock_ahead(&mut self, node: u32) {
+        self.nodes.stop(node);
+        self.nodes.start_a_month_ahead(node);
+        self.ahead = Some(node);
+        self.door = node;
+        self.wait_until_stable();
+    }
+
     pub(super) fn revive(&mut self) {
-        if let Some(node) = self.dead.take() {
+        if let Some(node) = self.ahead {
+            self.nodes.stop(node);
+        }
+        if let Some(node) = self.dead.take().or(self.ahead.take()) {
             self.nodes.start(node);
             self.wait_until_stable();
         }
@@ -186,6 +213,29 @@ impl Site {
         self.stop_all();
         self.nodes.start_together(&NODES);
         self.wait_until_stable();
+    }
+
+    /// Gives a node an empty disk. Returns what the old disk says when it is started again at its address.
+    pub(super) fn replace_disk(&mut self, node: u32) -> String {
+        let old_disk = self.path("old-disk");
+        let new_disk = self.path("new-disk");
+        self.nodes.stop(node);
+        fs::rename(self.nodes.path(node), &old_disk).expect("it is ours");
+        self.share_interpreter(node);
+        self.nodes.start(node);
+        self.wait_until_stable();
+        slowly().block_until("the old node is removed", || {
+            list(&self.call(Login::Operator, "GET /v1/cluster", Value::Null)["nodes"]).len() == NODES.len()
+        });
+        self.nodes.stop(node);
+        fs::rename(self.nodes.path(node), &new_disk).expect("it is ours");
+        fs::rename(&old_disk, self.nodes.path(node)).expect("it is ours");
+        let said = self.nodes.start_until_stopped(node);
+        fs::remove_dir_all(self.nodes.path(node)).expect("it is ours");
+        fs::rename(&new_disk, self.nodes.path(node)).expect("it is ours");
+        self.nodes.start(node);
+        self.wait_until_stable();
+        said
     }
 
     /// Makes a backup, loses all disks, and builds a new cluster from the store.

@@ -10,6 +10,7 @@ use super::site::{INLET_SECRET, Login, Request};
 
 pub(super) const WRITERS: &[Writer] = &[
     Writer { name: "/values with an idempotency key", write: post_values },
+    Writer { name: "a shipper's batch with a line that is cut off", write: ship_lines },
     Writer { name: "an inlet with ids and a decoder", write: check_out },
     Writer { name: "an inlet with an id in each value", write: |shop| track(shop, 2) },
     Writer { name: "a Kafka producer with another partitioner", write: produce_customers },
@@ -49,6 +50,15 @@ fn post_values(shop: &mut Shop) -> Result<(), String> {
     let sales = [Sale { is_test: false, ..draw_sale(shop) }, Sale { is_test: true, ..draw_sale(shop) }];
     let line = format!("POST /v1/topics/{ORDERS}/values?key_pointer=/item");
     let body = sales.iter().map(value_of).collect();
+    let request = Request { login: Login::Shop, line, header: idempotency_key(&sales[0]), body };
+    send(shop, request, &sales.map(|sale| (ORDERS, sale)))
+}
+
+/// The line in the middle becomes a dead letter, and costs no other line.
+fn ship_lines(shop: &mut Shop) -> Result<(), String> {
+    let sales = [draw_sale(shop), draw_sale(shop)];
+    let line = format!("POST /v1/topics/{ORDERS}/values?key_pointer=/item&on_error=dead-letter");
+    let body = format!("{}\n{{\"item\":\"app\n{}\n", value_of(&sales[0]), value_of(&sales[1])).into();
     let request = Request { login: Login::Shop, line, header: idempotency_key(&sales[0]), body };
     send(shop, request, &sales.map(|sale| (ORDERS, sale)))
 }
