@@ -1011,7 +1011,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** List the inlets */
+        /**
+         * List the inlets
+         * @description Each inlet that has got a request has its `health`, from all nodes.
+         */
         get: operations["list_inlets"];
         put?: never;
         post?: never;
@@ -2295,8 +2298,8 @@ export interface paths {
         put?: never;
         /**
          * Accept that a result counts redriven records twice
-         * @description A redrive marks the stored results that get a record twice, and their readers are warned. This removes the mark. No
-         *     row changes.
+         * @description A redrive marks the topic that gets a record twice, and the stored results that count it. Their readers are warned.
+         *     This removes the mark of one topic. No row changes.
          */
         post: operations["accept_repeats"];
         delete?: never;
@@ -2549,7 +2552,8 @@ export interface paths {
         /**
          * Store plain values
          * @description For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
-         *     problem names its line. A body has at most 100,000 values. Without `format` its Content-Type decides:
+         *     problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body that
+         *     cannot be read becomes one dead letter. Without `format` its Content-Type decides:
          *
          *     - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
          *       row; an array gives its elements. A form with the one field `payload` has them in this field.
@@ -3309,6 +3313,16 @@ export interface components {
         ChangedPartitions: {
             /** @description The partitions. */
             partitions: components["schemas"]["PartitionReplicas"][];
+        };
+        /** @description The clock of a node's machine is more than a minute from those of the voters. */
+        ClockSkew: {
+            /**
+             * Format: int64
+             * @description How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it is behind.
+             */
+            ahead_ms: number;
+            /** @description Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the time. */
+            uses_majority_time: boolean;
         };
         /**
          * @description The clock of the timers of a stateful module.
@@ -4656,6 +4670,8 @@ export interface components {
             document: components["schemas"]["PutInlet"];
             /** @description Whether it has a secret. */
             has_secret: boolean;
+            /** @description Only in the list: how its requests have ended. It is absent if no node has got one since its start. */
+            health?: components["schemas"]["InletHealth"];
             /** @description Its name. */
             name: string;
             /** @description Whether a restore has removed its secret. It responds with 503 until it gets one. */
@@ -4672,7 +4688,7 @@ export interface components {
             /** @description Why the owner may not write now. The inlet responds with 503 meanwhile. */
             waiting?: string;
         };
-        /** @description A request that is not stored, and gets a part of itself as the response. */
+        /** @description A request that is not stored, and gets a part of itself as the response. It needs no signature. */
         InletChallenge: {
             /** @description The place of the response's text. */
             echo: string;
@@ -4739,7 +4755,27 @@ export interface components {
             reason: string | null;
             /**
              * Format: int32
-             * @description The status of the response.
+             * @description The status of the response, also if the sender has not waited for it.
+             */
+            status: number;
+        };
+        /** @description The last request to an inlet, and the time of its last success. The list of its deliveries has the reasons. */
+        InletHealth: {
+            /**
+             * Format: int64
+             * @description When the last request arrived, in milliseconds since 1970.
+             */
+            at: number;
+            /** @description What has happened to its values. */
+            counts: components["schemas"]["InletCounts"];
+            /**
+             * Format: int64
+             * @description When the last request arrived that got 200 and had no dead letter.
+             */
+            last_success_at: number | null;
+            /**
+             * Format: int32
+             * @description The status of its response.
              */
             status: number;
         };
@@ -4747,6 +4783,8 @@ export interface components {
         InletList: {
             /** @description In the order of their names. */
             inlets: components["schemas"]["Inlet"][];
+            /** @description The nodes that have not answered, so that `health` lacks their requests. */
+            missing_nodes: number[];
         };
         /** @description An HMAC in a header. The header can have several entries, separated by spaces or commas. */
         InletSignature: {
@@ -4767,7 +4805,10 @@ export interface components {
             secret_encoding?: components["schemas"]["SignatureEncoding"];
             /** @description What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`; `{body}` if it is absent. */
             template?: string;
-            /** @description Where `{time}` is, in seconds since 1970: `header:NAME`, or `entry:PREFIX` in the signature's header. */
+            /**
+             * @description Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size shows
+             *     its unit, such as seconds or milliseconds.
+             */
             time?: string;
         };
         /**
@@ -5463,6 +5504,8 @@ export interface components {
             address: string;
             /** @description Whether it runs, as far as the controller knows. */
             alive: boolean;
+            /** @description How its clock is wrong; absent if the clock is right, the node does not respond, or a node has an older version. */
+            clock_skew?: components["schemas"]["ClockSkew"];
             /** @description The disk of its data directory; absent if the node is down, or a node has an older version. */
             disk?: components["schemas"]["NodeDisk"];
             /** @description Whether its replicas move to other nodes. */
@@ -6920,7 +6963,7 @@ export interface components {
             options?: {
                 [key: string]: string;
             };
-            /** @description Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe` or `twilio`. */
+            /** @description Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`, `svix` or `twilio`. */
             preset?: string;
             /** @description The plain text of each successful response. If it is absent, the response has the counts as JSON. */
             response?: string;
@@ -27007,7 +27050,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The topic of the result */
+                /** @description The topic of the result, or the one with both copies */
                 topic: string;
             };
             cookie?: never;
@@ -28144,8 +28187,8 @@ export interface operations {
                 /** @description Record batches only, and required there: the partition */
                 partition?: number;
                 /**
-                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records, of at most 10,000. `dead-letter` also
-                 *     stores the invalid ones in `TOPIC.dead-letter`. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also stores the
+                 *     invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
                  */
                 on_error?: string;
                 /**
@@ -28671,6 +28714,8 @@ export interface operations {
                 format?: string;
                 /** @description A JSON pointer to the array with the values, like `/batch`. `*` is each element of an array on the way */
                 values_pointer?: string;
+                /** @description JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each record gets them as headers */
+                keep_members?: string;
                 /** @description A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys */
                 key_pointer?: string;
                 /** @description A JSON pointer to the time in each value: a date or a number. If it is absent, the records get the current time */
@@ -28700,8 +28745,8 @@ export interface operations {
                 /** @description When to respond: `all` (the default), `leader` or `none` */
                 acks?: "all" | "leader" | "none";
                 /**
-                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records, of at most 10,000. `dead-letter` also
-                 *     stores the invalid ones in `TOPIC.dead-letter`. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also stores the
+                 *     invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
                  */
                 on_error?: string;
                 /**
