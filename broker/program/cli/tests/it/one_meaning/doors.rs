@@ -27,6 +27,11 @@ const OTHER_DOORS: &[(&str, &str, &str)] = &[
         "broker/protocols/http/tests/it/produce/wire_format.rs",
         "v3_takes_seconds_and_has_a_status_for_records_that_are_all_too_large",
     ),
+    (
+        "broker/services/inlets/src/signature.rs",
+        "broker/protocols/http/tests/it/inlets/logins.rs",
+        "a_signature_covers_the_sent_bytes_and_a_recent_time",
+    ),
     ("runtime/sql/src/over.rs", TABLE, IN_SQL),
     ("runtime/sql/src/plan/writes.rs", TABLE, IN_SQL),
     ("runtime/sql/src/rows/calls.rs", "runtime/sql/src/rows/calls.rs", "a_result_in_seconds_is_used_with_a_warning"),
