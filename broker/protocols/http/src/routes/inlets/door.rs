@@ -3,6 +3,7 @@
 //! The gate lets these requests pass without a principal, so a cookie counts for nothing. Nothing counts for the
 //! owner until the sender is known. From then on the delivery has its own task, so that it is always listed.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -77,7 +78,8 @@ async fn respond(state: &AppState, visitor: Visitor, request: Request) -> Result
     let (mut sender, _waiting) = Sender::new();
     let running = state.begin_delivery();
     let state = state.clone();
-    run_to_completion(async move {
+    // The future is large, and would be copied at each move.
+    run_to_completion(Box::pin(async move {
         let _running = running;
         match deliver(&state, &inlet, &mut sender, request, body, &mut delivery).await.map_err(as_owners_problem) {
             Ok(response) => {
@@ -94,7 +96,7 @@ async fn respond(state: &AppState, visitor: Visitor, request: Request) -> Result
                 Err(problem.into())
             }
         }
-    })
+    }))
     .await
 }
 
@@ -162,9 +164,12 @@ async fn deliver(
     let target =
         Target { engine: backend.engine.clone(), who: backend.inlets.owner(inlet)?, topic: inlet.topic().clone() };
     let memory = state.incoming().of(&target.who);
-    let contents = sender.finish_work(&memory, delivery::read(state, &target, inlet, request, body, delivery)).await?;
+    let contents = {
+        let reading = pin!(delivery::read(state, &target, inlet, request, body, delivery));
+        sender.finish_work(&memory, reading).await?
+    };
     let has_id = delivery.id.is_some() || matches!(inlet.rules.id, Place::Value(_));
-    let storing = delivery::store(state, &target, inlet, contents, delivery);
+    let storing = pin!(delivery::store(state, &target, inlet, contents, delivery));
     let stored =
         if has_id { sender.finish_work(&memory, storing).await } else { sender.work_until_hang_up(storing).await };
     Ok(stored?)
