@@ -227,3 +227,21 @@ async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records
         });
     }
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_description_the_log_and_a_metric_name_a_wrong_clock() {
+    const WARNING: &str = "the clock of node 3 is 30 d ahead of the majority of the voters";
+    let mut nodes = Nodes::patient().with_three().await;
+    assert!(!nodes.levada(1, "cluster describe").ok().contains("clock"));
+    nodes.stop(3);
+    nodes.start_a_month_ahead(3);
+    patiently(WARNING, async || nodes.levada(1, "cluster describe").out.contains(WARNING)).await;
+    for node in [1, 3] {
+        let metrics = nodes.metrics(node).await;
+        let skew = metrics.lines().find_map(|line| line.strip_prefix("levada_clock_skew_seconds "));
+        let days = skew.expect("the metric").parse::<f64>().expect("a number") / 86_400.0;
+        assert_eq!(format!("{days:.0}"), if node == 3 { "30" } else { "0" });
+        assert_eq!(nodes.log(node).contains("the clock is far from the majority of the voters"), node == 3);
+    }
+}
