@@ -4,6 +4,8 @@ import { createHash } from 'node:crypto';
 import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
+import { withStackLimit } from './stack.js';
+
 const PLUGINS = resolve(process.env.PACKAGE_SOURCES ?? '.', '..');
 // This folder stays between builds, until the lock file changes.
 const CACHE = resolve('node_modules/.cache/interpreter');
@@ -11,7 +13,9 @@ const STAGE = join(CACHE, 'sources');
 
 rmSync(STAGE, { recursive: true, force: true });
 const hash = createHash('sha256');
-for (const path of ['interpreter/build.js', 'sdk-js/globals.js', 'sdk-js/levada.js', ...pathsIn('interpreter/src')]) stage(path, path);
+const sdk = ['globals.js', 'levada.js', 'levada-parts.js', 'levada-values.js'].map((name) => `sdk-js/${name}`);
+const tools = ['build.js', 'package-lock.json', 'stack.js'].map((name) => `interpreter/${name}`);
+for (const path of [...tools, ...sdk, ...pathsIn('interpreter/src')]) stage(path, path);
 stage('interpreter/interpreter.wit', 'wit/interpreter.wit');
 for (const path of pathsIn('wit').flatMap(pathsIn)) {
   if (path.endsWith('.wit')) stage(path, path.replace('wit/', 'wit/deps/'));
@@ -21,10 +25,13 @@ for (const path of pathsIn('wit').flatMap(pathsIn)) {
 const built = join(CACHE, `${hash.digest('hex')}.wasm`);
 if (!existsSync(built)) {
   const { componentize } = await import('componentize-qjs');
+  const { build } = await import('esbuild');
+  const outfile = join(STAGE, 'interpreter/src/packages.js');
+  await build({ entryPoints: [outfile], outfile, allowOverwrite: true, bundle: true, minify: true, format: 'esm', logLevel: 'error' });
   const jsPath = join(STAGE, 'interpreter/src/exports.js');
   const jsSource = readFileSync(jsPath, 'utf8');
   const { component } = await componentize({ witPath: join(STAGE, 'wit'), jsPath, jsSource, moduleRoot: STAGE, sync: true });
-  writeFileSync(`${built}.new`, component);
+  writeFileSync(`${built}.new`, withStackLimit(component));
   renameSync(`${built}.new`, built);
 }
 cpSync(built, 'dist/interpreter.wasm');

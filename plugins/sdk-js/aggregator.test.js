@@ -61,10 +61,10 @@ test('a step may change its accumulator and its value', () => {
 });
 
 test('a value gets its group, and may be null or absent', () => {
-  const module = started({ value: (sum, { key, window }) => (window ? [key, window] : [undefined, null, NaN, 0.5][sum]) });
+  const module = started({ value: (sum, { key, window }) => (window ? [key, window] : [undefined, null, -0, 0.5][sum]) });
   const window = { startMs: -5, endMs: 2 ** 41 };
   const all = [{ key: 'ключ', window, accumulators: [0] }, ...[1, 2, 3, 0].map((sum) => ({ key: 'b', accumulators: [sum] }))];
-  const expected = [['ключ', window], null, null, 0.5, undefined];
+  const expected = [['ключ', window], null, 0, 0.5, undefined];
   assert.deepEqual(answers(module.result(groups(all))), expected);
   assert.deepEqual(lines(module.resultJson(groups(all), accumulators(all))), expected);
 });
@@ -85,4 +85,24 @@ test('a copy of a record has the declared parts, and a copy of a group its key a
   });
   assert.deepEqual(fold(module, [{ key: 'a', places: [1] }], ['1', '2']), [[0, 1, 'a']]);
   assert.deepEqual(answers(module.result(groups([{ key: 'a', accumulators: [0] }]))), [['a', null]]);
+});
+
+test('an accumulator that would come back changed fails its record, also if a later one would hide that', () => {
+  class Totals { sum = 1; }
+  const lists = [[undefined], new Array(1), Object.assign([1], { sum: 1 })];
+  for (const bad of [undefined, NaN, { min: Infinity }, ...lists, new Date(0), new Totals(), new Map(), { f() {} }]) {
+    const module = started({ add: (_, { value }) => (value === 1 ? bad : 0), merge: (_, later) => (later === 1 ? bad : 0) });
+    const all = [{ key: 'a', places: [0, 1] }];
+    assert.throws(() => fold(module, all, ['1', '2']), { val: /^add returned .* as accumulator/ }, String(bad));
+    assert.throws(() => module.merge(groups([{ key: 'a', accumulators: [0, 1, 2] }])), { val: /^merge returned / }, String(bad));
+  }
+  const empty = started({ value: () => ({ mean: 0 / 0 }) });
+  assert.throws(() => empty.result(groups([{ key: 'a', accumulators: [0] }])), { val: /result\.mean/ });
+});
+
+test('groups do not share what zero returns, which need not be JSON', () => {
+  const zero = { min: Infinity, all: [] };
+  const add = (totals, { value }) => Object.assign(totals, { min: Math.min(totals.min, value), count: totals.all.push(value) });
+  const all = [{ key: 'a', places: [0] }, { key: 'b', places: [1] }];
+  assert.deepEqual(fold(started({ zero: () => zero, add }), all, ['1', '2']), [1, 2].map((min) => ({ min, all: [min], count: 1 })));
 });

@@ -106,3 +106,25 @@ export const globals = {
 };
 
 for (const [name, value] of Object.entries(globals)) globalThis[name] ??= value;
+
+// Without Intl, these methods would ignore a locale and its options, such as a time zone.
+function refuseLocales(prototype, name, isHarmless = () => false) {
+  const own = prototype[name];
+  const start = name === 'localeCompare' ? 1 : 0;
+  const { [name]: method } = {
+    [name](...values) {
+      if (values[start + 1] === undefined && (values[start] === undefined || isHarmless(values[start]))) return own.apply(this, values);
+      const advice = prototype === Date.prototype ? 'use the methods for UTC, or FORMAT_TIMESTAMP in SQL' : 'call it without them';
+      throw new RangeError(`${name} would ignore its locale and options, because a module has no Intl; ${advice}`);
+    },
+  };
+  prototype[name] = method;
+}
+
+if (!globalThis.Intl) {
+  for (const kind of [Object, Array, Number, Date, Object.getPrototypeOf(Uint8Array)]) refuseLocales(kind.prototype, 'toLocaleString');
+  for (const name of ['toLocaleDateString', 'toLocaleTimeString']) refuseLocales(Date.prototype, name);
+  refuseLocales(String.prototype, 'localeCompare');
+  // English has the default cases of Unicode.
+  for (const name of ['toLocaleLowerCase', 'toLocaleUpperCase']) refuseLocales(String.prototype, name, (locale) => /^en\b/.test(locale));
+}

@@ -1,16 +1,25 @@
 // The types of levada.js. `Config` is the config, or what `init` makes of it. `Value` is the parsed value of a record: nothing checks
 // at run time that a value has that type.
+//
+// A value arrives and returns unchanged, or its record fails. So a result cannot have NaN, a Map or a function, and a state cannot have
+// a Date or an instance of a class either.
 
 /** A part of a record. 'place' is its topic, partition and offset. 'text' and 'bytes' are for values that need not be JSON. */
 export type Field = 'key' | 'value' | 'headers' | 'timestamp' | 'place' | 'text' | 'bytes';
 
 /** The options of all functions that create a module. */
 export interface Options<Config> {
-  /** The parts of a record that are read. Fewer parts are faster. The default is the value, and for a partitioner the key. */
+  /**
+   * The parts of a record that are read. The default is the value, and for a partitioner the key. The SDK adds the parts that it finds in
+   * the text of the function. Reading any other part fails the record.
+   */
   fields?: readonly Field[];
   /** A JSON Schema. The broker checks each config against it. */
   configSchema?: object;
-  /** Gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the message. */
+  /**
+   * Gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the message.
+   * Without it, the config is read-only.
+   */
   init?(config: any): Config;
 }
 
@@ -29,14 +38,13 @@ export interface Call {
   seed: bigint;
 }
 
-/** A record of a filter, a transform or a stateful module. It has only the parts that `fields` names. */
+/** A record of a filter, a transform or a stateful module. */
 export interface JsonRecord<Value = any> {
   key: string | null;
-  /** Undefined in a tombstone. An integer is a BigInt if a Number would change its digits. */
+  /** Undefined in a tombstone. An integer is a BigInt if a Number would round it. */
   value?: Value;
-  /** The value, with the field 'text'. Undefined in a tombstone, and if the value is not UTF-8. */
+  /** The value as text. Undefined in a tombstone, and if the value is not UTF-8. */
   text?: string;
-  /** With the field 'bytes'. */
   keyBytes?: Uint8Array | null;
   valueBytes?: Uint8Array | null;
   headers: [name: string, value: string | null][];
@@ -46,7 +54,7 @@ export interface JsonRecord<Value = any> {
   offset: number;
 }
 
-/** A record of a partitioner. A part that `fields` does not name is null, empty or undefined. */
+/** A record of a partitioner. */
 export interface BytesRecord<Value = any> {
   readonly topic: string;
   readonly key: string | null;
@@ -66,10 +74,10 @@ export interface GroupRecord<Value = any> extends BytesRecord<Value> {
   readonly offset: number;
 }
 
-/** A record that a module writes. It copies the parts that it does not have from the record that was read. */
+/** A record that a module writes. It copies absent parts from the record that was read. A part that is undefined fails the record. */
 export interface Emitted {
   key?: string | null;
-  /** Any JSON. */
+  /** Any JSON. A Date in it becomes its ISO text. */
   value?: unknown;
   /** Replaces `value`, and is stored without quotes. */
   text?: string;
@@ -80,7 +88,7 @@ export interface Emitted {
   /** The name of an output other than the sink. */
   to?: string;
   headers?: readonly (readonly [name: string, value: string | null])[];
-  timestamp?: number;
+  timestamp?: number | bigint | Date;
   /** True replaces `value`, and writes a record without a value. */
   tombstone?: boolean;
 }
@@ -183,7 +191,7 @@ export function transform<Config = any, Value = any>(
   options: Options<Config> & { transform(record: JsonRecord<Value>, config: Config, call: Call): Verdict },
 ): { module: ModuleExport; transformJson: TransformExport<{ tag: 'each'; val: string }> };
 
-/** Chooses the partition of a record: a number from 0 to below the count. */
+/** Chooses the partition of a record: an integer from 0 to below the count. */
 export function partitioner<Config = any, Value = any>(
   options: Options<Config> & { partition(record: BytesRecord<Value>, partitionCount: number, config: Config, call: Call): number },
 ): { module: ModuleExport; partitioner: { partition(keys: Uint8Array, partitionCount: number): Uint32Array } };
@@ -196,7 +204,7 @@ export function assignor<Config = any>(
 /** Computes values from groups of records. An accumulator is any JSON, up to 64 KiB. */
 export function aggregator<Accumulator = any, Config = any, Value = any>(
   options: StateOptions<Accumulator, Config> & {
-    /** Returns an empty accumulator. */
+    /** Returns an empty accumulator. Only `add` gets it, so it may have Infinity. */
     zero(config: Config): Accumulator;
     /** Returns the accumulator after the record. */
     add(accumulator: Accumulator, record: GroupRecord<Value>, group: Group, config: Config): Accumulator;
@@ -220,8 +228,8 @@ export function log(level: 'debug' | 'info' | 'warn' | 'error', message: string)
 /** Adds to one of the module's counters, which its statistics show. */
 export function counter(name: string, delta?: number | bigint): void;
 
-/** The message of an error, and the line of the module where it was thrown. */
-export function failure(error: unknown): string;
+/** The message of an error, and the line of the module where it was thrown. Without such a line, that on which `origin` begins. */
+export function failure(error: unknown, origin?: Function): string;
 
 /** The hash of Kafka's clients. They choose the partition `(murmur2(key) & 0x7fffffff) % partitionCount`. */
 export function murmur2(key: string | Uint8Array): number;

@@ -1,4 +1,4 @@
-// For modules in JavaScript: copy this file beside yours. Each function here creates the exports of one world from plain
+// For modules in JavaScript: copy the files levada*.js beside yours. Each function here creates the exports of one world from plain
 // functions, and reads and writes the contract's byte layouts (plugins/wit/0.1.0/layouts.md) for you.
 //
 //     import { filter } from './levada.js';
@@ -7,21 +7,38 @@
 //     });
 //
 // All functions have these options:
-// - `fields`: the parts of a record that are read: 'key', 'value', 'headers', 'timestamp', 'place'; and 'text' or 'bytes' for
-//   values that need not be JSON
+// - `fields`: parts of a record besides those that levada-parts.js finds in the function: 'key', 'value', 'headers', 'timestamp',
+//   'place'; and 'text' or 'bytes' for values that need not be JSON
 // - `configSchema`: a JSON Schema for the config, as an object
 // - `init`: gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the
-//   message, with its line.
+//   message, with its line. Without `init`, the config is read-only.
 //
 // `call.timeMs` and `call.seed` (a BigInt) are the clock and the random seed of a call. `Date.now()` uses that clock, and
 // `Math.random()` the seed of the record.
 //
-// An integer of JSON is a BigInt if a Number would change its digits.
+// A value arrives and returns unchanged, or the call fails: see levada-values.js. So an integer is a BigInt if a Number would round it.
 //
 // `console.log`, `debug`, `info`, `warn` and `error` write to the module's log (`levada module logs NAME`), and so does `log` below.
 
+import { findReads } from './levada-parts.js';
+import {
+  checkedAssignment, checkedPartition, eventsFromJson, fromJson, frozen, isKept, kindOf, Misfit, reactionJson, resultJson, stateFromJson,
+  stateJson, storedState, unshared, verdictJson, wellFormed,
+} from './levada-values.js';
+
 const LAYOUT_VERSION = 1;
-const NO_CHANGE = {};
+const UNSUPPORTED = { tag: 'unsupported' };
+// The field for each member of a record: in the JSON form, and in a layout, whose keys and values are bytes.
+const JSON_FIELDS = {
+  __proto__: null, key: 'key', value: 'value', headers: 'headers', timestamp: 'timestamp', topic: 'place', partition: 'place',
+  offset: 'place', text: 'text', keyBytes: 'bytes', valueBytes: 'bytes',
+};
+const LAYOUT_FIELDS = { __proto__: null, ...JSON_FIELDS, text: 'value', keyBytes: 'key', valueBytes: 'value' };
+// Errors of QuickJS that a rule of the SDK may have caused.
+const ADVICE = [
+  [/convert bigint/i, 'a large integer is a BigInt, so convert with Number(x) or BigInt(x)'],
+  [/is read-only|not extensible/, 'a constant and the config cannot change'],
+];
 // The members of an aggregator's record for each field besides the value.
 const RECORD_PARTS = {
   key: ['keyBytes'], headers: ['headers'], timestamp: ['timestamp'], place: ['topic', 'partition', 'offset'],
@@ -41,7 +58,7 @@ let early = [];
 export function log(level, message) {
   if (!host) console[level](message);
   else if (early) early.push([level, String(message)]);
-  else host.log(level, String(message));
+  else host.log(level, wellFormed(String(message)));
 }
 
 // Adds to one of the module's counters, which its statistics show.
@@ -92,7 +109,7 @@ function nextWord(state) {
 }
 
 function shown(value) {
-  if (typeof value === 'string') return value;
+  if (typeof value !== 'object') return String(value);
   if (value instanceof Error) return failure(value);
   try {
     return JSON.stringify(value) ?? String(value);
@@ -103,13 +120,14 @@ function shown(value) {
 }
 
 // Keeps or drops records. `keep(record, config, call)` returns true or false. A record has `key`, `value` (undefined in a tombstone),
-// `headers`, `timestamp`, `topic`, `partition`, `offset`, if `fields` names them. The field 'text' adds the value as `text`, and 'bytes'
-// adds `keyBytes` and `valueBytes`. With either, `value` is also undefined if it is not JSON.
+// `headers`, `timestamp`, `topic`, `partition`, `offset`, the value as `text`, and `keyBytes` and `valueBytes`. If the function reads
+// text or bytes, `value` is also undefined if it is not JSON.
 export function filter(options) {
-  return transformModule(options, (records, config, call) => {
+  return transformModule(options, 'keep', (records, config, call) => {
     const kept = [];
     for (let index = 0; index < records.length; index++) {
-      if (options.keep(records[current = index], config, call)) kept.push(index);
+      const result = options.keep(records[current = index], config, call);
+      if (result && (result === true || isKept(result, options.keep))) kept.push(index);
     }
     return { tag: 'keep', val: new Uint32Array(kept) };
   });
@@ -119,13 +137,13 @@ export function filter(options) {
 // { emit: [{ key, value, headers, timestamp, tombstone }, …] }. Emitted records replace the original one, and copy the parts that they
 // do not have from it. `text` or `valueBytes` can replace `value`, and `keyBytes` can replace `key`. `to` names an output of the step.
 export function transform(options) {
-  return transformModule(options, (records, config, call) => {
+  return transformModule(options, 'transform', (records, config, call) => {
     const verdicts = [];
     for (let index = 0; index < records.length; index++) {
-      const verdict = options.transform(records[current = index], config, call);
-      verdicts[index] = verdict?.emit ? withBase64(verdict) : verdict ?? missingVerdict();
+      const record = records[current = index];
+      verdicts[index] = verdictJson(options.transform(record, config, call), record, isTombstone);
     }
-    return { tag: 'each', val: toJson(verdicts) };
+    return { tag: 'each', val: `[${verdicts.join()}]` };
   });
 }
 
@@ -133,12 +151,19 @@ export function transform(options) {
 // record has `topic`, `key` (text or null), `value` (parsed JSON, else undefined), `keyBytes`, `valueBytes`, `headers`, `timestamp`. The
 // broker's own partitioner uses `murmur2` below.
 export function partitioner(options) {
-  const { module, run } = createModule({ fields: ['key'], ...options });
-  const partition = (keys, partitionCount) => {
+  const fields = fieldsOf(options, 'key', LAYOUT_FIELDS, findReads(options.partition));
+  const { module, run } = createModule(options, fields);
+  const declared = module.describe().fields;
+  const missing = ['keyBytes', 'valueBytes', 'headers', 'timestamp'].filter((name) => !declared[LAYOUT_FIELDS[name]]);
+  const Record = withGetters(Object.create(KeyRecord), missing, (name) => unnamedPart(LAYOUT_FIELDS[name]));
+  const partition = (keys, count) => {
     try {
-      const { records, call } = readKeys(keys);
-      return new Uint32Array(run((config) =>
-        records.map((_, index) => checkedPartition(options.partition(records[current = index], partitionCount, config, call))), keys));
+      const { records, call } = readKeys(keys, Record);
+      return new Uint32Array(run('partition', (config) =>
+        records.map((record, index) => {
+          current = index;
+          return checkedPartition(options.partition(record, count, config, call), count);
+        }), keys));
     } catch (error) {
       // This function of the contract has no error result. So the call traps, and the last logged error is the reason.
       log('error', error.val ?? failure(error));
@@ -151,8 +176,8 @@ export function partitioner(options) {
 // Assigns partitions to members. `assign(input, config)` returns a list of { topic, partition } for each of `input.members`. A topic is
 // an index in `input.topics`.
 export function assignor(options) {
-  const { module, run } = createModule({ fields: [], ...options });
-  return { module, assignor: { assign: (input) => run((config) => checkedAssignment(options.assign(input, config))) } };
+  const { module, run } = createModule(options, options.fields ?? []);
+  return { module, assignor: { assign: (input) => run('assign', (config) => checkedAssignment(options.assign(input, config))) } };
 }
 
 // Computes values from groups of records. `zero(config)` returns an empty accumulator, any JSON. `add(accumulator, record, group, config)`
@@ -161,28 +186,32 @@ export function assignor(options) {
 // `migrate(fromVersion, accumulator, config)`, `stateVersion`. A group has `key` and `window` ({ startMs, endMs } or null).
 // Only `value` gets the window, because one accumulator may belong to several windows.
 export function aggregator(options) {
-  const { module, run } = createModule(options);
+  // With values, a batch has all parts.
+  const { fields = ['value'] } = options;
+  const reads = [options.add, options.remove].map((step) => findReads(step, 1));
+  const readsMore = reads.some(({ names, isOpen }) => isOpen || [...names].some((name) => !fields.includes(LAYOUT_FIELDS[name])));
+  const { module, run } = createModule(options, readsMore ? [...fields, 'value'] : fields);
   const [add, remove] = [options.add, options.remove].map((step) => step && withWholeArguments(step, options.fields));
   const value = (accumulator, group, config) => options.value(accumulator, group.toWhole(), config);
   const rowOf = options.value?.length === 1 ? options.value.bind(options) : value;
-  const answered = (bytes, answer, hasParts) =>
-    run((config) => writeAnswers(answerGroups(readGroups(bytes), answer, config, hasParts)), bytes);
-  const folded = (step, bytes, batch, eachRecord) =>
-    run((config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)), bytes, batch);
+  const merged = (parts, _, config) => parts.reduce((all, later) => storedState(options.merge(all, later, config), 'accumulator'));
+  const converted = (name, bytes, convert) =>
+    run(name, (config) => writeAnswers(answerGroups(readGroups(bytes), convert, accumulatorJson, config, name === 'merge')), bytes);
+  const folded = (name, step, bytes, batch, eachRecord) =>
+    run(name, (config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)), bytes, batch);
   const functions = {
-    fold: (bytes, batch, eachRecord) => folded(add, bytes, batch, eachRecord),
-    result: (bytes) => answered(bytes, rowOf),
+    fold: (bytes, batch, eachRecord) => folded('add', add, bytes, batch, eachRecord),
+    result: (bytes) => run('value', (config) => writeAnswers(answerGroups(readGroups(bytes), rowOf, rowJson, config)), bytes),
     // With a call without groups, the broker asks whether the module can merge.
-    merge: (bytes) => !options.merge ? run(unsupported) : answered(bytes, (parts, _, config) =>
-      parts.reduce((all, later) => options.merge(all, later, config)), true),
-    subtract: (bytes, batch) => folded(remove ?? unsupported, bytes, batch, false),
-    migrate: (fromVersion, bytes) => answered(bytes, (accumulator, _, config) =>
+    merge: (bytes) => (options.merge ? converted('merge', bytes, merged) : run('merge', unsupported)),
+    subtract: (bytes, batch) => folded('remove', remove ?? unsupported, bytes, batch, false),
+    migrate: (fromVersion, bytes) => converted('migrate', bytes, (accumulator, _, config) =>
       fromVersion === (options.stateVersion ?? 0) ? accumulator : (options.migrate ?? unsupported)(fromVersion, accumulator, config)),
     // Those of the interface `aggregator-json`, which are about twice as fast.
-    foldJson: (bytes, batch, eachRecord, accumulators, values) => run((config) =>
+    foldJson: (bytes, batch, eachRecord, accumulators, values) => run('add', (config) =>
       foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, add, config, eachRecord).join('\n'), bytes, batch),
     resultJson: (bytes, accumulators) =>
-      run((config) => answerGroups(readGroups(bytes, accumulators), rowOf, config).join('\n'), bytes),
+      run('value', (config) => answerGroups(readGroups(bytes, accumulators), rowOf, rowJson, config).join('\n'), bytes),
   };
   return { module, aggregator: functions, aggregatorJson: functions };
 }
@@ -190,31 +219,40 @@ export function aggregator(options) {
 // Keeps a state and a timer for each key. `handle(event, config, call)` returns { state, timer, emit }, or nothing to change nothing.
 // - An event has `key`, `time`, and `state` and `timer` if the key has them. The event of a record also has `source`, and `record` as
 //   in `filter`. The event of a timer has neither.
-// - `state` is any JSON, so no Map and no Set. `timer` is a Date, or milliseconds since 1970, which are rounded up. For both, undefined
+// - `state` is any JSON, so no Map and no Date. `timer` is a Date, or milliseconds since 1970, which are rounded up. For both, undefined
 //   keeps what the key has, and null removes it.
 // - `emit` is a list of records as in `transform`, so {} passes the record. `to` in a record names an output other than the sink.
 // Optional: `migrate(fromVersion, state, config)`, `stateVersion`.
 export function stateful(options) {
-  if (options.fields?.some(isRawField)) throw new Error('a stateful module reads only JSON; read text or bytes in a transform before it');
-  const { module, run } = createModule(options);
+  const reads = findReads(options.handle, 0, 'record');
+  const fields = fieldsOf(options, 'value', JSON_FIELDS, reads);
+  if (fields.some(isRawField)) onlyJson();
+  const { module, run } = createModule(options, fields);
+  const Record = reads.isOpen && recordPrototype(fields, (name) => (isRawField(JSON_FIELDS[name]) ? onlyJson() : undefined));
+  const lacksValue = (record) => fields.includes('value') && !Object.hasOwn(record, 'value');
   const handle = (json, timeMs, seed) =>
-    run((config) => {
+    run('handle', (config) => {
       const call = callOf(timeMs, seed);
-      return toJson(fromJson(json).map((event, index) => {
-        current = index;
-        const result = reaction(options.handle(event, config, call) ?? NO_CHANGE);
-        return result.emit ? withBase64(result) : result;
-      }));
+      const events = eventsFromJson(json);
+      const reactions = [];
+      for (let index = 0; index < events.length; index++) {
+        const event = events[current = index];
+        const { record } = event;
+        if (Record && record) Object.setPrototypeOf(record, Record);
+        reactions[index] = reactionJson(options.handle(event, config, call), record, lacksValue);
+      }
+      return `[${reactions.join()}]`;
     }, String(seed), json);
   const migrate = (fromVersion, json) =>
-    run((config) => {
+    run('migrate', (config) => {
       if (fromVersion === (options.stateVersion ?? 0)) return json;
       if (!options.migrate) unsupported();
-      return toJson(fromJson(json).map((old) => {
+      const states = stateFromJson(json).map((old) => {
         const state = options.migrate(fromVersion, old, config);
-        if (state === undefined || state === null) throw new Error(`migrate returned ${state}, but must return the new state`);
-        return checkedState(state);
-      }));
+        if (state === undefined || state === null) throw new Misfit(state, 'expected the new state');
+        return stateJson(state, 'state');
+      });
+      return `[${states.join()}]`;
     }, json);
   return { module, stateful: { handle, migrate } };
 }
@@ -223,6 +261,9 @@ export function stateful(options) {
 // (murmur2(key) & 0x7fffffff) % partitionCount.
 export function murmur2(key) {
   const bytes = typeof key === 'string' ? utf8(key) : key;
+  if (!(bytes instanceof Uint8Array) && !(Array.isArray(bytes) && bytes.every((byte) => (byte & 0xff) === byte))) {
+    throw new TypeError(`murmur2 needs a text or a Uint8Array, but got ${kindOf(key)}; for a number, write murmur2(String(id))`);
+  }
   const M = 0x5bd1e995;
   let hash = 0x9747b28c ^ bytes.length;
   let at = 0;
@@ -240,84 +281,43 @@ export function murmur2(key) {
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
-function missingVerdict() {
-  throw new Error("transform returned nothing, but must return 'pass', 'drop', { reject } or { emit }");
+// The fields that a module names, or else the usual one and the guessed ones; and those that its function certainly reads.
+function fieldsOf({ fields }, usual, fieldOf, { names, guesses }) {
+  // A guess must not make the module accept values that are not JSON.
+  const guessed = guesses.map((name) => fieldOf[name]).filter((field) => !isRawField(field));
+  return [...new Set([...(fields ?? [usual, ...guessed]), ...[...names].flatMap((name) => fieldOf[name] ?? [])])];
 }
 
-// A Uint32Array would make partition 0 of what is no number.
-function checkedPartition(result) {
-  const partition = Number(result ?? NaN);
-  if (Number.isFinite(partition)) return partition;
-  throw new Error(`partition returned ${result}, but must return the number of a partition`);
+// A prototype for records in the JSON form. It has a getter for each member that the fields lack, which fails unless `read` returns a
+// list with that member.
+function recordPrototype(fields, read) {
+  const missing = Object.keys(JSON_FIELDS).filter((name) => !fields.includes(JSON_FIELDS[name]));
+  return withGetters({}, missing, (name) => (read(name) ?? unnamedPart(JSON_FIELDS[name]))[0]);
 }
 
-// The bindings would trap on another form, without a useful reason.
-function checkedAssignment(lists) {
-  const isPartition = (item) => Number.isFinite(item?.topic) && Number.isFinite(item.partition);
-  if (Array.isArray(lists) && lists.every((list) => Array.isArray(list) && list.every(isPartition))) return lists;
-  throw new Error(`assign must return a list of { topic: index, partition } for each member, but returned ${shown(lists)}`);
-}
-
-// Checks a result of `handle` for what would silently mean something else as JSON: a promise becomes {}, and NaN becomes null.
-function reaction(result) {
-  if (result.constructor !== Object && (typeof result !== 'object' || Array.isArray(result) || result instanceof Promise)) {
-    throw new Error(`handle returned ${result instanceof Promise ? 'a promise' : shown(result)}, but must return { state, timer, emit }`);
+function withGetters(prototype, names, read) {
+  for (const name of names) {
+    Object.defineProperty(prototype, name, {
+      get: () => read(name),
+      set(part) {
+        setPart(this, name, part);
+      },
+    });
   }
-  const { state, timer } = result;
-  checkedState(state);
-  if (timer === undefined || timer === null || Number.isSafeInteger(timer)) return result;
-  const time = typeof timer === 'number' || typeof timer === 'bigint' || timer instanceof Date ? Math.ceil(Number(timer)) : NaN;
-  if (Number.isSafeInteger(time)) return { ...result, timer: time };
-  throw new Error(`the timer is ${typeof timer === 'string' ? 'a text' : timer}, but must be a Date or milliseconds since 1970`);
+  return prototype;
 }
 
-function checkedState(state) {
-  if (typeof state === 'number' && state - state !== 0) throw new Error(`the state is ${state}, but must be JSON`);
-  return state;
+function setPart(record, name, value) {
+  Object.defineProperty(record, name, { value, enumerable: true, writable: true, configurable: true });
+  return value;
 }
 
-// JSON.stringify writes these as {}, at any depth. It asks each object for `toJSON`, so a getter finds them without a search. The getter
-// fails only within `toJson`: a module may write them with a replacer, or give them a `toJSON`.
-let isWritingResult = false;
-for (const kind of [Set, Map, WeakSet, WeakMap, Promise, RegExp, ArrayBuffer].filter((kind) => !('toJSON' in kind.prototype))) {
-  Object.defineProperty(kind.prototype, 'toJSON', {
-    configurable: true,
-    get() {
-      if (!isWritingResult) return undefined;
-      throw new Error(`a state or a result has a value of type ${kind.name}, but must be JSON; use an array or an object`);
-    },
-    set(value) {
-      Object.defineProperty(this, 'toJSON', { value, writable: true, configurable: true });
-    },
-  });
+function unnamedPart(field) {
+  throw new Error(`the record lacks a part that the module reads: add '${field}' to its fields, as in fields: ['value', '${field}']`);
 }
 
-// Parses JSON without rounding an integer. The broker restores the digits of fractions, such as those of 1.50.
-function fromJson(json) {
-  return hostRecords?.hasLargeNumber(json) ?? /\d{16}|\d[eE]/.test(json) ? JSON.parse(json, exactNumber) : JSON.parse(json);
-}
-
-// What JavaScript has written from a Number, such as a large sum in a state, stays a Number. Node.js 20 passes no context.
-function exactNumber(_, value, context) {
-  if (typeof value !== 'number' || Math.abs(value) < 2 ** 53 || !context || String(value) === context.source) return value;
-  if (/^-?\d+$/.test(context.source)) return BigInt(context.source);
-  return Number.isFinite(value) ? value : JSON.rawJSON(context.source);
-}
-
-if (JSON.rawJSON) {
-  BigInt.prototype.toJSON ??= function () {
-    return JSON.rawJSON(String(this));
-  };
-}
-
-// The JSON of what a module has returned.
-function toJson(result) {
-  isWritingResult = true;
-  try {
-    return JSON.stringify(result);
-  } finally {
-    isWritingResult = false;
-  }
+function onlyJson() {
+  throw new Error('a stateful module reads only JSON; read text or bytes in a transform before it');
 }
 
 // Records and groups read their parts only on demand, so `{ ...record }` would copy none. A step that takes the group, or a module that
@@ -326,13 +326,13 @@ function withWholeArguments(step, fields = ['value']) {
   const parts = fields.flatMap((field) => RECORD_PARTS[field] ?? []);
   if (parts.length === 0 && step.length === 2) return step;
   return (accumulator, record, group, config) => {
-    for (const part of parts) Object.defineProperty(record, part, { value: record[part], enumerable: true, writable: true });
+    for (const part of parts) setPart(record, part, record[part]);
     return step(accumulator, record, step.length === 2 ? group : group.toWhole(), config);
   };
 }
 
 function unsupported() {
-  throw { tag: 'unsupported' };
+  throw UNSUPPORTED;
 }
 
 function callOf(timeMs, seed) {
@@ -349,18 +349,35 @@ function isRawField(field) {
   return field in RAW_FIELDS;
 }
 
-function transformModule(options, judge) {
-  const { fields = ['value'] } = options;
+function transformModule(options, name, judge) {
+  const reads = findReads(options[name]);
+  // A key that is not UTF-8 fails a record of a module that declares keys. So after a mere guess, a getter asks for the key.
+  if (hostRecords && !reads.isCopied) reads.guesses = reads.guesses.filter((part) => part !== 'key');
+  const fields = fieldsOf(options, 'value', JSON_FIELDS, reads);
   const isRaw = fields.some(isRawField);
+  const Record = reads.isOpen && recordPrototype(fields, (part) => hostRecords && LATE_PARTS[part]?.());
   // The broker accepts any value if the module declares none.
   const { module, run } = createModule(options, fields.filter((field) => !isRawField(field) && !(isRaw && field === 'value')));
   const transformJson = (json, timeMs, seed) =>
-    run((config) => {
+    run(name, (config) => {
       const records = fromJson(json);
       if (isRaw) addRawParts(records, fields);
+      if (Record) for (let index = 0; index < records.length; index++) Object.setPrototypeOf(records[index], Record);
       return judge(records, config, callOf(timeMs, seed));
     }, String(seed), json);
   return { module, transformJson: { transformJson } };
+}
+
+// The parts of its current record that a transform can get during the call.
+const LATE_PARTS = {
+  key: () => [keyText(hostRecords.key(current) ?? null)],
+  keyBytes: () => [hostRecords.key(current) ?? null],
+  valueBytes: () => [hostRecords.value(current) ?? null],
+  text: () => [hostRecords.text(current) ?? undefined],
+};
+
+function isTombstone(record) {
+  return hostRecords ? !hostRecords.value(current) : record.value === undefined;
 }
 
 function addRawParts(records, fields) {
@@ -395,32 +412,10 @@ function unlessInvalid(convert, part) {
   }
 }
 
-// Returns a verdict or a reaction whose records have their bytes in the form of the contract.
-function withBase64(result) {
-  const { emit } = result;
-  for (let index = 0; index < emit.length; index++) {
-    if (emit[index]?.valueBytes !== undefined || emit[index]?.keyBytes !== undefined) return { ...result, emit: emit.map(inBase64) };
-  }
-  return result;
-}
-
-function inBase64({ keyBytes, valueBytes, ...record }) {
-  if (keyBytes === null) record.key = null;
-  else if (keyBytes !== undefined) record.key_base64 = base64(keyBytes);
-  if (valueBytes === null) record.tombstone = true;
-  else if (valueBytes !== undefined) record.value_base64 = base64(valueBytes);
-  return record;
-}
-
-function base64(bytes) {
-  if (!(bytes instanceof Uint8Array)) throw new Error(`keyBytes and valueBytes must be a Uint8Array, but one is ${shown(bytes)}`);
-  return bytes.toBase64?.() ?? btoa(binaryOf(bytes));
-}
-
 // Creates the interface `module`, and a function that runs the calls of the others. An exception becomes an error of the contract.
-// The further arguments of that function are texts and bytes, from which the random numbers of the call follow.
-function createModule(options, fields = options.fields ?? ['value']) {
-  const { configSchema, stateVersion = 0, init = (config) => config } = options;
+// That function gets the name of the option that it calls, the call, and texts and bytes from which the random numbers follow.
+function createModule(options, fields) {
+  const { configSchema, stateVersion = 0, init = frozen } = options;
   const waiting = Object.keys(options).find((name) => options[name]?.constructor?.name === 'AsyncFunction');
   if (waiting) throw new Error(`${waiting} is async, but a module cannot wait for anything; remove the word async`);
   let state;
@@ -439,18 +434,19 @@ function createModule(options, fields = options.fields ?? ['value']) {
       try {
         state = { config: init(fromJson(config)) };
       } catch (error) {
-        throw failure(error);
+        throw failure(error, init);
       }
     },
   };
-  const run = (call, ...inputs) => {
+  const run = (name, call, ...inputs) => {
     if (!state) throw { tag: 'failed', val: 'the module is not initialised' };
     generator = { inputs };
     current = undefined;
     try {
       return call(state.config);
     } catch (error) {
-      throw error?.tag ? error : { tag: 'failed', val: failure(error) };
+      if (error?.tag === UNSUPPORTED.tag) throw UNSUPPORTED;
+      throw { tag: 'failed', val: failure(error instanceof Misfit ? error.describe(name) : error, options[name]) };
     } finally {
       generator = undefined;
     }
@@ -458,17 +454,19 @@ function createModule(options, fields = options.fields ?? ['value']) {
   return { module, run };
 }
 
-// The message of an error, and the line of the module where it was thrown.
-export function failure(error) {
-  if (!(error instanceof Error)) return String(error?.message ?? error);
-  const text = error.name === 'Error' ? error.message : String(error);
+// The message of an error, and the line of the module where it was thrown. Without such a line, that on which `origin` begins.
+export function failure(error, origin) {
+  let text = error instanceof Error && error.name !== 'Error' ? String(error) : String(error?.message ?? shown(error));
+  const advice = error instanceof TypeError && ADVICE.find(([pattern]) => pattern.test(text));
+  if (advice) text += `; ${advice[1]}`;
   // A line of the stack is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
-  const frames = [...String(error.stack).matchAll(/([^\s/(]+):(\d+):(\d+)\)?$/gm)];
+  const stack = `${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`;
+  const frames = [...stack.matchAll(/([^\s/(]+):(\d+):(\d+)\)?$/gm)];
   // In a bundle, build.js supplies the function that knows the author's lines.
-  const placeOf = globalThis.levadaPlace ?? ((file, line) => file !== 'levada.js' && `${file}:${line}`);
+  const placeOf = globalThis.levadaPlace ?? ((file, line) => !/^levada(-\w+)?\.js$/.test(file) && `${file}:${line}`);
   const place = frames.map(([, file, line, column]) => placeOf(file, line, column)).find(Boolean);
   // The broker cuts a reason after 1 KiB, which must not cost the line.
-  return place ? `${text.length > 800 ? `${[...text].slice(0, 800).join('')}…` : text} (${place})` : text;
+  return wellFormed(place ? `${text.length > 800 ? `${[...text].slice(0, 800).join('')}…` : text} (${place})` : text);
 }
 
 // Layouts. In QuickJS, a loop over bytes is many times slower than a native function. So a whole layout becomes a *binary
@@ -487,6 +485,14 @@ function bytesOf(binary) {
 
 function text(bytes) {
   return decodeURIComponent(escape(binaryOf(bytes)));
+}
+
+function keyText(bytes) {
+  try {
+    return bytes && text(bytes);
+  } catch {
+    throw new Error('the key is not UTF-8: read keyBytes instead');
+  }
 }
 
 function utf8(string) {
@@ -512,23 +518,12 @@ function textsOf(bytes) {
   };
 }
 
-class Rec {
-  constructor(parts) {
-    Object.assign(this, parts);
-  }
-
-  get key() {
-    return this.keyBytes && text(this.keyBytes);
-  }
-
-  get text() {
-    return unlessInvalid(text, this.valueBytes);
-  }
-
-  get value() {
-    return unlessInvalid(fromJson, this.text);
-  }
-}
+// The members of a partitioner's record that follow from its bytes.
+const KeyRecord = {
+  get key() { return keyText(this.keyBytes); },
+  get text() { return unlessInvalid(text, this.valueBytes); },
+  get value() { return unlessInvalid(fromJson, this.text); },
+};
 
 class Reader {
   constructor(bytes, at = 0) {
@@ -567,19 +562,20 @@ class Reader {
   }
 }
 
-function readKeys(bytes) {
+function readKeys(bytes, Record) {
   const reader = new Reader(bytes);
   const parts = reader.u8();
   const [topicLength, count] = [reader.u16(), reader.u32()];
   const call = reader.call();
   const topic = reader.text(topicLength);
-  const records = reader.list(count, () => new Rec({
-    topic,
-    timestamp: parts & 8 ? reader.i64() : undefined,
-    keyBytes: parts & 1 ? reader.nullable() : null,
-    valueBytes: parts & 2 ? reader.nullable() : null,
-    headers: parts & 4 ? reader.list(reader.u32(), () => [reader.text(), reader.nullable()]) : [],
-  }));
+  const records = reader.list(count, () => {
+    const record = { __proto__: Record, topic };
+    if (parts & 8) record.timestamp = reader.i64();
+    if (parts & 1) record.keyBytes = reader.nullable();
+    if (parts & 2) record.valueBytes = reader.nullable();
+    if (parts & 4) record.headers = reader.list(reader.u32(), () => [reader.text(), reader.nullable()]);
+    return record;
+  });
   return { records, call };
 }
 
@@ -607,10 +603,7 @@ function readBatch(bytes, json) {
       const { baseTimestamp, appendTime } = sectionOf(this.index);
       return baseTimestamp + (appendTime ? 0 : after(this.index, 0).varint());
     },
-    get key() {
-      const key = this.keyBytes;
-      return key && text(key);
-    },
+    get key() { return keyText(this.keyBytes); },
     get value() {
       let at = startOf(this.index) + 1;
       while (bytes[at++] > 0x7f);
@@ -622,7 +615,7 @@ function readBatch(bytes, json) {
       size = bytes[at++];
       for (let shift = 7; size >> shift; shift += 7) size += (bytes[at++] - 1) << shift;
       try {
-        return size > 1 ? fromJson(textAt(at, at + (size >> 1))) : undefined;
+        return size > 1 ? setPart(this, 'value', fromJson(textAt(at, at + (size >> 1)))) : undefined;
       } catch {
         return undefined;
       }
@@ -694,10 +687,10 @@ function readGroups(bytes, json) {
     },
     toWhole() { return { call, key: this.key, window: this.window }; },
   };
-  return { bytes, view, textAt, count, start: reader.at, Group, parsed: json && fromJson(json) };
+  return { bytes, view, textAt, count, start: reader.at, Group, parsed: json && stateFromJson(json) };
 }
 
-// This function and the next run for each record, so they use no Reader. Both return answers as `answerOf` does.
+// This function and the next run for each record, so they use no Reader. An answer is JSON, a number, or undefined.
 function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Record, values }, options, step, config, eachRecord) {
   const answers = [];
   for (let at = start, read = 0, written = 0; count > 0; count--) {
@@ -707,27 +700,33 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
     if (bytes[at - 4]) {
       const from = at + 4;
       at = from + view.getUint32(at, true);
-      state = parsed ? parsed[read++] : fromJson(textAt(from, at));
+      state = parsed ? parsed[read++] : stateFromJson(textAt(from, at));
     } else {
+      // Only `add` gets it, so it need not be JSON. But `zero` may return the same object for each group.
       state = options.zero(config);
+      if (typeof state === 'object') state = unshared(state);
     }
     const end = at + 4 + 4 * view.getUint32(at, true);
+    if (at + 4 === end && !eachRecord) answers[written++] = accumulatorJson(state);
     for (at += 4; at < end; at += 4) {
       const index = view.getUint32(at, true);
       const value = values[current = index];
       // A record may be in several groups, and a step may change its value. So only the first gets the parsed one.
       if (value) values[index] = null;
       state = step(state, value ? { __proto__: Record, index, value } : { __proto__: Record, index }, group, config);
-      // Written at once, because the next step may change the same object.
-      if (eachRecord) answers[written++] = answerOf(state);
+      // A number stays one, which is much faster.
+      const isNumber = typeof state === 'number' && state - state === 0;
+      const isLast = at + 4 === end;
+      if (eachRecord || isLast) answers[written++] = isNumber ? state : stateJson(state, 'accumulator');
+      // The next step gets what it would get in another call.
+      if (!isLast) state = isNumber ? state + 0 : storedState(state, 'accumulator');
     }
-    if (!eachRecord) answers[written++] = answerOf(state);
   }
   return answers;
 }
 
-// `answer` gets the accumulator of a group, or with `hasParts` a list of all of them.
-function answerGroups({ bytes, view, textAt, count, start, Group, parsed }, answer, config, hasParts) {
+// `answer` gets the accumulator of a group, or with `hasParts` a list of all of them. `write` makes JSON of its result.
+function answerGroups({ bytes, view, textAt, count, start, Group, parsed }, answer, write, config, hasParts) {
   const answers = [];
   for (let at = start, index = 0; index < count; index++) {
     const group = { __proto__: Group, at };
@@ -739,21 +738,25 @@ function answerGroups({ bytes, view, textAt, count, start, Group, parsed }, answ
     } else if (hasParts) {
       state = [];
       for (let left = view.getUint32(at - 4, true); left > 0; left--) {
-        state.push(fromJson(textAt(at + 4, (at += 4 + view.getUint32(at, true)))));
+        state.push(stateFromJson(textAt(at + 4, (at += 4 + view.getUint32(at, true)))));
       }
     } else {
-      state = fromJson(textAt(at + 4, (at += 4 + view.getUint32(at, true))));
+      state = stateFromJson(textAt(at + 4, (at += 4 + view.getUint32(at, true))));
     }
     // These groups have no records.
     at += 4;
-    answers[index] = answerOf(answer(state, group, config));
+    answers[index] = write(answer(state, group, config));
   }
   return answers;
 }
 
-// Returns the JSON of a value, or undefined if the group has no row. A finite number stays one, which is much faster.
-function answerOf(value) {
-  return typeof value === 'number' && value - value === 0 ? value : toJson(value);
+// Undefined means that the group has no row.
+function rowJson(row) {
+  return (typeof row === 'number' && row - row === 0) || row === undefined ? row : resultJson(row, 'result');
+}
+
+function accumulatorJson(accumulator) {
+  return stateJson(accumulator, 'accumulator');
 }
 
 const NOT_ASCII = /[^\0-\x7f]/;

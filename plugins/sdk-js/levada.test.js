@@ -35,16 +35,15 @@ test('keys are read as in the vectors', () => {
     const made = partitioner({ fields: parts, partition: (record, _, config, call) => shown.push([record, call]) && 0 });
     made.module.init('{}');
     made.partitioner.partition(bytes(vector.hex), 3);
-    const has = (part, value, otherwise) => (parts.includes(part) ? value : otherwise);
-    const read = shown.map(([record]) => [record.topic, record.timestamp, hex(record.keyBytes), hex(record.valueBytes), headers(record)]);
-    const expected = records.map((record) => [
-      topic,
-      has('timestamp', record.timestamp, undefined),
-      has('key', record.key, null),
-      has('value', record.value, null),
-      has('headers', record.headers, []),
-    ]);
-    assert.deepEqual(read, expected, vector.name);
+    const readers = {
+      timestamp: (record) => record.timestamp, key: (record) => hex(record.keyBytes), value: (record) => hex(record.valueBytes), headers,
+    };
+    assert.deepEqual(shown.map(([record]) => record.topic), records.map(() => topic), vector.name);
+    for (const [part, read] of Object.entries(readers)) {
+      const all = () => shown.map(([record]) => read(record));
+      if (parts.includes(part)) assert.deepEqual(all(), records.map((record) => record[part]), vector.name);
+      else if (shown.length > 0) assert.throws(all, new RegExp(`add '${part}' to its fields`));
+    }
     assert.ok(shown.every(([, call]) => call.timeMs === time && call.seed === BigInt(seed)), vector.name);
   }
 });
@@ -180,8 +179,9 @@ test('a result of the wrong form fails, and names the right form', ({ mock }) =>
   const options = { partition: () => result, assign: () => result, transform: () => result };
   const [placing, assigning, changing] = [partitioner, assignor, transform].map((kind) => kind(options));
   for (const { module } of [placing, assigning, changing]) module.init('{}');
-  assert.throws(() => changing.transformJson.transformJson('[{}]', 0n, 0n), { val: /must return 'pass'/ });
-  for (result of [undefined, null, NaN, 'PT', [[0, 1]], [[{ topic: 'orders', partition: 0 }]]]) {
+  assert.throws(() => changing.transformJson.transformJson('[{}]', 0n, 0n), { val: /expected 'pass'/ });
+  const lists = [[[0, 1]], [[{ topic: 0, partition: 0.5 }]], [[{ topic: 'orders', partition: 0 }]]];
+  for (result of [undefined, null, NaN, 'PT', '', true, 1.5, -1, 3, ...lists]) {
     assert.throws(() => placing.partitioner.partition(keys(['a']), 3), { val: /the number of a partition/ });
     assert.throws(() => assigning.assignor.assign({}), { val: /for each member/ });
   }

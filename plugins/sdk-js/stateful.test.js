@@ -12,7 +12,7 @@ function started(options) {
   return made.stateful;
 }
 
-const resultOf = (result) => handle(started({ handle: () => result }), [{ key: 'a', time: 1 }])[0];
+const resultOf = (result) => handle(started({ handle: () => result }), [{ key: 'a', time: 1, record: {} }])[0];
 const failure = (pattern) => ({ tag, val }) => tag === 'failed' && pattern.test(val);
 
 test('a handler gets each event, the config and the call', () => {
@@ -38,23 +38,23 @@ test('a timer becomes whole milliseconds, and never earlier', () => {
 
 test('what JSON would silently change is an error', () => {
   for (const timer of [NaN, Infinity, new Date('never'), '1000', true, {}, 2 ** 53]) {
-    assert.throws(() => resultOf({ timer }), failure(/^the timer is .*, but must be a Date or milliseconds/), String(timer));
+    assert.throws(() => resultOf({ timer }), failure(/ as timer: expected a valid Date/), String(timer));
   }
   for (const state of [NaN, -Infinity]) {
-    assert.throws(() => resultOf({ state }), failure(/^the state is .*, but must be JSON/), String(state));
+    assert.throws(() => resultOf({ state }), failure(/ as state: JSON has only finite numbers/), String(state));
   }
-  for (const result of [Promise.resolve({}), [{ value: 1 }], 'drop', false]) {
-    assert.throws(() => resultOf(result), failure(/^handle returned .*, but must return/), String(result));
+  for (const result of [Promise.resolve({}), [{ value: 1 }], 'drop', false, { count: 1 }]) {
+    assert.throws(() => resultOf(result), failure(/^handle returned .*: expected { state, timer, emit }/), String(result));
   }
 });
 
 test('what JSON would write as {} is an error at any depth of a state or an output', () => {
   for (const value of [new Set([1]), new Map(), new WeakSet(), Promise.resolve(), /a/, new (class extends Map {})()]) {
     for (const result of [{ state: value }, { state: { seen: [value] } }, { emit: [{ value: { value } }] }]) {
-      assert.throws(() => resultOf(result), failure(/has a value of type \w+, but must be JSON/), String(value));
+      assert.throws(() => resultOf(result), failure(/an instance of \w+ as .*: JSON would lose its content/), String(value));
     }
   }
-  assert.throws(() => migrate(started({ stateVersion: 2, migrate: () => ({ seen: new Set() }) }), 1, [0]), failure(/type Set/));
+  assert.throws(() => migrate(started({ stateVersion: 2, migrate: () => ({ seen: new Set() }) }), 1, [0]), failure(/Set as state\.seen/));
 });
 
 test('a module can write a Set with its own toJSON or replacer', () => {

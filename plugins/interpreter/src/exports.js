@@ -2,6 +2,10 @@
 
 import '../../sdk-js/globals.js';
 import * as sdk from '../../sdk-js/levada.js';
+import { script } from '../../sdk-js/levada-parts.js';
+import { kindOf } from '../../sdk-js/levada-values.js';
+import { hashBytes, URL, URLSearchParams } from './packages.js';
+import { isSqlFunction, sqlTransform } from './sql.js';
 import { evaluate } from './syntax.js';
 
 // The functions of the SDK that create a module, with its world.
@@ -35,7 +39,8 @@ let loaded = sdk.filter({
 });
 
 const kinds = Object.fromEntries(Object.keys(WORLDS).map((kind) => [kind, (options) => define(kind, options)]));
-const functions = { ...sdk, ...kinds, sqlFunction };
+const functions = { ...sdk, ...kinds, sha256, sqlFunction };
+Object.assign(globalThis, { URL, URLSearchParams });
 
 export const module = forward('module', ['describe', 'init']);
 export const partitioner = forward('partitioner', ['partition']);
@@ -51,7 +56,8 @@ export const stateful = forward('stateful', ['handle', 'migrate']);
  */
 export function loadScript(text) {
   try {
-    evaluate(text, functions);
+    Object.assign(script, { text, hasSymbols: text.includes('Symbol') });
+    evaluate(text, functions, { isStrict: !isSqlFunction(text) });
   } catch (error) {
     throw sdk.failure(error);
   }
@@ -78,19 +84,22 @@ function define(kind, options) {
 }
 
 /**
- * What `CREATE FUNCTION … LANGUAGE JAVASCRIPT` calls. A record has one argument as its value, and several as an array.
- * @param {{ isStrict: boolean }} options
- * @param {(...values: unknown[]) => unknown} compute
+ * What `CREATE FUNCTION … LANGUAGE JAVASCRIPT` calls.
+ * @param {import('./sql.js').Declaration} declaration
+ * @param {(...values: unknown[]) => unknown} wrapper has the parameters and the body
  */
-function sqlFunction({ isStrict }, compute) {
-  return define('transform', {
-    transform({ value = null }) {
-      const values = compute.length > 1 ? value : [value];
-      const result = isStrict && values.includes(null) ? null : compute(...values);
-      if (typeof result === 'function' || typeof result === 'symbol') throw new Error(`the result is a ${typeof result}, but must be JSON`);
-      return result === undefined || result === null ? 'drop' : { emit: [{ value: result }] };
-    },
-  });
+function sqlFunction(declaration, wrapper) {
+  return define('transform', { transform: sqlTransform(declaration, wrapper, script.text, functions) });
+}
+
+/**
+ * @param {string | Uint8Array} data a text stands for its UTF-8
+ * @returns {string} 64 hexadecimal digits
+ */
+function sha256(data) {
+  if (typeof data === 'string' && data.isWellFormed()) return hashBytes(new TextEncoder().encode(data)).toHex();
+  if (data instanceof Uint8Array) return hashBytes(data).toHex();
+  throw new TypeError(`sha256 needs a text of whole characters or a Uint8Array, but got ${kindOf(data)}`);
 }
 
 /**

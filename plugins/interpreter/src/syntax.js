@@ -22,8 +22,10 @@ Error.stackTraceLimit = 64;
 /**
  * @param {string} text
  * @param {Record<string, unknown>} sdk what the text can use, with or without an import
+ * @param {{ isStrict: boolean }} mode
+ * @returns {unknown} what the text returns
  */
-export function evaluate(text, sdk) {
+export function evaluate(text, sdk, { isStrict }) {
   let code = text.replace(/\r\n?/g, '\n').replace(/^#!/, '//');
   // The parser notices a missing bracket only after the text.
   const lastLine = countLines(code.trimEnd());
@@ -44,8 +46,8 @@ export function evaluate(text, sdk) {
     const start = value ? ';0,' : ';';
     code = before + start + found[0].slice(start.length).replace(/./g, ' ') + code.slice(index + found[0].length);
   }
-  const run = globalEval(`(${Object.keys(scope)}) => function () { 'use strict'; ${code}\n}`);
-  run(...Object.values(scope))();
+  const run = globalEval(`(${Object.keys(scope)}) => function () { ${isStrict ? "'use strict';" : ''} ${code}\n}`);
+  return run(...Object.values(scope))();
 }
 
 /**

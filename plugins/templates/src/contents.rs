@@ -66,6 +66,8 @@ const CONTRACT_WIT: &[(&str, &str)] = files!["wit/0.2.0/records.wit"];
 const JS_SDK: &[(&str, &str)] = files![
     "sdk-js/build.js",
     "sdk-js/globals.js",
+    "sdk-js/levada-parts.js",
+    "sdk-js/levada-values.js",
     "sdk-js/levada.d.ts",
     "sdk-js/levada.js",
     "sdk-js/testing.d.ts",

@@ -9,8 +9,9 @@ use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConf
 use crate::deadline::EpochTicker;
 use crate::inspect::TABLE_ELEMENTS_MAX;
 
-/// The stack of WebAssembly code; deeper recursion traps.
-const WASM_STACK_BYTES: usize = 512 << 10;
+/// The stack of WebAssembly code; deeper recursion traps. A script reaches the limit of `plugins/interpreter/stack.js`
+/// first, and gets an error with its line.
+const WASM_STACK_BYTES: usize = 2 << 20;
 /// Core instances of one component; a module in Python has about twenty.
 const CORE_INSTANCES_MAX: u32 = 64;
 /// Memories of one component, with all its core instances. Toolchains create one.

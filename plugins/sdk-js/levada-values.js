@@ -1,0 +1,475 @@
+// The rule at the boundary of a module: a value arrives and returns unchanged, or the call fails. All JSON passes through this file.
+//
+// - A *result* goes to readers, such as the value of an emitted record. It may have anything that has one usual form in JSON.
+// - A *state* comes back to the module, as an accumulator does. It may have only what comes back the same.
+//
+// In both, a member that is undefined is left out, and -0 is 0.
+
+import { script } from './levada-parts.js';
+
+const hostRecords = await import('levada:contract/records@0.2.0').catch(() => undefined);
+
+// In a stored state, 5n is {"levada:bigint":["5",1000000000000000]}. The large number makes the parser take its slow path, so that
+// no other state needs a search for the name.
+const BIGINT = 'levada:bigint';
+const LARGE = 1e15;
+// Less than the stack allows.
+const DEPTH_MAX = 500;
+const PATH_LENGTH_MAX = 200;
+// The search for named members is slow. A long array was short before.
+const SEARCHED_ITEMS_MAX = 8;
+const PLACE = ['topic', 'partition', 'offset'];
+const IRREGULAR = Symbol('irregular');
+const { isArray } = Array;
+const { isFinite } = Number;
+const { getPrototypeOf, keys, values } = Object;
+const { stringify } = JSON;
+const OBJECT = Object.prototype;
+const ARRAY = Array.prototype;
+
+// A function of the module has returned something that the broker cannot take unchanged.
+export class Misfit extends Error {
+  constructor(value, rule, path = '') {
+    super(rule);
+    this.value = value;
+    this.path = path;
+  }
+
+  // The whole message, for the function with this name.
+  describe(name) {
+    const path = this.path.length > PATH_LENGTH_MAX ? `${this.path.slice(0, PATH_LENGTH_MAX)}…` : this.path;
+    return `${name} returned ${kindOf(this.value)}${path && ` as ${path.replace(/^\./, '')}`}: ${this.message}`;
+  }
+}
+
+// A verdict whose JSON is checked and written.
+export class Written {
+  constructor(json) {
+    this.json = json;
+  }
+}
+
+// Adds the outer part of a path to an error, and returns the error.
+export function within(error, name) {
+  if (error instanceof Misfit) error.path = (typeof name === 'number' ? `[${name}]` : `.${name}`) + error.path;
+  return error;
+}
+
+// A short text for a value in a message. It shows no text of a record.
+export function kindOf(value) {
+  if (typeof value === 'string') return 'a text';
+  if (typeof value === 'function' || typeof value === 'symbol') return `a ${typeof value}`;
+  if (typeof value !== 'object' || value === null) return String(value);
+  if (isArray(value)) return 'an array';
+  return isPlain(value) ? 'an object' : `an instance of ${value[Symbol.toStringTag] || value.constructor?.name || 'a class'}`;
+}
+
+// Parses JSON without rounding an integer. The broker restores the digits of fractions, such as those of 1.50.
+export function fromJson(json) {
+  return hasLargeNumber(json) ? JSON.parse(json, exactNumber) : JSON.parse(json);
+}
+
+// Parses what `stateJson` has written.
+export function stateFromJson(json) {
+  return hasLargeNumber(json) ? JSON.parse(json, storedValue) : JSON.parse(json);
+}
+
+// Parses the events of a stateful module, which have both records and states.
+export function eventsFromJson(json) {
+  if (!hasLargeNumber(json)) return JSON.parse(json);
+  const stored = JSON.parse(json, storedValue);
+  return JSON.parse(json, exactNumber).map((event, index) => ('state' in event ? { ...event, state: stored[index].state } : event));
+}
+
+function hasLargeNumber(json) {
+  return hostRecords?.hasLargeNumber(json) ?? /\d{16}|\d[eE]/.test(json);
+}
+
+// A large integer stays a Number only if that has both its value and its digits. Node.js 20 passes no context.
+function exactNumber(_, value, context) {
+  if (typeof value !== 'number' || Math.abs(value) < 2 ** 53 || !context) return value;
+  if (!/^-?\d+$/.test(context.source)) return isFinite(value) ? value : JSON.rawJSON(context.source);
+  const integer = BigInt(context.source);
+  return String(value) === context.source && BigInt(value) === integer ? value : integer;
+}
+
+// What JavaScript has written from a Number, such as a large sum, stays a Number.
+function storedValue(name, value, context) {
+  if (typeof value === 'number') return String(value) === context?.source ? value : exactNumber(name, value, context);
+  const mark = value?.[BIGINT];
+  return mark?.[1] === LARGE && /^-?\d+$/.test(mark[0]) ? BigInt(mark[0]) : value;
+}
+
+// The JSON of a result. `name` is its place in what the function has returned.
+export function resultJson(value, name) {
+  return checkedJson(value, 'result', name);
+}
+
+// The same for a state.
+export function stateJson(value, name) {
+  return checkedJson(value, 'state', name);
+}
+
+// Returns a state as it would come back from the broker. The copy shares nothing with other values.
+export function storedState(value, name) {
+  const copy = regularCopy(value, 0);
+  return copy === IRREGULAR ? stateFromJson(stateJson(value, name)) : copy;
+}
+
+// `check` is the rule. But in QuickJS it takes half as long as JSON.stringify, so it runs only for a value that is in doubt:
+// - JSON.stringify writes null for NaN, for an infinity, and for an item that it lacks.
+// - It asks each object and each function for `toJSON`. So the functions below see all that are not plain.
+// - It leaves out a symbol without a trace, but a script with symbols has that word.
+let writing;
+let isInDoubt;
+
+function checkedJson(value, kind, name) {
+  let json;
+  writing = kind;
+  isInDoubt = script.hasSymbols;
+  try {
+    json = stringify(value);
+  } finally {
+    writing = undefined;
+    if (isInDoubt || json === undefined || hasOtherNulls(json, value)) check(value, kind === 'state', 0, name);
+  }
+  return json;
+}
+
+// Whether the JSON of a value has more nulls than the value's own members explain.
+function hasOtherNulls(json, value) {
+  // `includes` takes four times as long.
+  if (json.replace('null', '').length === json.length) return false;
+  if (value === null || value.toJSON || isArray(value)) return true;
+  const items = values(value);
+  let count = json.split('null').length - 1;
+  for (let at = items.indexOf(null); at >= 0; at = items.indexOf(null, at + 1)) count--;
+  return count !== 0;
+}
+
+Object.defineProperty(OBJECT, 'toJSON', {
+  configurable: true,
+  get() {
+    if (writing && getPrototypeOf(this) !== OBJECT && !isPlainArray(this, writing === 'state')) isInDoubt = true;
+    return undefined;
+  },
+  set(value) {
+    Object.defineProperty(this, 'toJSON', { value, enumerable: true, writable: true, configurable: true });
+  },
+});
+
+const dateToJson = Date.prototype.toJSON;
+Date.prototype.toJSON = function toJSON(name) {
+  if (writing === 'state') isInDoubt = true;
+  return dateToJson.call(this, name);
+};
+
+if (JSON.rawJSON) Object.defineProperty(BigInt.prototype, 'toJSON', { value: bigIntToJson, writable: true, configurable: true });
+
+function bigIntToJson() {
+  const digits = String(this);
+  // Without its mark, it would come back as the Number with these digits.
+  return writing === 'state' && String(Number(this)) === digits ? { [BIGINT]: [digits, LARGE] } : JSON.rawJSON(digits);
+}
+
+// Throws if JSON would change a value. `name` is its place in the outer value.
+function check(value, isState, depth, name) {
+  try {
+    if (typeof value !== 'object') return checkPrimitive(value);
+    if (value === null) return;
+    if (depth > DEPTH_MAX) throw new Misfit(value, `it contains itself, or has more than ${DEPTH_MAX} levels`);
+    if (value instanceof Date) return checkDate(value, isState);
+    if (typeof value.toJSON === 'function') return check(value.toJSON(), isState, depth + 1);
+    if (value instanceof Number || value instanceof String || value instanceof Boolean) return checkPrimitive(value.valueOf());
+    const isList = isArray(value);
+    if (isList && hasNamedMembers(value, isState)) throw new Misfit(value, 'JSON has no named members in an array; use an object');
+    if (!isList && getPrototypeOf(value) !== OBJECT) checkClass(value, isState);
+    const items = isList ? value : values(value);
+    for (let index = 0; index < items.length; index++) {
+      const item = items[index];
+      if (isFinite(item) || item === null || typeof item === 'string' || typeof item === 'boolean') continue;
+      if (item === undefined && !isList) continue;
+      try {
+        check(item, isState, depth + 1);
+      } catch (error) {
+        throw within(error, isList ? index : keys(value)[index]);
+      }
+    }
+  } catch (error) {
+    throw name === undefined ? error : within(error, name);
+  }
+}
+
+function checkPrimitive(value) {
+  if (typeof value === 'number' && !isFinite(value)) throw new Misfit(value, 'JSON has only finite numbers');
+  if (value === undefined) throw new Misfit(value, 'expected a value or null');
+  if (typeof value === 'function' || typeof value === 'symbol') throw new Misfit(value, 'expected JSON');
+}
+
+function checkDate(date, isState) {
+  if (!isFinite(date.getTime())) throw new Misfit(date, 'the date is invalid');
+  if (isState) throw new Misfit(date, 'it would come back as a text; store its getTime() or its toISOString()');
+}
+
+function isPlainArray(value, isState) {
+  return getPrototypeOf(value) === ARRAY && !hasNamedMembers(value, isState);
+}
+
+// In a result, an array with items may have such members, as that of `match` does.
+function hasNamedMembers(array, isState) {
+  return array.length <= (isState ? SEARCHED_ITEMS_MAX : 0) && values(array).length > array.length;
+}
+
+// A faster way than through JSON, for plain objects, arrays, texts, finite numbers, booleans and null.
+function regularCopy(value, depth) {
+  if (typeof value !== 'object') {
+    if (isFinite(value)) return value + 0;
+    return typeof value === 'string' || typeof value === 'boolean' ? value : IRREGULAR;
+  }
+  if (value === null) return value;
+  const isObject = getPrototypeOf(value) === OBJECT;
+  if (depth > DEPTH_MAX || !(isObject || isPlainArray(value, true))) return IRREGULAR;
+  const copy = isObject ? { ...value } : [...value];
+  const items = isObject ? values(copy) : copy;
+  let names;
+  for (let index = 0, { length } = items; index < length; index++) {
+    const item = items[index];
+    if (item && (isFinite(item) || typeof item === 'string')) continue;
+    const own = regularCopy(item, depth + 1);
+    if (own === IRREGULAR) return own;
+    if (!Object.is(own, item)) copy[isObject ? (names ??= keys(copy))[index] : index] = own;
+  }
+  return copy;
+}
+
+function checkClass(value, isState) {
+  if (isPlain(value)) return;
+  const hasOnlyMembers = OBJECT.toString.call(value) === '[object Object]' && !(Symbol.iterator in value) && keys(value).length > 0;
+  if (!hasOnlyMembers) throw new Misfit(value, 'JSON would lose its content; use an array, a plain object or a text');
+  if (isState) throw new Misfit(value, 'it would come back without its class; use a plain object');
+}
+
+// The records that a module gets have prototypes of their own, but no class.
+function isPlain(object) {
+  const prototype = getPrototypeOf(object);
+  return prototype === null || (prototype.constructor === Object && !(Symbol.toStringTag in object));
+}
+
+// Copies the arrays and plain objects of a value that need not be JSON.
+export function unshared(value) {
+  if (typeof value !== 'object' || value === null) return value;
+  if (isArray(value)) return value.map(unshared);
+  if (getPrototypeOf(value) !== OBJECT && getPrototypeOf(value) !== null) return value;
+  const copy = { ...value };
+  for (const name in copy) if (typeof copy[name] === 'object') copy[name] = unshared(copy[name]);
+  return copy;
+}
+
+// Makes parsed JSON read-only at all depths.
+export function frozen(value) {
+  if (typeof value === 'object' && value !== null) values(Object.freeze(value)).forEach(frozen);
+  return value;
+}
+
+// Whether a filter keeps its record, for a result that is truthy but not true. Data may look like a verdict, so the text of `keep` decides.
+export function isKept(result, keep) {
+  const isVerdict = (result === 'drop' || result.reject !== undefined) && /\b(?:drop|reject)\b/.test(keep);
+  if (isVerdict || typeof result === 'function' || result instanceof Promise) throw new Misfit(result, 'expected true or false');
+  return true;
+}
+
+// A Uint32Array would make a partition of anything.
+export function checkedPartition(result, count) {
+  const partition = typeof result === 'bigint' || (typeof result === 'string' && /^\d+$/.test(result)) ? Number(result) : result;
+  if (isIndex(partition) && partition < count) return partition;
+  throw new Misfit(result, `expected the number of a partition, from 0 to ${count - 1}`);
+}
+
+// The bindings would trap on another form, or change its numbers.
+export function checkedAssignment(lists) {
+  const rule = 'expected a list of { topic: index, partition } for each member';
+  if (!isArray(lists)) throw new Misfit(lists, rule);
+  for (const [member, list] of lists.entries()) {
+    if (!isArray(list)) throw new Misfit(list, rule, `lists[${member}]`);
+    const at = list.findIndex((item) => !isIndex(item?.topic) || !isIndex(item.partition));
+    if (at < 0) continue;
+    const name = isIndex(list[at]?.topic) ? 'partition' : 'topic';
+    throw new Misfit(list[at]?.[name], rule, `lists[${member}][${at}].${name}`);
+  }
+  return lists;
+}
+
+function isIndex(value) {
+  return typeof value === 'number' && value >>> 0 === value;
+}
+
+// The JSON of what a transform has returned. `input` is its record, and `isTombstone(input)` tells whether that has no value.
+export function verdictJson(verdict, input, isTombstone) {
+  if (verdict === 'pass') return '"pass"';
+  if (verdict === 'drop') return '"drop"';
+  if (verdict?.emit?.length === 1 && isArray(verdict.emit) && keys(verdict).length === 1) {
+    const usual = usualRecordJson(verdict.emit[0], 'emit[0].value');
+    if (usual) return `{"emit":[${usual}]}`;
+  }
+  if (verdict instanceof Written) return verdict.json;
+  const rule = "expected 'pass', 'drop', { reject: reason } or { emit: [{ value }] }";
+  if (typeof verdict !== 'object' || verdict === null) throw new Misfit(verdict, rule);
+  const { emit, reject } = verdict;
+  for (const name in verdict) {
+    if (name !== 'emit' && name !== 'reject' && verdict[name] !== undefined) throw new Misfit(verdict[name], rule, name);
+  }
+  if ((emit === undefined) === (reject === undefined)) throw new Misfit(verdict, rule);
+  if (emit !== undefined) return `{"emit":[${recordsJson(emit, input, isTombstone)}]}`;
+  if (typeof reject !== 'string') throw new Misfit(reject, 'expected the reason as a text', 'reject');
+  return `{"reject":${stringify(wellFormed(reject))}}`;
+}
+
+// The same for a stateful module. The event of a timer has no `input`.
+export function reactionJson(reaction, input, isTombstone) {
+  if (reaction === undefined || reaction === null) return '{}';
+  const rule = 'expected { state, timer, emit }';
+  if (reaction.constructor !== Object && OBJECT.toString.call(reaction) !== '[object Object]') throw new Misfit(reaction, rule);
+  const { state, timer, emit } = reaction;
+  const names = keys(reaction);
+  if (names.length > (state !== undefined) + (timer !== undefined) + (emit !== undefined)) {
+    const other = names.find((name) => !['state', 'timer', 'emit'].includes(name) && reaction[name] !== undefined);
+    if (other !== undefined) throw new Misfit(reaction[other], rule, other);
+  }
+  let json = state === undefined ? '' : `"state":${checkedJson(state, 'state', 'state')}`;
+  if (timer !== undefined) json += `${json && ','}"timer":${timer === null ? timer : millisecondsOf(timer, 'timer')}`;
+  if (emit !== undefined && emit !== null) json += `${json && ','}"emit":[${recordsJson(emit, input, isTombstone)}]`;
+  return `{${json}}`;
+}
+
+function recordsJson(records, input, isTombstone) {
+  if (!isArray(records)) throw new Misfit(records, 'expected a list of records, such as [{ value }]', 'emit');
+  let json = '';
+  let index = 0;
+  try {
+    for (; index < records.length; index++) {
+      json += (index ? ',' : '') + (usualRecordJson(records[index], 'value') ?? recordJson(records[index], input, isTombstone));
+    }
+  } catch (error) {
+    throw within(within(error, index), 'emit');
+  }
+  return json;
+}
+
+// A faster way for { value } and { key, value }. Undefined for other records.
+function usualRecordJson(record, valueName) {
+  if (record?.constructor !== Object) return undefined;
+  const names = keys(record);
+  const hasKey = names.length === 2 && names.includes('key') && typeof record.key === 'string' && record.key.isWellFormed?.();
+  if (!(hasKey ? names.includes('value') : names.length === 1 && names[0] === 'value') || record.value === undefined) return undefined;
+  const value = checkedJson(record.value, 'result', valueName);
+  return hasKey ? `{"key":${stringify(record.key)},"value":${value}}` : `{"value":${value}}`;
+}
+
+// The broker copies an absent part from the input. So a part that is undefined must not look absent.
+function recordJson(record, input, isTombstone) {
+  if (record?.constructor !== Object && OBJECT.toString.call(record) !== '[object Object]') {
+    throw new Misfit(record, 'expected a record, such as { value }');
+  }
+  let others = '';
+  let key, value, missing;
+  for (const name in record) {
+    const part = record[name];
+    switch (name) {
+      case 'value':
+      case 'text':
+      case 'valueBytes':
+      case 'value_base64':
+      case 'tombstone': {
+        const member = valueMember(name, part);
+        if (member && value && member !== value) throw new Misfit(part, 'the record has its value in another form too', `.${name}`);
+        if (member) value = member;
+        else if (name !== 'tombstone') missing = name;
+        break;
+      }
+      case 'key':
+      case 'keyBytes':
+      case 'key_base64': {
+        const member = part === null ? '"key":null' : partMember('key', name, part);
+        if (key && member !== key) throw new Misfit(part, 'the record has its key in another form too', `.${name}`);
+        key = member;
+        break;
+      }
+      default:
+        others += otherMember(name, part, input);
+    }
+  }
+  if (!value && missing && !(input && isTombstone(input))) {
+    throw new Misfit(record[missing], 'give it a value, or leave it out to copy that of the input', `.${missing}`);
+  }
+  if (!value && !input) throw new Misfit(record, 'the record of a timer needs a value or a tombstone');
+  return `{${((key ? `,${key}` : '') + (value ? `,${value}` : '') + others).slice(1)}}`;
+}
+
+function valueMember(name, part) {
+  if (part === undefined) return undefined;
+  if (name === 'value') return `"value":${resultJson(part, name)}`;
+  if (name === 'tombstone') {
+    if (typeof part !== 'boolean') throw new Misfit(part, 'expected true or false', `.${name}`);
+    return part ? '"tombstone":true' : undefined;
+  }
+  if (part === null) return name === 'valueBytes' ? '"tombstone":true' : undefined;
+  return partMember('value', name, part);
+}
+
+// A key or a value that is given as text or as bytes.
+function partMember(partName, name, part) {
+  if (!name.endsWith('Bytes')) return `"${name}":${textJson(part, `.${name}`)}`;
+  if (!(part instanceof Uint8Array)) throw new Misfit(part, 'expected a Uint8Array', `.${name}`);
+  return `"${partName}_base64":"${base64(part)}"`;
+}
+
+function otherMember(name, part, input) {
+  switch (name) {
+    case 'to':
+      return part === undefined || part === null ? '' : `,"to":${textJson(part, '.to')}`;
+    case 'timestamp':
+      return `,"timestamp":${millisecondsOf(part, name)}`;
+    case 'headers':
+      if (!isArray(part)) throw new Misfit(part, 'expected a list of [name, value]', '.headers');
+      return `,"headers":[${Array.from(part, headerJson)}]`;
+    default:
+      // A copy of the input has its place.
+      if (part === undefined || (PLACE.includes(name) && input && Object.hasOwn(input, name) && input[name] === part)) return '';
+      throw new Misfit(part, 'a record has key, value, headers, timestamp and to; put your own members into its value', `.${name}`);
+  }
+}
+
+function headerJson(header, index) {
+  const path = `.headers[${index}]`;
+  if (!isArray(header) || header.length !== 2) throw new Misfit(header, 'expected [name, value]', path);
+  return `[${textJson(header[0], `${path}[0]`)},${header[1] === null ? null : textJson(header[1], `${path}[1]`)}]`;
+}
+
+function textJson(text, path) {
+  return stringify(checkedText(text, path));
+}
+
+// Checks a text that becomes UTF-8.
+export function checkedText(text, path) {
+  if (typeof text !== 'string') throw new Misfit(text, 'expected a text', path);
+  if (wellFormed(text) === text) return text;
+  throw new Misfit(text, 'it has half of a character, as after a cut through an emoji; use toWellFormed()', path);
+}
+
+// Replaces each half of a character. Node.js 18 does not have the faster function.
+export function wellFormed(text) {
+  return text.toWellFormed?.() ?? text.replace(/[\ud800-\udfff]/gu, '\ufffd');
+}
+
+// A timer must not fire early, so only its fraction is rounded, and up.
+function millisecondsOf(time, name) {
+  if (Number.isSafeInteger(time)) return time;
+  const number = typeof time === 'number' || typeof time === 'bigint' || time instanceof Date ? Number(time) : NaN;
+  const whole = name === 'timer' ? Math.ceil(number) : number;
+  if (Number.isSafeInteger(whole)) return whole;
+  throw new Misfit(time, 'expected a valid Date, or whole milliseconds since 1970', `.${name}`);
+}
+
+export function base64(bytes) {
+  return bytes.toBase64?.() ?? btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+}
