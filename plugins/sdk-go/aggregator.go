@@ -5,7 +5,9 @@ package levada
 import (
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
+	"unicode/utf8"
 )
 
 // Aggregator computes a value from the records of a group. A new group begins with the zero value of Accumulator. The broker stores
@@ -96,7 +98,10 @@ func (a Aggregator[Accumulator]) fold(groups, batch []byte, eachRecord bool) ans
 		if len(group.accumulators) > 0 {
 			accumulator = a.read(group.accumulators[0])
 		}
-		for _, index := range group.records {
+		for place, index := range group.records {
+			if place > 0 {
+				a.asStored(&accumulator)
+			}
 			begin(group.Call, index)
 			a.Add(&accumulator, records[index], group.Group)
 			if eachRecord {
@@ -133,6 +138,7 @@ func (a Aggregator[Accumulator]) merge(groups []byte) answers {
 	return answerGroups(groups, func(group groupInput, out *answers) {
 		merged := a.read(group.accumulators[0])
 		for _, later := range group.accumulators[1:] {
+			a.asStored(&merged)
 			a.Merge(&merged, a.read(later))
 		}
 		out.addJSON(&merged)
@@ -144,6 +150,57 @@ func (Aggregator[Accumulator]) read(stored Value) (accumulator Accumulator) {
 		panic(fmt.Errorf("the stored accumulator does not fit the module's type: %w; convert it with ExportMigration", err))
 	}
 	return accumulator
+}
+
+// asStored makes an accumulator what it would be in the next call, so that no result depends on the batches. It panics if the
+// accumulator has no JSON form.
+func (a Aggregator[Accumulator]) asStored(accumulator *Accumulator) {
+	if survivesJSON(reflect.ValueOf(accumulator).Elem()) {
+		return
+	}
+	text, err := appendJSON(nil, accumulator)
+	if err != nil {
+		panic(err)
+	}
+	*accumulator = a.read(text)
+}
+
+// survivesJSON reports whether a value certainly comes back the same. It is much faster than encoding/json.
+func survivesJSON(value reflect.Value) bool {
+	kind := value.Type()
+	// A method may give the type its own JSON.
+	if (kind.PkgPath() != "" || kind.Kind() == reflect.Struct) && reflect.PointerTo(kind).NumMethod() > 0 {
+		return false
+	}
+	switch kind.Kind() {
+	case reflect.Float32, reflect.Float64:
+		return !math.IsNaN(value.Float()) && !math.IsInf(value.Float(), 0)
+	case reflect.String:
+		return utf8.ValidString(value.String())
+	case reflect.Array, reflect.Slice:
+		for index := range value.Len() {
+			if !survivesJSON(value.Index(index)) {
+				return false
+			}
+		}
+		return true
+	case reflect.Map:
+		for entries := value.MapRange(); entries.Next(); {
+			if !survivesJSON(entries.Key()) || !survivesJSON(entries.Value()) {
+				return false
+			}
+		}
+		return true
+	case reflect.Struct:
+		for index := range value.NumField() {
+			if kind.Field(index).Tag.Get("json") == "-" || !survivesJSON(value.Field(index)) {
+				return false
+			}
+		}
+		return true
+	default:
+		return kind.Kind() == reflect.Bool || value.CanInt() || value.CanUint()
+	}
 }
 
 func answerGroups(groups []byte, answer func(groupInput, *answers)) answers {

@@ -3,11 +3,11 @@ functions, and reads and writes the contract's byte layouts (plugins/wit/0.1.0/l
 
     from levada import filter
 
-    Module, TransformJson = filter(lambda record, config: record.get("key") in config["keys"])
+    Module, TransformJson = filter(lambda record, config: record.get("key") in config["keys"], fields=["key"])
 
 All functions have these options:
 - `fields`: the parts of a record that are read: "key", "value", "headers", "timestamp", "place"; and "text" or "bytes" for the
-  values of a transform that need not be JSON
+  values of a transform that need not be JSON. Reading another part raises an exception.
 - `config_schema`: a JSON Schema for the config, as a dict
 - `init`: gets the config, and returns the config of the other functions. If it raises an exception, the user who sent the config
   gets the message, with its line.
@@ -20,6 +20,7 @@ and `os.urandom` use the seed of the record.
 
 import base64
 import contextlib
+import copy
 import encodings
 import functools
 import glob
@@ -28,6 +29,7 @@ import json
 import os
 import pkgutil
 import random
+import re
 import struct
 import sys
 import traceback
@@ -43,6 +45,13 @@ except ImportError:
 
 LAYOUT_VERSION = 1
 _RAW_FIELDS = {"text", "bytes"}
+# The field that each member of a record needs.
+_FIELD_OF = {"key": "key", "value": "value", "headers": "headers", "timestamp": "timestamp", "text": "text"}
+_FIELD_OF |= {"topic": "place", "partition": "place", "offset": "place", "key_bytes": "bytes", "value_bytes": "bytes"}
+# The flags CO_GENERATOR, CO_COROUTINE and CO_ASYNC_GENERATOR of a function's code.
+_IS_ASYNC_OR_GENERATOR = 0x2A0
+# The name of a member that JSON may have made of a number, a bool or None.
+_CONVERTED_NAME = re.compile(r'"(?:[-\d][\w.+-]*|true|false|null|NaN|Infinity)":')
 
 
 # The folder of Python's own modules.
@@ -53,7 +62,7 @@ _PACKAGES = tuple(os.path.join(folder, "") for folder in sys.path if folder and 
 
 def _import_hidden_modules() -> None:
     """A module has no files, so it contains only what is imported while it is built. Python imports these at their first use."""
-    hidden = ["_strptime", "copy", "hashlib", "heapq", "ipaddress", "unicodedata", "warnings"]
+    hidden = ["_strptime", "hashlib", "heapq", "ipaddress", "unicodedata", "warnings"]
     codecs = [f"encodings.{codec.name}" for codec in pkgutil.iter_modules(encodings.__path__)]
     for name in hidden + codecs:
         # Some codecs exist only on Windows, or need a library that the interpreter lacks.
@@ -187,10 +196,47 @@ class _LazyGroup(Group):
     key = _LazyMember()
 
 
+class _UnnamedPart(Exception):
+    """The module reads a part that the broker does not send."""
+
+    def __init__(self, field: str) -> None:
+        super().__init__(f'the record lacks a part that the module reads: add "{field}" to its fields')
+
+
+class _KeyRecord(Record):
+    """A record of a partitioner. It has only the attributes that the broker has sent."""
+
+    __qualname__ = "Record"
+
+    def __getattr__(self, name: str) -> Any:
+        if name.removesuffix("_bytes") in _FIELD_OF:
+            raise _UnnamedPart(name.removesuffix("_bytes"))
+        raise AttributeError(name)
+
+    def __repr__(self) -> str:
+        return f"Record({vars(self)})"
+
+
+def _record_class(fields: Iterable[str]) -> type[dict[str, Any]]:
+    """Returns a dict for records in the JSON form, which does not pass off an unnamed part as an absent one."""
+    unnamed = {name: field for name, field in _FIELD_OF.items() if field not in fields}
+
+    class JsonRecord(dict[str, Any]):
+        def __missing__(self, name: str) -> NoReturn:
+            raise _UnnamedPart(unnamed[name]) if name in unnamed else KeyError(name)
+
+        def get(self, name: str, default: Any = None) -> Any:
+            return self[name] if name in self or name in unnamed else default
+
+    return JsonRecord
+
+
 def filter(keep, **options):
     """Keeps or drops records. `keep(record, config)` returns true or false. A record is a dict with the parts that `fields` names. A
     tombstone has no "value". The field "text" adds the value as "text", and "bytes" adds "key_bytes" and "value_bytes". With either,
     a record also has no "value" if that is not JSON."""
+    if getattr(getattr(keep, "__code__", None), "co_flags", 0) & _IS_ASYNC_OR_GENERATOR:
+        raise _InvalidResult(keep, "a coroutine or a generator: expected true or false")
 
     def kept(verdicts, records, config, call):
         return verdicts.JsonVerdicts_Keep([place for place, record in enumerate(records) if keep(record, config)])
@@ -205,7 +251,8 @@ def transform(judge, **options):
     an output of the step."""
 
     def judged(verdicts, records, config, call):
-        return verdicts.JsonVerdicts_Each(_to_json([_with_base64(judge(record, config, call)) for record in records], judge))
+        results = [_checked_verdict(judge(record, config, call), judge) for record in records]
+        return verdicts.JsonVerdicts_Each(_to_json(results, judge))
 
     return _transform_module(judged, **options)
 
@@ -215,11 +262,17 @@ def partitioner(place, fields=("key",), **options):
     broker's own partitioner uses `murmur2`."""
     Module, run = _create_module(fields=fields, **options)
 
+    def placed(record: Record, partition_count: int, config: Any, call: Call) -> int:
+        partition = place(record, partition_count, config, call)
+        if not isinstance(partition, int) or not 0 <= partition < partition_count:
+            raise _InvalidResult(place, f"{partition!r:.100}: expected an int from 0 to {partition_count - 1}")
+        return partition
+
     class Partitioner:
         def partition(self, keys, partition_count):
             try:
                 records, call = _read_keys(keys)
-                return run(lambda config: [place(record, partition_count, config, call) for record in records], keys)
+                return run(lambda config: [placed(record, partition_count, config, call) for record in records], keys)
             except Exception as error:
                 # This function of the contract has no error result. So the call traps, and the last logged error is the reason.
                 error = error.__cause__ or error
@@ -253,19 +306,24 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
         write, texts = _json_writer(step), []
         read, parsed = _read_batch(batch), _parse_values(values)
         for group, states, places in _read_groups(groups, accumulators):
-            state = states[0] if states else zero(config)
+            # `zero` may return the same object for each group.
+            state = states[0] if states else copy.deepcopy(zero(config))
+            text = None
             for place in places:
                 record = _new(_LazyRecord)
                 record._read, record._index = read, place
                 if parsed and parsed[place] is not None:
                     # A record may be in several groups, and a step may change its value. So only the first gets this one.
                     record.value, parsed[place] = parsed[place], None
+                if text is not None:
+                    # The step gets what it would get in another call.
+                    state = _scan_json(text, 0)[0]
                 state = step(state, record, group, config)
+                text = None if type(state) in (int, float) else _state_json(state, write, step)
                 if each_record:
-                    # At once, because the next step may change the same object.
-                    texts.append("".join(write(state, 0)))
+                    texts.append(text or "".join(write(state, 0)))
             if not each_record:
-                texts.append("".join(write(state, 0)))
+                texts.append(text or "".join(write(state, 0)))
         return texts
 
     def rows(groups, config, accumulators=None):
@@ -275,7 +333,7 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
 
     def converted(groups, convert, function):
         write = _json_writer(function)
-        return _write_answers(["".join(write(convert(states), 0)) for _, states, _ in _read_groups(groups)])
+        return _write_answers([_state_json(convert(states), write, function) for _, states, _ in _read_groups(groups)])
 
     class Aggregator:
         def fold(self, groups, batch, each_record):
@@ -292,7 +350,10 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
 
         def merge(self, groups):
             def merged(states, config):
-                return functools.reduce(lambda state, later: merge(state, later, config), states)
+                write, state = _json_writer(merge), states[0]
+                for later in states[1:]:
+                    state = _scan_json(_state_json(merge(state, later, config), write, merge), 0)[0]
+                return state
 
             # With a call without groups, the broker asks whether the module can merge.
             return run(lambda config: converted(groups, lambda states: merged(states, config), _offered(merge)), groups)
@@ -329,18 +390,23 @@ def stateful(
 
     Optional: `migrate(from_version, state, config)` returns the state in the form of `state_version`."""
     Module, run = _create_module(state_version=state_version, **options)
+    JsonRecord = _record_class(options.get("fields", ["value"]))
 
     def handled(events: str, config: Any, call: Call) -> str:
         results = []
         for event in _random.each(json.loads(events)):
+            if "record" in event:
+                event["record"] = JsonRecord(event["record"])
             result = handle(event, config, call)
             if result is None:
                 result = {}
             elif type(result) is not dict or type(result.get("timer", 0)) is not int or "emit" in result:
                 _check_result(result, handle)
-                result = _with_base64(result)
+                result = _with_base64(result, handle)
             results.append(result)
-        return _to_json(results, handle)
+        text = _to_json(results, handle)
+        _check_names(text, (result.get("state") for result in results), handle)
+        return text
 
     def migrated(from_version: int, states: str, config: Any) -> str:
         if from_version == state_version:
@@ -349,7 +415,9 @@ def stateful(
         results = [convert(from_version, state, config) for state in json.loads(states)]
         if None in results:
             raise _InvalidResult(convert, "None, but a migration cannot remove a state")
-        return _to_json(results, convert)
+        text = _to_json(results, convert)
+        _check_names(text, results, convert)
+        return text
 
     class Stateful:
         def handle(self, events: str, time_ms: int, seed: int) -> str:
@@ -378,6 +446,8 @@ def counter(name, delta=1):
 def murmur2(key):
     """The 32-bit MurmurHash2 of Kafka's clients, for bytes or a text. They choose this partition for a key:
     (murmur2(key) & 0x7fffffff) % partition_count."""
+    if isinstance(key, int):
+        raise TypeError(f"murmur2 needs a text or bytes, but got {key}; for a number, write murmur2(str(id))")
     data = key.encode() if isinstance(key, str) else bytes(key)
     m, mask = 0x5BD1E995, 0xFFFFFFFF
     hash = 0x9747B28C ^ len(data)
@@ -395,9 +465,10 @@ def _transform_module(judge, fields=("value",), **options):
     is_raw = not _RAW_FIELDS.isdisjoint(fields)
     # The broker accepts any value if the module declares none.
     Module, run = _create_module(fields=set(fields) - _RAW_FIELDS - {"value"} if is_raw else fields, **options)
+    JsonRecord = _record_class(fields)
 
     def read(text: str) -> Iterator[dict[str, Any]]:
-        records = json.loads(text)
+        records = list(map(JsonRecord, json.loads(text)))
         if is_raw:
             for index, record in enumerate(records):
                 _add_raw_parts(record, index, fields)
@@ -428,12 +499,26 @@ def _add_raw_parts(record: dict[str, Any], index: int, fields: Iterable[str]) ->
                 record["value"] = json.loads(text)
 
 
-def _with_base64(result: Any) -> Any:
+def _checked_verdict(verdict: Any, judge: Callable[..., Any]) -> Any:
+    if verdict in ("pass", "drop"):
+        return verdict
+    if not (isinstance(verdict, dict) and len(verdict) == 1 and (verdict.get("emit") is not None or type(verdict.get("reject")) is str)):
+        raise _InvalidResult(judge, f"{verdict!r:.100}: expected 'pass', 'drop', {{'reject': reason}} or {{'emit': [{{'value': 1}}]}}")
+    return _with_base64(verdict, judge)
+
+
+def _with_base64(result: Any, function: Callable[..., Any]) -> Any:
     """Returns a verdict or a reaction whose records have their bytes in the form of the contract."""
     if type(result) is dict:
+        has_bytes = False
         for record in result.get("emit") or ():
-            if "value_bytes" in record or "key_bytes" in record:
-                return {**result, "emit": [_in_base64(**record) for record in result["emit"]]}
+            for name in ("text", "headers", "timestamp"):
+                # The broker would copy that part from the input.
+                if name in record and record[name] is None:
+                    raise _InvalidResult(function, f"None as the {name} of a record: give it one, or leave it out to copy the input's")
+            has_bytes = has_bytes or "value_bytes" in record or "key_bytes" in record
+        if has_bytes:
+            return {**result, "emit": [_in_base64(**record) for record in result["emit"]]}
     return result
 
 
@@ -495,7 +580,7 @@ def _seed_random(inputs: Iterable[str | bytes]) -> None:
 
 
 def _said(error):
-    return str(error) if type(error) in (Exception, ValueError, _InvalidResult) else f"{type(error).__name__}: {error}"
+    return str(error) if type(error) in (Exception, ValueError, _InvalidResult, _UnnamedPart) else f"{type(error).__name__}: {error}"
 
 
 def _failure(error):
@@ -533,6 +618,26 @@ def _to_json(results: list[Any], function: Callable[..., Any]) -> str:
         return json.dumps(results, separators=(",", ":"), allow_nan=False)
     except (TypeError, ValueError) as error:
         raise _InvalidResult(function, f"a value that JSON does not have: {error}") from error
+
+
+def _state_json(state: Any, write: Callable[[Any, int], Iterable[str]], function: Callable[..., Any]) -> str:
+    text = "".join(write(state, 0))
+    _check_names(text, [state], function)
+    return text
+
+
+def _check_names(text: str, states: Iterable[Any], function: Callable[..., Any]) -> None:
+    """Rejects a dict whose key would come back as a text. `text` has the JSON of the states, in which the search is faster."""
+    pending = list(states) if _CONVERTED_NAME.search(text) else []
+    while pending:
+        value = pending.pop()
+        if isinstance(value, dict):
+            for name in value:
+                if not isinstance(name, str):
+                    raise _InvalidResult(function, f"a dict with the key {name!r}, which would come back as a text: use str(key)")
+            pending.extend(value.values())
+        elif isinstance(value, (list, tuple)):
+            pending.extend(value)
 
 
 def _offered(function):
@@ -611,14 +716,18 @@ def _read_keys(data):
     topic = reader.take(topic_length).decode()
     records = []
     for _ in range(count):
-        timestamp = reader.one("<q") if parts & 8 else None
-        key = reader.nullable(reader.one("<i")) if parts & 1 else None
-        value = reader.nullable(reader.one("<i")) if parts & 2 else None
-        headers = []
-        for _ in range(reader.one("<I") if parts & 4 else 0):
-            name = reader.take(reader.one("<I")).decode()
-            headers.append((name, reader.nullable(reader.one("<i"))))
-        records.append(Record(topic, timestamp, key, value, headers))
+        record = _new(_KeyRecord)
+        record.topic = topic
+        if parts & 8:
+            record.timestamp = reader.one("<q")
+        if parts & 1:
+            record.key_bytes = reader.nullable(reader.one("<i"))
+        if parts & 2:
+            record.value_bytes = reader.nullable(reader.one("<i"))
+        if parts & 4:
+            header_count = reader.one("<I")
+            record.headers = [(reader.take(reader.one("<I")).decode(), reader.nullable(reader.one("<i"))) for _ in range(header_count)]
+        records.append(record)
     return records, Call(time_ms, seed)
 
 

@@ -57,10 +57,13 @@ class Test(unittest.TestCase):
             self.assertEqual(Partitioner().partition(bytes.fromhex(vector["hex"]), 3), [0] * len(keys["records"]))
             for (record, call), expected in zip(shown, keys["records"], strict=True):
                 self.assertEqual((record.topic, call), (keys["topic"], (keys["time"], keys["seed"])))
-                self.assertEqual(record.timestamp, expected["timestamp"] if "timestamp" in parts else None)
-                self.assertEqual(hex(record.key_bytes), expected["key"] if "key" in parts else None)
-                self.assertEqual(hex(record.value_bytes), expected["value"] if "value" in parts else None)
-                self.assertEqual(headers(record), expected["headers"] if "headers" in parts else [])
+                readers = {"timestamp": lambda: record.timestamp, "key": lambda: hex(record.key_bytes)}
+                readers |= {"value": lambda: hex(record.value_bytes), "headers": lambda: headers(record)}
+                for part, read in readers.items():
+                    if part in parts:
+                        self.assertEqual(read(), expected[part])
+                    else:
+                        self.assertRaisesRegex(Exception, f'add "{part}" to its fields', read)
 
     def test_batches_are_read_as_in_the_vectors(self):
         for vector in vectors("batch"):
@@ -169,6 +172,39 @@ class Test(unittest.TestCase):
         self.assertEqual(handled(made, {"key": "a", "time": 6, "state": heard}), {"state": silent, "emit": [alert]})
         back = handled(made, {"key": "a", "time": 0, "state": silent, "record": {}})
         self.assertEqual(back, {"state": heard, "timer": 6, "emit": [{"key": "a", "value": {"status": "back"}}]})
+
+
+class BoundaryTest(unittest.TestCase):
+    def test_an_accumulator_does_not_depend_on_the_batches(self) -> None:
+        shared: list[str] = []
+
+        def add(seen: list, record: Record, *_: object) -> object:
+            if record.value == "number":
+                return {1: 2}
+            seen.append(type(seen).__name__)
+            return tuple(seen)
+
+        Module, Aggregator = aggregator(lambda _: shared, add, None)
+        Module().init("{}")
+        two = groups([{"key": "a", "places": [0, 1]}, {"key": "b", "places": [0]}])
+        self.assertEqual(answers(Aggregator().fold(two, batch(["1", "2"]), False)), [["list", "list"], ["list"]])
+        with self.assertRaises(Err) as raised:
+            Aggregator().fold(two, batch(['"number"', "2"]), False)
+        self.assertIn("the key 1, which would come back as a text", raised.exception.value.value)
+
+    def test_a_slip_fails_with_a_line(self) -> None:
+        for judge, reason in [
+            (lambda record, *_: record.get("key") and "drop", 'add "key" to its fields'),
+            (lambda record, *_: record["offset"], 'add "place" to its fields'),
+            (lambda record, *_: {"emit": [{"text": record["value"].get("summary")}]}, "None as the text"),
+            (lambda record, *_: record["value"], "expected 'pass'"),
+            (lambda *_: murmur2(977), "murmur2 needs a text"),
+        ]:
+            Module, Judge = transform(judge)
+            Module().init("{}")
+            with self.assertRaises(Err) as raised:
+                Judge().transform_json('[{"value":{"id":1}}]', 0, 0)
+            self.assertRegex(raised.exception.value.value, re.escape(reason) + r".*\(test_levada.py:\d+\)$")
 
 
 class AggregatorJsonTest(unittest.TestCase):
@@ -280,6 +316,7 @@ class StatefulTest(unittest.TestCase):
             ({"emit": [{}, {"timestamp": 0.5}]}, "0.5 as a timestamp"),
             ({"emit": {"value": 1}}, "{'value': 1} as emit: expected a list"),
             ({"emit": [1]}, "[1] as emit"),
+            ({"state": [{7: 1}]}, "a dict with the key 7"),
             ({"state": {"mean": math.inf}}, "a value that JSON does not have: Out of range float"),
             ({"state": {1, 2}}, "a value that JSON does not have: Object of type set"),
             (0, "0: expected None, or a dict"),
