@@ -72,12 +72,6 @@ pub const SQL_IDLE_RUNS_MAX: usize = 1_000;
 pub const SQL_BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of current rows that a run with one viewer keeps for further viewers.
 pub const SQL_LONE_ROWS_BYTES_MAX: usize = 32 << 20;
-/// Most columns of one topic that a node indexes for one principal. A further one replaces the one that was not used for the longest time.
-pub const SQL_INDEXED_COLUMNS_MAX: usize = 8;
-/// Most bytes of records that the index of a column keeps in memory, so that a query need not read them from the log.
-pub const SQL_INDEX_COPIES_BYTES_MAX: usize = 64 << 20;
-/// The same for the index of a stream. Its lists of records may take as much again. It keeps the newest of both.
-pub const SQL_STREAM_INDEX_BYTES_MAX: usize = 256 << 20;
 /// Most entries in the list of running queries.
 pub const SQL_LISTED_QUERIES_MAX: usize = 1_000;
 /// Longest text of a query in that list.

@@ -18,7 +18,7 @@ pub(crate) use self::sort::{OnceSort, SortKey};
 use crate::error::{Span, SqlError};
 use crate::faults::Faults;
 use crate::over::{OverPlan, Top};
-use crate::rows::RowJoin;
+use crate::rows::{Rank, RowJoin};
 use crate::syntax::Expr;
 use crate::types::Type;
 
@@ -99,6 +99,10 @@ trait Operator: Send {
     fn remedy(&self) -> &'static str;
 
     fn warning(&self) -> Option<String> {
+        None
+    }
+
+    fn last_rank(&self) -> Option<Rank> {
         None
     }
 }
@@ -191,6 +195,13 @@ impl OnceRun {
             }
         }
         Ok(OnceStep::Gave(rows))
+    }
+
+    /// For a sort with a limit: no further row with a greater rank would change its result. None until it has sorted all its rows.
+    /// The step that sorts them gives none.
+    #[must_use]
+    pub fn last_rank(&self) -> Option<Rank> {
+        self.operator.last_rank()
     }
 
     /// About the memory of the rows that it keeps.

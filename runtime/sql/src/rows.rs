@@ -12,6 +12,7 @@ mod group_rows;
 mod joins;
 mod outcome;
 mod program;
+mod ranks;
 mod routing;
 mod run;
 
@@ -34,6 +35,7 @@ pub use joins::RowJoin;
 pub(crate) use joins::bind_checked_key;
 pub use outcome::{RowOutcome, RowOutput, RowRejection};
 pub use program::RowProgram;
+pub use ranks::Rank;
 pub(crate) use routing::time_ms;
 pub use routing::{Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm};
 

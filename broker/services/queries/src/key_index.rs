@@ -1,6 +1,7 @@
 //! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions at its first
 //! use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders' ends. An index that exceeds
-//! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a value.
+//! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a value,
+//! and perhaps in the order of a second column (`order`).
 //! The indexes of streams (`stream`) share the memory and the eviction of the key indexes.
 //!
 //! The principal that first needs some records pays for reading them.
@@ -9,11 +10,13 @@
 
 mod blocks;
 mod column;
+mod copies;
 mod entries;
 mod file;
 mod form;
 mod index;
 mod minutes;
+mod order;
 mod stream;
 mod versions;
 
@@ -23,28 +26,31 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_engine::{Topic, refresh_marks};
-use levada_extension::CallSection;
+use levada_extension::{CallRecord, SectionWriter};
 use levada_metadata::Image;
 use levada_model::{Principal, TopicName};
 use levada_processors::{ProcessorService, ReadSize};
-use levada_sql::RouteValue;
-use levada_sql::limits::{SQL_INDEX_WAIT_MS, SQL_INDEXED_COLUMNS_MAX};
+use levada_sql::limits::SQL_INDEX_WAIT_MS;
+use levada_sql::{Rank, RouteValue};
 use levada_state_file::PagedFile;
 use levada_streams::FileError;
 use levada_threads::{boxed, run_blocking, run_to_completion, spawn_task};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::error::QueryCause;
 use crate::memory::{Memory, Share};
+pub(crate) use copies::Origin;
+use copies::RowCopies;
 pub(crate) use entries::{FoundPlaces, KeyHash, KeyHasher, Place};
 use file::{FileScan, IndexFile};
 use form::read_routes;
 pub(crate) use form::{IndexForm, KeyForm, Spelling};
 pub(crate) use index::IndexedPartition;
 use index::KeyIndex;
+pub(crate) use order::OrderSelection;
 pub(crate) use stream::{RecordSelection, TimeSelection};
 
 /// One read of a build.
@@ -58,6 +64,10 @@ const CACHE_BYTES_MAX: usize = 16 << 20;
 const PAGE_PLACES_MAX: usize = 8_192;
 /// How long the file of a deleted topic may stay.
 const DELETION_CHECK: Duration = Duration::from_secs(10);
+/// About the memory of the compiled columns of an index. It bounds the number of indexes without rows.
+const COLUMNS_BYTES: usize = 8 << 10;
+/// After so long without a use, an index gives way to the copies of rows. Before that, its build would cost more than they save.
+const IDLE_TIME: Duration = Duration::from_secs(300);
 
 /// All indexes, within the memory of SQL.
 pub(crate) struct KeyIndexes {
@@ -66,13 +76,15 @@ pub(crate) struct KeyIndexes {
     pub(crate) hasher: KeyHasher,
     /// The least recently used one is first.
     indexes: Mutex<Vec<KnownIndex>>,
+    copies: Mutex<RowCopies>,
 }
 
 struct KnownIndex {
     topic: Arc<Topic>,
     form: IndexForm,
-    /// The name of the principal that has first used the index.
-    builder: Principal,
+    used_at: Instant,
+    /// For the form.
+    _share: Share,
     /// A mutex with the type of index for the kind of its form.
     index: Arc<dyn Any + Send + Sync>,
 }
@@ -89,6 +101,8 @@ pub(crate) enum WantedRows<'a> {
     Values(&'a [RouteValue]),
     /// Those within a range of its time column. If it has a column too, those of them with one of these values.
     Times(&'a RangeInclusive<i64>, Option<&'a [RouteValue]>),
+    /// The first ones in its order. If it has a column too, the first ones with one of these values.
+    First(&'a OrderSelection, &'a [RouteValue]),
 }
 
 /// What an index had at one moment.
@@ -96,9 +110,11 @@ pub(crate) struct Snapshot {
     pub(crate) places: FoundPlaces,
     /// The places after those, for all keys of an index with a file.
     pub(crate) pages: Option<PlacePages>,
-    /// The records themselves in place of their places, if the index has copies: a section for each partition.
-    pub(crate) copies: Vec<CallSection>,
+    /// If it has only the [first](WantedRows::First) rows: all others have a greater rank.
+    pub(crate) bound: Option<Rank>,
     pub(crate) partitions: Vec<IndexedPartition>,
+    /// The records that the index has read from the log for it.
+    pub(crate) read: u64,
 }
 
 /// The places of a snapshot that are still in the file.
@@ -110,7 +126,13 @@ pub(crate) struct PlacePages {
 
 impl KeyIndexes {
     pub(crate) fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Self {
-        Self { processors, memory: Memory::new(memory_bytes), hasher: KeyHasher::default(), indexes: Mutex::default() }
+        Self {
+            processors,
+            memory: Memory::new(memory_bytes),
+            hasher: KeyHasher::default(),
+            indexes: Mutex::default(),
+            copies: Mutex::default(),
+        }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -172,10 +194,50 @@ impl KeyIndexes {
         Err(if has_failed_file { self.empty(&mut index, error) } else { error })
     }
 
-    /// Drops the least recently used index that is not in use. Returns whether there was one.
+    /// Adds the copies of the first of some places in one partition to a section, up to a size. Returns their number.
+    pub(crate) fn read_copies<'a>(
+        &self,
+        origin: &Origin,
+        places: impl Iterator<Item = &'a Place>,
+        bytes_max: usize,
+        section: &mut SectionWriter,
+    ) -> usize {
+        let mut copies = self.copies.lock();
+        let mut bytes = 0;
+        let copied = places.map_while(|place| {
+            if bytes >= bytes_max {
+                return None;
+            }
+            bytes += copies.read(origin, place, section)?;
+            Some(())
+        });
+        copied.count()
+    }
+
+    /// Keeps a copy of a row that a query had to read from the log.
+    pub(crate) fn keep_copy(&self, origin: &Origin, key: KeyHash, record: &CallRecord<'_>) {
+        while !self.memory.has_room_for_copies() {
+            if !self.drop_index(IDLE_TIME) && !self.drop_copies() {
+                return;
+            }
+        }
+        self.copies.lock().keep(&self.memory, origin, key, record);
+    }
+
+    /// Drops the least used copies of rows. Returns whether there were any.
+    pub(crate) fn drop_copies(&self) -> bool {
+        self.copies.lock().drop_least_used(&self.memory)
+    }
+
+    /// Drops the least used copies, or else the least recently used index that is not in use. Returns whether there was one.
     pub(crate) fn drop_oldest(&self) -> bool {
+        self.drop_copies() || self.drop_index(Duration::ZERO)
+    }
+
+    fn drop_index(&self, idle_time: Duration) -> bool {
         let mut indexes = self.indexes.lock();
         let oldest = indexes.iter().position(|known| Arc::strong_count(&known.index) == 1);
+        let oldest = oldest.filter(|oldest| indexes[*oldest].used_at.elapsed() >= idle_time);
         oldest.map(|oldest| indexes.remove(oldest)).is_some()
     }
 
@@ -186,24 +248,30 @@ impl KeyIndexes {
         form: &IndexForm,
         wanted: WantedRows<'_>,
     ) -> Result<Snapshot, QueryCause> {
-        let mut index = self.index_of(who, topic, form, KeyIndex::new).lock_owned().await;
+        let mut index = self.index_of(topic, form, KeyIndex::new).lock_owned().await;
         index.follow_partitions(topic)?;
         if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
             index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
         }
-        match wanted {
-            WantedRows::All => self.find_all(who, topic, index).await,
+        let read = std::mem::take(&mut index.read);
+        let snapshot = match wanted {
+            WantedRows::All => self.find_all(who, topic, index).await?,
             WantedRows::Keys(keys) => {
                 let keys = keys.to_vec();
-                let (places, index) = self.read(who, topic, index, keys.len(), move |it| it.places_of(&keys)).await?;
-                Ok(Snapshot { places, pages: None, copies: Vec::new(), partitions: index.partitions.clone() })
+                let (places, index) =
+                    self.read(who, topic, index, keys.len(), move |index| index.places_of(&keys)).await?;
+                Snapshot::new(places, index.partitions.clone())
             }
-            WantedRows::Values(values) => self.find_values(who, topic, index, values).await,
+            WantedRows::Values(values) => self.find_values(who, topic, index, values, None).await?,
             WantedRows::Times(times, values) => match index.minutes.values(values, times, self.list_places_max()) {
-                Some(values) => self.find_values(who, topic, index, &values).await,
-                None => self.find_all(who, topic, index).await,
+                Some(values) => self.find_values(who, topic, index, &values, None).await?,
+                None => self.find_all(who, topic, index).await?,
             },
-        }
+            WantedRows::First(order, values) => {
+                self.find_values(who, topic, index, values, Some(order.clone())).await?
+            }
+        };
+        Ok(Snapshot { read, ..snapshot })
     }
 
     async fn find_values(
@@ -212,17 +280,18 @@ impl KeyIndexes {
         topic: &Arc<Topic>,
         index: LockedIndex,
         values: &[RouteValue],
+        order: Option<OrderSelection>,
     ) -> Result<Snapshot, QueryCause> {
         let values = [values, &[column::UNKNOWN]].concat();
         // A file can have any number of candidates.
         let is_large = index.file.is_some() || values.len() > IN_PLACE_MAX;
-        let count = if is_large { usize::MAX } else { index.candidate_count(&values) };
+        let count = if is_large { usize::MAX } else { index.candidate_count(&values, IN_PLACE_MAX) };
         let count_max = self.list_places_max();
-        let name = topic.name().clone();
-        match self.read(who, topic, index, count, move |it| it.rows_with(&name, &values, count_max)).await? {
-            (Some((places, copies)), index) => {
-                Ok(Snapshot { places, pages: None, copies, partitions: index.partitions.clone() })
-            }
+        match self
+            .read(who, topic, index, count, move |index| index.rows_with(&values, order.as_ref(), count_max))
+            .await?
+        {
+            (Some((places, bound)), index) => Ok(Snapshot { bound, ..Snapshot::new(places, index.partitions.clone()) }),
             (None, index) => self.find_all(who, topic, index).await,
         }
     }
@@ -232,12 +301,12 @@ impl KeyIndexes {
         &self,
         who: &Principal,
         topic: &Topic,
-        index: LockedIndex,
+        mut index: LockedIndex,
         keys: usize,
-        read: impl FnOnce(&KeyIndex) -> Result<T, FileError> + Send + 'static,
+        read: impl FnOnce(&mut KeyIndex) -> Result<T, FileError> + Send + 'static,
     ) -> Result<(T, LockedIndex), QueryCause> {
         let has_file = index.file.is_some();
-        let job = move || (read(&index), index);
+        let job = move || (read(&mut index), index);
         let (found, mut index) = match (keys <= IN_PLACE_MAX, has_file) {
             (true, false) => job(),
             (true, true) => run_blocking(job).await,
@@ -265,14 +334,14 @@ impl KeyIndexes {
             drop(index);
             // If this page fails, the query has no rows yet, and can use a new index.
             let places = self.next_page(who, topic, &mut pages).await?;
-            return Ok(Snapshot { places, pages: Some(pages), copies: Vec::new(), partitions });
+            return Ok(Snapshot { pages: Some(pages), ..Snapshot::new(places, partitions) });
         }
         let places = if index.entries.len() <= IN_PLACE_MAX {
             index.all_places()
         } else {
             self.processors.slices(who).run(move || index.all_places()).await
         };
-        Ok(Snapshot { places, pages: None, copies: Vec::new(), partitions })
+        Ok(Snapshot::new(places, partitions))
     }
 
     /// A copied list of places leaves half of its query's memory.
@@ -283,7 +352,6 @@ impl KeyIndexes {
     /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
     fn index_of<T: Send + 'static>(
         &self,
-        who: &Principal,
         topic: &Arc<Topic>,
         form: &IndexForm,
         new_index: fn(Share) -> T,
@@ -291,23 +359,32 @@ impl KeyIndexes {
         self.drop_deleted();
         let mut indexes = self.indexes.lock();
         let at = indexes.iter().rposition(|known| Arc::ptr_eq(&known.topic, topic) && known.form.is_for(form));
-        let used = match at.map(|at| indexes.remove(at)) {
-            Some(known) if known.form.has_schemas_of(form) => known,
-            _ => {
-                if form.has_column() {
-                    make_room_for_column(&mut indexes, who, topic);
-                }
-                let index = Arc::new(AsyncMutex::new(new_index(self.memory.for_index())));
-                KnownIndex { topic: topic.clone(), form: form.clone(), builder: who.without_login(), index }
-            }
-        };
-        let index = used.index.clone();
-        indexes.push(used);
-        index.downcast().expect("each kind of form has one type of index")
+        let known = at.map(|at| indexes.remove(at)).filter(|known| known.form.has_schemas_of(form));
+        if let Some(known) = known {
+            let index = known.index.clone();
+            indexes.push(KnownIndex { used_at: Instant::now(), ..known });
+            return index.downcast().expect("each kind of form has one type of index");
+        }
+        let index = Arc::new(AsyncMutex::new(new_index(self.memory.for_index())));
+        let share = self.memory.for_columns(if form.has_column() { COLUMNS_BYTES } else { 0 });
+        let used_at = Instant::now();
+        indexes.push(KnownIndex {
+            topic: topic.clone(),
+            form: form.clone(),
+            used_at,
+            _share: share,
+            index: index.clone(),
+        });
+        drop(indexes);
+        while self.memory.is_exceeded() && self.drop_oldest() {}
+        index
     }
 
     fn drop_deleted(&self) {
-        self.indexes.lock().retain(|known| !known.topic.is_deleted());
+        let deleted: Vec<_> = self.indexes.lock().extract_if(.., |known| known.topic.is_deleted()).collect();
+        for known in deleted.iter().filter(|known| known.form.has_column()) {
+            self.copies.lock().drop_topic(&self.memory, known.topic.id());
+        }
     }
 
     /// Reads each partition up to the end that it has now.
@@ -323,6 +400,7 @@ impl KeyIndexes {
             while index.partitions[at].reader.next < end {
                 // The index keeps its position until it has the records, because their routes can fail.
                 let mut reader = index.partitions[at].reader.clone();
+                let origin = Origin::new(&topic, &reader.partition);
                 let records = reader.read(&self.processors, &who, end, READ_SIZE).await?;
                 if reader.is_unclean() || reader.may_lack_tombstone() {
                     end = end.min(reader.partition.last_stable_offset());
@@ -332,21 +410,23 @@ impl KeyIndexes {
                 let routes = [
                     read_routes(form.column.as_ref(), &who, &records.batch).await?,
                     read_routes(form.time.as_ref(), &who, &records.batch).await?,
+                    read_routes(form.order.as_ref(), &who, &records.batch).await?,
                 ];
                 index.partitions[at].reader = reader;
                 let this = self.clone();
+                let has_copies = form.has_column();
                 let mut form = form.keys.clone();
                 let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.must_sweep() && !form.decodes();
                 let add = move || {
-                    index.add(at, &records, &routes, &mut form, &this.hasher);
+                    index.add(at, &records, &routes, &mut form, &this.hasher, &|key, record| {
+                        if has_copies {
+                            this.copies.lock().offer(&this.memory, &origin, key, record);
+                        }
+                    });
                     index
                 };
                 index = if is_small { add() } else { self.processors.slices(&who).run(add).await };
-                let fits = self.count_memory(&topic, &mut index).is_ok()
-                    || (index.candidates.drop_copies()
-                        && self.count_memory(&topic, &mut index).is_ok()
-                        && !index.share.is_exceeded());
-                if !fits {
+                if self.count_memory(&topic, &mut index).is_err() {
                     self.check_disk(&topic).map_err(|error| self.empty(&mut index, error))?;
                     index = self.clone().move_to_file(who.clone(), topic.clone(), index).await?;
                 }
@@ -405,6 +485,12 @@ impl KeyIndexes {
     }
 }
 
+impl Snapshot {
+    fn new(places: FoundPlaces, partitions: Vec<IndexedPartition>) -> Self {
+        Self { places, pages: None, bound: None, partitions, read: 0 }
+    }
+}
+
 impl PlacePages {
     /// About how many places are left.
     pub(crate) fn left(&self) -> usize {
@@ -430,15 +516,6 @@ pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &Topic
         "DELETE the key, and write its row again with one partitioner"
     };
     format!("{topic} has a key in two partitions, so a replaced or deleted row can come back{example}: {remedy}")
-}
-
-/// Drops only an index that the same principal has built, so that none takes the columns of the others.
-fn make_room_for_column(indexes: &mut Vec<KnownIndex>, who: &Principal, topic: &Arc<Topic>) {
-    let columns = indexes.iter().enumerate().rev().filter(|(_, known)| known.form.has_column());
-    let mut own = columns.filter(|(_, known)| Arc::ptr_eq(&known.topic, topic) && known.builder == *who);
-    if let Some((oldest, _)) = own.nth(SQL_INDEXED_COLUMNS_MAX - 1) {
-        indexes.remove(oldest);
-    }
 }
 
 /// Meanwhile drops the indexes of deleted topics, so that their files do not wait for the next query.

@@ -2,6 +2,7 @@
 
 use levada_model::{ByteBudget, HeldBytes, Principal};
 use levada_sql::limits::SQL_QUERY_MEMORY_PART;
+use parking_lot::Mutex;
 
 use crate::error::QueryCause;
 
@@ -11,7 +12,11 @@ const FREE_BYTES: usize = 64 << 10;
 const FREE_BYTES_WITHOUT_PERMIT: usize = 4 << 10;
 
 /// The limit that they share.
-pub(crate) struct Memory(ByteBudget);
+pub(crate) struct Memory {
+    budget: ByteBudget,
+    /// The copies of rows. They give way to all else.
+    copies: Mutex<HeldBytes>,
+}
 
 /// The memory of one query or index, until this is dropped.
 pub(crate) struct Share {
@@ -22,30 +27,62 @@ pub(crate) struct Share {
 
 impl Memory {
     pub(crate) fn new(bytes: u64) -> Self {
-        Self(ByteBudget::new(usize::try_from(bytes).unwrap_or(usize::MAX), FREE_BYTES))
+        let budget = ByteBudget::new(usize::try_from(bytes).unwrap_or(usize::MAX), FREE_BYTES);
+        Self { copies: Mutex::new(budget.join()), budget }
     }
 
     pub(crate) fn for_query(&self, who: &Principal) -> Share {
-        Share { held: self.0.of(who).join(), bytes_max: self.query_bytes_max(), free_bytes: FREE_BYTES }
+        Share { held: self.budget.of(who).join(), bytes_max: self.query_bytes_max(), free_bytes: FREE_BYTES }
     }
 
     /// An index leaves the memory of one query.
     pub(crate) fn for_index(&self) -> Share {
-        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.query_bytes_max(), free_bytes: FREE_BYTES }
+        Share {
+            held: self.budget.join(),
+            bytes_max: self.budget.bytes_max() - self.query_bytes_max(),
+            free_bytes: FREE_BYTES,
+        }
+    }
+
+    /// For a few bytes that an index has from its start. They count also if the memory is full.
+    pub(crate) fn for_columns(&self, bytes: usize) -> Share {
+        let mut share = self.for_index();
+        let _ = share.held.set(bytes);
+        share
+    }
+
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.budget.is_exceeded()
     }
 
     pub(crate) fn query_bytes_max(&self) -> usize {
-        self.0.bytes_max() / SQL_QUERY_MEMORY_PART
+        self.budget.bytes_max() / SQL_QUERY_MEMORY_PART
     }
 
     /// Whether there is room for what only saves work.
     pub(crate) fn is_half_free(&self) -> bool {
-        self.0.used_bytes() <= self.0.bytes_max() / 2
+        let copies = self.copies.lock().bytes();
+        self.budget.used_bytes().saturating_sub(copies) <= self.budget.bytes_max() / 2
+    }
+
+    /// The same if the copies of rows count.
+    pub(crate) fn is_half_unused(&self) -> bool {
+        self.budget.used_bytes() <= self.budget.bytes_max() / 2
+    }
+
+    /// Copies leave the memory of one query.
+    pub(crate) fn has_room_for_copies(&self) -> bool {
+        self.budget.used_bytes() < self.budget.bytes_max() - self.query_bytes_max()
+    }
+
+    pub(crate) fn set_copies(&self, bytes: usize) {
+        // The caller has asked for room.
+        let _ = self.copies.lock().set(bytes);
     }
 
     /// The bytes in use, and the limit.
     pub(crate) fn usage(&self) -> (u64, u64) {
-        (self.0.used_bytes() as u64, self.0.bytes_max() as u64)
+        (self.budget.used_bytes() as u64, self.budget.bytes_max() as u64)
     }
 }
 

@@ -10,6 +10,7 @@ use super::{OnceRow, Operator, Step};
 use crate::error::SqlError;
 use crate::faults::Faults;
 use crate::mixed_kinds::ValueUse;
+use crate::rows::Rank;
 use crate::syntax::SortOrder;
 use crate::time_order::TEXT_ORDER;
 use crate::time_units::Doubts;
@@ -50,6 +51,8 @@ pub(super) struct Sort {
     is_cut: bool,
     /// Whether the order of texts has put two times into the wrong order.
     has_misordered_times: bool,
+    /// None until all rows are sorted.
+    last_rank: Option<Rank>,
     bytes: usize,
 }
 
@@ -99,6 +102,17 @@ impl Sort {
         (self.is_cut, self.bytes) = (true, self.rows.iter().map(SortedRow::memory_bytes).sum());
     }
 
+    /// The rank of the last of the sorted rows. None if any further row could be in the result.
+    fn rank_at_end(&self) -> Option<Rank> {
+        let value = self.rows.get(self.end.checked_sub(1)?)?.values.first()?;
+        let order = self.plan.keys[0].order;
+        if value.is_null() && order.has_nulls_first {
+            Some(Rank::ALWAYS_READ)
+        } else {
+            Rank::of(value, order.is_descending)
+        }
+    }
+
     /// The row without its hidden members and its closing brace, and the values of the keys.
     fn read<'a>(&self, row: &'a str) -> (&'a str, Vec<Value<'a>>) {
         let mut shown = "{";
@@ -141,9 +155,13 @@ impl Operator for Sort {
     }
 
     fn proceed(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
-        if self.done == 0 {
+        if self.last_rank.is_none() {
             self.cut();
+            self.last_rank = Some(self.rank_at_end().unwrap_or(Rank::LAST));
             self.rows.reverse();
+            if self.plan.limit.is_some() {
+                return Ok(self.rows.is_empty());
+            }
         }
         while step.has_room()
             && let Some(next) = self.rows.pop()
@@ -164,6 +182,10 @@ impl Operator for Sort {
 
     fn warning(&self) -> Option<String> {
         self.has_misordered_times.then(|| format!("ORDER BY has a time {TEXT_ORDER}"))
+    }
+
+    fn last_rank(&self) -> Option<Rank> {
+        self.last_rank
     }
 }
 

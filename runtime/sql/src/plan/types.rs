@@ -9,9 +9,12 @@ use super::catalog::{Column, Declaration, FunctionDeclaration};
 use super::clock_uses::LivePlan;
 use super::expectations::FieldPath;
 use super::look_ups::LookUp;
+use super::orders::ReadOrder;
 use super::ranges::TimeRange;
+use super::writes::ChangePlan;
 use crate::error::Span;
 use crate::once::OnceOperation;
+use crate::rows::RoutingTerm;
 use crate::syntax::{ControlAction, IfExists, Name, ObjectKind, RebuildStatement, ShowKind};
 use crate::types::Type;
 
@@ -72,7 +75,7 @@ pub enum Plan {
         /// What its last stage writes with.
         schemas: Box<WrittenSchemas>,
     },
-    /// `INSERT INTO … VALUES` or `DELETE`.
+    /// `INSERT INTO … VALUES`, or `DELETE` by key.
     Write {
         /// Which of the two.
         is_delete: bool,
@@ -87,6 +90,8 @@ pub enum Plan {
         /// About values that are probably not what was meant.
         warnings: Vec<String>,
     },
+    /// `UPDATE`, or `DELETE` with another condition.
+    Change(Box<ChangePlan>),
     /// `DROP`.
     Drop {
         /// What the name is.
@@ -142,6 +147,7 @@ impl Plan {
             Self::Create(create) => create.query.as_ref().map_or(&[], |query| &query.warnings),
             Self::CreateView(view) => &view.query.warnings,
             Self::InsertQuery { query, .. } => &query.warnings,
+            Self::Change(change) => &change.query.warnings,
             _ => &[],
         }
     }
@@ -224,10 +230,27 @@ pub struct PersistentQuery {
     pub stages: Vec<Stage>,
     /// One for each name after `FROM` and `JOIN`.
     pub sources: Vec<QuerySource>,
+    /// As in a [`QueryPlan`].
+    pub needs: Needs,
     /// The views that it reads, also through other views.
     pub views: Vec<String>,
     /// See [`Plan::warnings`].
     pub warnings: Vec<String>,
+    /// Only a materialized view has it. `stages` then are those of its live query, and no processors.
+    pub view: Option<Box<MaterializedPlan>>,
+}
+
+/// How a materialized view stores its rows.
+#[derive(Clone, Debug)]
+pub struct MaterializedPlan {
+    /// That of its only processor. It has the sources and the sink.
+    pub document: ProcessorDocument,
+    /// As in its declaration.
+    pub columns: Option<String>,
+    /// The names of the key columns; none if the key is the hash of the row. A single row needs no column.
+    pub key: Option<Vec<String>>,
+    /// `REFRESH`.
+    pub refresh_ms: Option<u64>,
 }
 
 /// One processor of a query.
@@ -319,6 +342,10 @@ pub struct TopicRead {
     pub source: Option<usize>,
     /// The times that the stage needs, if an index can find them.
     pub range: Option<TimeRange>,
+    /// Empty, unless a bounded query needs only the rows that meet one of these terms. Each has another column.
+    pub union: Vec<RoutingTerm>,
+    /// Set if a sort with a limit needs only its first rows.
+    pub order: Option<ReadOrder>,
 }
 
 /// A stream or table that a query reads.

@@ -2,7 +2,7 @@
 //! values then share one computation of the column. Not here: the tables that find queries or rows by a value (`levada_queries`).
 //!
 //! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may. The indexes also route records
-//! by the key of a join, and by a time.
+//! by the key of a join, by a time, and by their rank in a sort.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,6 +16,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use super::chain::RowChain;
 use super::joins::{RowJoin, bind_key};
 use super::program::{GroupEnd, KeyEnd, Operation, Place, RowProgram, ValueEnd};
+use super::ranks::Rank;
 use super::source_rows;
 use crate::binder::bind;
 use crate::calendar::DAY_MS;
@@ -57,9 +58,11 @@ enum Purpose {
     Time(Option<Conversion>, Type),
     /// By a join, in these types.
     JoinKey(Vec<Type>),
+    /// By a sort.
+    Rank { is_descending: bool },
 }
 
-/// The hash of a value, or a [time](Self::time_ms). It is the same within one process.
+/// The hash of a value, a [time](Self::time_ms) or a [`Rank`]. It is the same within one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RouteValue(pub u64);
 
@@ -127,7 +130,8 @@ impl RoutingTerm {
         Some(Self { column: RoutingColumn::new(row, &column, conversion.clone())?, values: self.values.clone() })
     }
 
-    fn in_condition(condition: &Expr, row: &ProcessorRow) -> Option<Self> {
+    /// The first term that all rows of a source meet if they meet a condition.
+    pub(crate) fn in_condition(condition: &Expr, row: &ProcessorRow) -> Option<Self> {
         let column = match &condition.kind {
             ExprKind::And(terms) => return terms.iter().find_map(|term| Self::in_condition(term, row)),
             ExprKind::Binary { operator: Operator::Equal, left, .. } if left.is_plain_read() => left,
@@ -169,6 +173,22 @@ impl RoutingColumn {
         );
         let program = grouped_by(chain, vec![Bound::new(Type::BigInt, ms, "")]);
         Some(Self::of_program(row, column.to_string(), purpose, program))
+    }
+
+    /// A column by which a sort orders values of this type. None if it has another type.
+    pub(crate) fn of_rank(row: &ProcessorRow, column: &Expr, ty: &Type, is_descending: bool) -> Option<Self> {
+        let mut chain = RowChain::of_source(row).ok()?;
+        chain.cut_parts = None;
+        let value = bind(column, &mut chain).ok().filter(|value| value.ty() == ty)?;
+        let rank = Node::Call(
+            Box::new(move |arguments| {
+                let rank = Rank::of(&arguments.some(0)?.into_sort_key(), is_descending);
+                Ok(rank.map_or(Value::Null, |rank| Value::Int(rank.0.cast_signed())))
+            }),
+            vec![value],
+        );
+        let program = grouped_by(chain, vec![Bound::new(Type::BigInt, rank, "")]);
+        Some(Self::of_program(row, column.to_string(), Purpose::Rank { is_descending }, program))
     }
 
     /// The key of a join that compares these parts in these types. Two partners have the same route.
@@ -224,8 +244,8 @@ impl RoutingColumn {
             let offset = output.offset;
             let is_doubtful = outcome.faults.iter().any(|fault| fault.offsets.binary_search(&offset).is_ok());
             let route = match &output.group {
-                Some(text) if matches!(self.0.purpose, Purpose::Time(..)) => {
-                    RouteValue::of_time(text).map_or(Route::All, Route::Value)
+                Some(text) if matches!(self.0.purpose, Purpose::Time(..) | Purpose::Rank { .. }) => {
+                    RouteValue::of_number(text).map_or(Route::All, Route::Value)
                 }
                 Some(text) => Route::Value(RouteValue(hash(text))),
                 None if is_doubtful => Route::All,
@@ -280,8 +300,8 @@ impl RouteValue {
         self.0.cast_signed()
     }
 
-    fn of_time(ms: &[u8]) -> Option<Self> {
-        Some(Self(str::from_utf8(ms).ok()?.parse::<i64>().ok()?.cast_unsigned()))
+    fn of_number(digits: &[u8]) -> Option<Self> {
+        Some(Self(str::from_utf8(digits).ok()?.parse::<i64>().ok()?.cast_unsigned()))
     }
 
     fn of(value: Value<'_>) -> Self {

@@ -1,16 +1,17 @@
 //! What the index of a stream knows of one partition. Not here: the reading of the log (`stream`).
 //!
-//! A *block* is a range of offsets, with the least and the greatest time of its records. A block that a query has asked for also has
-//! a *list* of these records, sorted by the value of the selector. Blocks need not cover the partition.
+//! A *block* is a range of offsets, with the least and the greatest time and rank of its records. A block that a query has asked for
+//! also has a *list* of these records, sorted by the value of the selector and by rank. Blocks need not cover the partition.
 
 use std::ops::{Range, RangeInclusive};
 
 use levada_extension::{CallBatch, CallSection, SectionWriter};
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use levada_processors::ReadSize;
-use levada_sql::{Route, RouteValue, RoutedRecord};
+use levada_sql::{Rank, Route, RouteValue, RoutedRecord};
 
 use super::column::UNKNOWN;
+use super::order::{BoundSearch, WantedRanks};
 
 /// New records join the block before them while both have at most so many together.
 const JOINED_RECORDS_MAX: usize = 2_048;
@@ -20,10 +21,12 @@ const UNKNOWN_MS: i64 = i64::MIN;
 pub(super) const ALL_TIMES: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 
 /// The records that a query needs, besides those whose columns cannot be computed.
+#[derive(Clone)]
 pub(super) struct WantedRecords {
     /// Empty without a selector: then no record has a value.
     pub(super) values: Vec<RouteValue>,
     pub(super) times: RangeInclusive<i64>,
+    pub(super) ranks: WantedRanks,
 }
 
 /// In the order of their offsets.
@@ -32,13 +35,22 @@ pub(super) struct Blocks(Vec<Block>);
 
 pub(super) struct Block {
     offsets: Range<Offset>,
-    /// Empty if all times are NULL.
-    times: RangeInclusive<i64>,
+    extent: Extent,
     pub(super) list: Option<List>,
 }
 
+/// What all records of a block lie within.
+#[derive(Clone)]
+struct Extent {
+    /// Empty if all times are NULL.
+    times: RangeInclusive<i64>,
+    /// Without that of the records that are always read.
+    ranks: RangeInclusive<Rank>,
+    has_unranked: bool,
+}
+
 pub(super) struct List {
-    /// Sorted by value, and then by offset. A record with a NULL has none.
+    /// Sorted by value, rank and offset. A record with a NULL has none.
     entries: Vec<Entry>,
     /// The encoded records. Those of one value are spread over the log, and each read of the log takes a whole batch.
     pub(super) copies: Option<Vec<u8>>,
@@ -48,6 +60,7 @@ pub(super) struct List {
 
 struct Entry {
     value: RouteValue,
+    rank: Rank,
     offset: Offset,
     time_ms: i64,
     timestamp: Timestamp,
@@ -73,9 +86,48 @@ pub(super) struct Copies {
     stamps: Vec<(Offset, Timestamp)>,
 }
 
+impl WantedRecords {
+    fn values(&self) -> impl Iterator<Item = RouteValue> {
+        self.values.iter().copied().filter(|value| *value != UNKNOWN).chain([UNKNOWN])
+    }
+
+    fn has_time_of(&self, entry: &Entry) -> bool {
+        entry.time_ms == UNKNOWN_MS || self.times.contains(&entry.time_ms)
+    }
+}
+
 impl Blocks {
     pub(super) fn find(&self, wanted: &WantedRecords, offsets: Range<Offset>, size: ReadSize) -> Finding {
         find(&self.0[self.position(offsets.start)..], wanted, offsets, size)
+    }
+
+    /// The first of some offsets that are in no block.
+    pub(super) fn first_gap(&self, Range { mut start, end }: Range<Offset>) -> Option<Range<Offset>> {
+        for block in &self.0[self.position(start)..] {
+            if start < block.offsets.start {
+                return (start < end).then(|| start..end.min(block.offsets.start));
+            }
+            start = block.offsets.end;
+        }
+        (start < end).then_some(start..end)
+    }
+
+    /// Gives a search the first wanted records from an offset on. Without those of the blocks that have no list, its bound is wider.
+    pub(super) fn offer(&self, wanted: &WantedRecords, start: Offset, search: &mut BoundSearch) {
+        let mut blocks: Vec<_> = self.0[self.position(start)..].iter().filter(|block| block.may_have(wanted)).collect();
+        blocks.sort_by_key(|block| *block.extent.ranks.start());
+        for Block { extent, list, .. } in blocks {
+            let Some(list) = list else { continue };
+            for value in wanted.values() {
+                levada_model::cancellation_point();
+                let Some(missing) = search.missing().filter(|missing| overlap(missing, &extent.ranks)) else { break };
+                for entry in list.entries_of(value, &missing) {
+                    if entry.offset >= start && wanted.has_time_of(entry) && !search.add(entry.rank) {
+                        break;
+                    }
+                }
+            }
+        }
     }
 
     /// Adds a block for offsets of which [`find`](Self::find) has no list.
@@ -83,9 +135,9 @@ impl Blocks {
         let Range { start, end } = block.offsets;
         let at = self.position(start);
         if self.0.get(at).is_some_and(|old| old.offsets.start < end) {
-            let Block { offsets, times, .. } = self.0.remove(at);
+            let Block { offsets, extent, .. } = self.0.remove(at);
             let rests = [offsets.start..start, end..offsets.end].into_iter().filter(|rest| !rest.is_empty());
-            self.0.splice(at..at, rests.map(|offsets| Block { offsets, times: times.clone(), list: None }));
+            self.0.splice(at..at, rests.map(|offsets| Block { offsets, extent: extent.clone(), list: None }));
         }
         let at = self.position(start);
         if at == 0 || !self.0[at - 1].take_over(&mut block) {
@@ -135,23 +187,37 @@ impl Blocks {
 }
 
 impl Block {
-    /// A block without a list. `times` are the routes of the time column, if there is one.
-    pub(super) fn new(offsets: Range<Offset>, times: Option<&[RoutedRecord]>) -> Self {
+    /// A block without a list. `times` and `order` are the routes of these columns, if the index has them.
+    pub(super) fn new(offsets: Range<Offset>, times: Option<&[RoutedRecord]>, order: Option<&[RoutedRecord]>) -> Self {
         let ranges = times.map(|times| {
             let times = times.iter().filter_map(|time| time_of(time.sure_route()));
             times.map(|ms| if ms == UNKNOWN_MS { ALL_TIMES } else { ms..=ms })
         });
         let empty = RangeInclusive::new(i64::MAX, i64::MIN);
         let times = ranges.map_or(ALL_TIMES, |ranges| ranges.fold(empty, |all, one| span(&all, &one)));
-        Self { offsets, times, list: None }
+        let mut extent = Extent { times, ranks: Rank::LAST..=Rank::ALWAYS_READ, has_unranked: order.is_none() };
+        for rank in order.into_iter().flatten().map(Rank::of_record) {
+            if rank == Rank::ALWAYS_READ {
+                extent.has_unranked = true;
+            } else {
+                extent.ranks = span(&extent.ranks, &(rank..=rank));
+            }
+        }
+        Self { offsets, extent, list: None }
     }
 
     pub(super) fn may_have(&self, wanted: &WantedRecords) -> bool {
-        self.times.start() <= wanted.times.end() && wanted.times.start() <= self.times.end()
+        let Extent { times, ranks, has_unranked } = &self.extent;
+        overlap(times, &wanted.times) && (*has_unranked || wanted.ranks.iter().any(|wanted| overlap(ranks, &wanted)))
     }
 
     pub(super) fn find(&self, wanted: &WantedRecords, size: ReadSize) -> Finding {
         find(std::slice::from_ref(self), wanted, self.offsets.clone(), size)
+    }
+
+    /// The number of its wanted records.
+    pub(super) fn count(&self, wanted: &WantedRecords) -> usize {
+        self.list.as_ref().map_or(0, |list| list.select(wanted, &self.offsets).len())
     }
 
     /// Takes the records of the block that follows, if both are small and of one kind. Returns whether it has.
@@ -168,24 +234,29 @@ impl Block {
         for entry in more.entries.drain(..) {
             own.entries.push(Entry { copy: entry.copy.start + shift as u32..entry.copy.end + shift as u32, ..entry });
         }
-        own.entries.sort_by_key(|entry| entry.value);
+        own.entries.sort_by_key(|entry| (entry.value, entry.rank));
         if let (Some(copies), Some(more)) = (&mut own.copies, &mut more.copies) {
             copies.append(more);
         }
         let latest = last_time(&own.peaks);
         own.peaks.extend(more.peaks.iter().filter(|(_, timestamp)| Some(*timestamp) > latest));
         self.offsets.end = later.offsets.end;
-        self.times = span(&self.times, &later.times);
+        self.extent = Extent {
+            times: span(&self.extent.times, &later.extent.times),
+            ranks: span(&self.extent.ranks, &later.extent.ranks),
+            has_unranked: self.extent.has_unranked || later.extent.has_unranked,
+        };
         true
     }
 }
 
 impl List {
-    /// `values` and `times` are the routes of the columns that the index has. None if a record is malformed.
+    /// `values`, `times` and `order` are the routes of the columns that the index has. None if a record is malformed.
     pub(super) fn new(
         batch: &CallBatch,
         values: Option<&[RoutedRecord]>,
         times: Option<&[RoutedRecord]>,
+        order: Option<&[RoutedRecord]>,
     ) -> Option<Self> {
         let mut entries = Vec::with_capacity(batch.record_count());
         let mut copies = Vec::new();
@@ -204,12 +275,13 @@ impl List {
                 Route::Nobody => continue,
             };
             let Some(time_ms) = time_of(time) else { continue };
+            let rank = order.and_then(|order| order.get(index)).map_or(Rank::ALWAYS_READ, Rank::of_record);
             let start = copies.len() as u32;
             record.write_with([record.key, record.value], &[], &mut copies);
             let copy = start..copies.len() as u32;
-            entries.push(Entry { value, offset: record.offset, time_ms, timestamp: record.timestamp, copy });
+            entries.push(Entry { value, rank, offset: record.offset, time_ms, timestamp: record.timestamp, copy });
         }
-        entries.sort_by_key(|entry| entry.value);
+        entries.sort_by_key(|entry| (entry.value, entry.rank));
         copies.shrink_to_fit();
         Some(Self { entries, copies: Some(copies), peaks })
     }
@@ -222,14 +294,20 @@ impl List {
     /// In the order of their offsets.
     fn select(&self, wanted: &WantedRecords, offsets: &Range<Offset>) -> Vec<&Entry> {
         let mut found = Vec::new();
-        for value in wanted.values.iter().filter(|value| **value != UNKNOWN).chain([&UNKNOWN]) {
+        for value in wanted.values() {
             levada_model::cancellation_point();
-            let first = self.entries.partition_point(|entry| (entry.value, entry.offset) < (*value, offsets.start));
-            let entries = self.entries[first..].iter().take_while(|it| it.value == *value && it.offset < offsets.end);
-            found.extend(entries.filter(|entry| entry.time_ms == UNKNOWN_MS || wanted.times.contains(&entry.time_ms)));
+            let entries = wanted.ranks.iter().flat_map(|ranks| self.entries_of(value, &ranks));
+            found.extend(entries.filter(|entry| offsets.contains(&entry.offset) && wanted.has_time_of(entry)));
         }
         found.sort_by_key(|entry| entry.offset);
         found
+    }
+
+    /// The ranks must not be empty.
+    fn entries_of(&self, value: RouteValue, ranks: &RangeInclusive<Rank>) -> &[Entry] {
+        let start = self.entries.partition_point(|entry| (entry.value, entry.rank) < (value, *ranks.start()));
+        let end = self.entries.partition_point(|entry| (entry.value, entry.rank) <= (value, *ranks.end()));
+        &self.entries[start..end]
     }
 }
 
@@ -286,7 +364,11 @@ fn time_of(route: Route) -> Option<i64> {
     }
 }
 
-fn span(one: &RangeInclusive<i64>, other: &RangeInclusive<i64>) -> RangeInclusive<i64> {
+fn overlap<T: Ord>(one: &RangeInclusive<T>, other: &RangeInclusive<T>) -> bool {
+    one.start() <= other.end() && other.start() <= one.end()
+}
+
+fn span<T: Ord + Copy>(one: &RangeInclusive<T>, other: &RangeInclusive<T>) -> RangeInclusive<T> {
     *one.start().min(other.start())..=*one.end().max(other.end())
 }
 

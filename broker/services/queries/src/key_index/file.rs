@@ -4,18 +4,18 @@
 //! Every function that returns a [`FileError`] blocks. Not here: when entries go to the file (`key_index`).
 
 use std::ops::ControlFlow::{Break, Continue};
-use std::ops::Deref;
+use std::ops::{Deref, RangeInclusive};
 use std::sync::{Arc, Weak};
 
 use levada_engine::EngineHandle;
 use levada_model::{Offset, PartitionIndex, cancellation_point};
-use levada_sql::RouteValue;
+use levada_sql::{Rank, RouteValue};
 use levada_state_file::{PagedFile, file_error};
 use levada_streams::{FileError, FileWriter, StateFile};
 use levada_threads::random_id;
 use tokio::sync::oneshot;
 
-use super::column::Candidates;
+use super::column::{Candidate, Candidates};
 use super::entries::{Entries, Entry, FoundPlaces, KeyHash, Place};
 use super::versions::{Pass, Version, View, field};
 
@@ -119,52 +119,49 @@ impl IndexFile {
 
     /// Stores the candidates of the entries that were just [added](Self::add). When half of all have lost their place, removes these.
     pub(super) fn add_candidates(&mut self, candidates: &Candidates, now: &View) -> Result<(), FileError> {
-        let mut new: Vec<_> = candidates.iter().collect();
-        if new.is_empty() {
+        let new = candidates.iter().len();
+        if new == 0 {
             return Ok(());
         }
-        new.sort_unstable_by_key(|(value, place)| (*value, place.at()));
-        let must_sweep = self.counts.candidates + new.len() > 2 * self.counts.places;
+        let must_sweep = self.counts.candidates + new > 2 * self.counts.places;
         let file = &**self.file;
         let count = &mut self.counts.candidates;
         file.write(&mut |writer| {
             if must_sweep {
                 *count -= sweep_candidates(file, writer)?;
             }
-            for (value, place) in &new {
+            for Candidate { value, rank, place } in candidates.iter() {
                 cancellation_point();
                 let at = (now.0[place.partition.0 as usize].pass, place.offset);
-                writer.set(&candidate_key(*value, at), Some(&place.key.to_bytes()))?;
+                writer.set(&candidate_key(value, rank, at), Some(&place.key.to_bytes()))?;
             }
-            *count += new.len();
+            *count += new;
             Ok(())
         })
     }
 
-    /// Adds the candidates for some values to a list, until that has `count_max`.
+    /// Visits the candidates for a value in the order of their ranks, while `visit` returns true.
     pub(super) fn read_candidates(
         &self,
-        values: &[RouteValue],
+        value: RouteValue,
+        ranks: &RangeInclusive<Rank>,
         now: &View,
-        count_max: usize,
-        places: &mut Vec<Place>,
+        visit: &mut dyn FnMut(Candidate) -> bool,
     ) -> Result<(), FileError> {
-        for value in values {
-            let first = candidate_key(*value, (Pass(0), Offset(0)));
-            self.file.scan(&first, &mut |at, key| {
-                cancellation_point();
-                if places.len() >= count_max || at[..9] != first[..9] {
-                    return Break(());
-                }
-                let (pass, offset) = place_in_candidate(at);
-                if let Some(partition) = now.0.iter().position(|span| span.pass == pass) {
-                    let key = KeyHash::from_bytes(field(key, 0));
-                    places.push(Place { key, partition: PartitionIndex(partition as u32), offset });
-                }
-                Continue(())
-            })?;
-        }
-        Ok(())
+        let first = candidate_key(value, *ranks.start(), (Pass(0), Offset(0)));
+        let last = candidate_key(value, *ranks.end(), (Pass(u32::MAX), Offset(u64::MAX)));
+        self.file.scan(&first, &mut |at, key| {
+            cancellation_point();
+            if at > &last[..] {
+                return Break(());
+            }
+            let (pass, offset) = place_in_candidate(at);
+            let partition = now.0.iter().position(|span| span.pass == pass && span.offsets.start <= offset);
+            let Some(partition) = partition.map(|index| PartitionIndex(index as u32)) else { return Continue(()) };
+            let place = Place { key: KeyHash::from_bytes(field(key, 0)), partition, offset };
+            let rank = Rank(u64::from_be_bytes(field(at, 9)));
+            if visit(Candidate { value, rank, place }) { Continue(()) } else { Break(()) }
+        })
     }
 
     /// Of some keys. `later` has the entries that the file lacks.
@@ -375,10 +372,11 @@ fn place_key((pass, offset): (Pass, Offset)) -> Vec<u8> {
     [&[PLACES][..], &pass.0.to_be_bytes(), &offset.0.to_be_bytes()].concat()
 }
 
-fn candidate_key(value: RouteValue, (pass, offset): (Pass, Offset)) -> Vec<u8> {
-    [&[CANDIDATES][..], &value.0.to_be_bytes(), &pass.0.to_be_bytes(), &offset.0.to_be_bytes()].concat()
+fn candidate_key(value: RouteValue, rank: Rank, (pass, offset): (Pass, Offset)) -> Vec<u8> {
+    [&[CANDIDATES][..], &value.0.to_be_bytes(), &rank.0.to_be_bytes(), &pass.0.to_be_bytes(), &offset.0.to_be_bytes()]
+        .concat()
 }
 
 fn place_in_candidate(key: &[u8]) -> (Pass, Offset) {
-    (Pass(u32::from_be_bytes(field(key, 9))), Offset(u64::from_be_bytes(field(key, 13))))
+    (Pass(u32::from_be_bytes(field(key, 17))), Offset(u64::from_be_bytes(field(key, 21))))
 }

@@ -1,5 +1,5 @@
 //! The form in which an index knows the keys of a topic: decoded, so that all versions of a schema give one key, or as stored.
-//! An index may also have a column, and a time column.
+//! An index may also have a column, a time column, and an order.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ pub(crate) struct IndexForm {
     pub(super) column: Option<RouteReader>,
     /// The column of which it finds ranges.
     pub(super) time: Option<RouteReader>,
+    /// The column by whose ranks it has the records of each value in order.
+    pub(super) order: Option<RouteReader>,
     /// The schemas with which these columns are read.
     values: Option<Decoder>,
 }
@@ -54,7 +56,7 @@ pub(crate) enum Spelling {
 
 impl IndexForm {
     pub(crate) fn of_keys(keys: KeyForm) -> Self {
-        Self { kind: IndexKind::Rows, keys, column: None, time: None, values: None }
+        Self { kind: IndexKind::Rows, keys, column: None, time: None, order: None, values: None }
     }
 
     pub(crate) fn with_columns(
@@ -66,11 +68,15 @@ impl IndexForm {
     ) -> Self {
         let values = engine.schemas().decoder(topic.name(), topic.state().config.schema_decode);
         let [column, time] = [column, time].map(|column| Some(RouteReader::new(engine, topic.name(), column?)));
-        Self { kind: IndexKind::Rows, keys, column, time, values }
+        Self { kind: IndexKind::Rows, keys, column, time, order: None, values }
     }
 
-    pub(super) fn has_column(&self) -> bool {
-        self.column.is_some() || self.time.is_some()
+    pub(crate) fn in_order_of(self, engine: &EngineHandle, topic: &Topic, column: &RoutingColumn) -> Self {
+        Self { order: Some(RouteReader::new(engine, topic.name(), column)), ..self }
+    }
+
+    pub(crate) fn has_column(&self) -> bool {
+        self.column.is_some() || self.time.is_some() || self.order.is_some()
     }
 
     /// Whether both are for the same index. Its schemas may have changed.
@@ -79,6 +85,7 @@ impl IndexForm {
             && self.keys.decoder.is_some() == other.keys.decoder.is_some()
             && self.keys.columns == other.keys.columns
             && self.time.as_ref().map(RouteReader::column) == other.time.as_ref().map(RouteReader::column)
+            && self.order.as_ref().map(RouteReader::column) == other.order.as_ref().map(RouteReader::column)
             && self.column.as_ref().map(RouteReader::column) == other.column.as_ref().map(RouteReader::column)
     }
 

@@ -3,29 +3,27 @@
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic};
-use levada_extension::CallSection;
-use levada_model::{Offset, PartitionIndex, TopicName};
+use levada_extension::CallRecord;
+use levada_model::{Offset, PartitionIndex};
 use levada_processors::StoredRecords;
-use levada_sql::limits::SQL_INDEX_COPIES_BYTES_MAX;
-use levada_sql::{RouteValue, RoutedRecord};
+use levada_sql::{Rank, Route, RouteValue, RoutedRecord};
 use levada_streams::FileError;
 
-use super::column::Candidates;
+use super::column::{Candidate, Candidates, UNKNOWN};
 use super::entries::{Entries, FoundPlaces, KeyHash, KeyHasher, Place};
 use super::file::IndexFile;
 use super::form::{KeyForm, Spelling};
 use super::minutes::Minutes;
+use super::order::{OrderSelection, WantedRanks};
 use super::versions::{Pass, Span, View};
 use crate::memory::Share;
 use crate::reader::Reader;
 
-/// The copies of records take at most this part (1/N) of an index's memory.
-const COPIES_PART: usize = 4;
-/// The same for its minutes, which never move to the file.
+/// The minutes take at most this part (1/N) of an index's memory. They never move to the file.
 const MINUTES_PART: usize = 16;
 
-/// The places of rows, or else copies of their records.
-type FoundRows = (FoundPlaces, Vec<CallSection>);
+/// The places of some rows, and their [bound](WantedRanks::bound).
+type FoundRows = (FoundPlaces, Option<Rank>);
 
 pub(super) struct KeyIndex {
     /// With a file, only those that are later than the file's.
@@ -36,6 +34,8 @@ pub(super) struct KeyIndex {
     pub(super) file: Option<IndexFile>,
     pub(super) partitions: Vec<IndexedPartition>,
     pub(super) share: Share,
+    /// The records that it has read since the last snapshot.
+    pub(super) read: u64,
     last_pass: Pass,
 }
 
@@ -54,14 +54,14 @@ pub(crate) struct IndexedPartition {
 
 impl KeyIndex {
     pub(super) fn new(share: Share) -> Self {
-        let candidates = Candidates::new(SQL_INDEX_COPIES_BYTES_MAX.min(share.bytes_max() / COPIES_PART));
         Self {
             entries: Entries::default(),
-            candidates,
+            candidates: Candidates::default(),
             minutes: Minutes::new(share.bytes_max() / MINUTES_PART),
             file: None,
             partitions: Vec::new(),
             share,
+            read: 0,
             last_pass: Pass::default(),
         }
     }
@@ -104,14 +104,15 @@ impl KeyIndex {
         self.must_sweep_entries() || self.candidates.has_doubled()
     }
 
-    /// `routes` are those of the column and of the time column, if the index has them.
+    /// `routes` are those of the column, the time column and the order, if the index has them. `visit` gets each record with a key.
     pub(super) fn add(
         &mut self,
         at: usize,
         records: &StoredRecords,
-        routes: &[Option<Vec<RoutedRecord>>; 2],
+        routes: &[Option<Vec<RoutedRecord>>; 3],
         form: &mut KeyForm,
         hasher: &KeyHasher,
+        visit: &dyn Fn(KeyHash, &CallRecord<'_>),
     ) {
         if self.must_sweep_entries() {
             self.entries
@@ -120,6 +121,7 @@ impl KeyIndex {
         if self.candidates.has_doubled() {
             self.sweep_candidates();
         }
+        self.read += records.batch.record_count() as u64;
         let partition = &mut self.partitions[at];
         partition.lost += records.damaged;
         for (index, record) in records.batch.records().flatten().enumerate() {
@@ -135,12 +137,18 @@ impl KeyIndex {
             }
             let key = hasher.hash(&key);
             self.entries.insert(key, &record);
-            let [value, time] = routes.each_ref().map(|routes| routes.as_ref()?.get(index));
+            visit(key, &record);
+            let [value, time, order] = routes.each_ref().map(|routes| routes.as_ref()?.get(index));
             let value = value.map(|value| value.route);
-            if let Some(route) = time.map(|time| self.minutes.add(value, time)).or(value) {
-                let place = Place { key, partition: record.partition, offset: record.offset };
-                self.candidates.insert(route, place, &record);
-            }
+            let value = match time.map(|time| self.minutes.add(value, time)).or(value) {
+                Some(Route::Value(value)) => value,
+                Some(Route::All) if record.value.is_some() => UNKNOWN,
+                None if order.is_some() && record.value.is_some() => UNKNOWN,
+                Some(Route::All | Route::Nobody) | None => continue,
+            };
+            let rank = order.map_or(Rank::ALWAYS_READ, Rank::of_record);
+            let place = Place { key, partition: record.partition, offset: record.offset };
+            self.candidates.insert(Candidate { value, rank, place });
         }
     }
 
@@ -152,28 +160,37 @@ impl KeyIndex {
         file.add(&self.entries, &view, &self.marks(PartitionHandle::dropped_end))?;
         file.add_candidates(&self.candidates, &view)?;
         self.entries = Entries::default();
-        self.candidates = Candidates::new(0);
+        self.candidates = Candidates::default();
         self.file = Some(file);
         Ok(())
     }
 
-    /// The number of candidates in memory for these values.
-    pub(super) fn candidate_count(&self, values: &[RouteValue]) -> usize {
-        values.iter().map(|value| self.candidates.of(*value).len()).sum()
+    /// The number of candidates in memory for these values, or else one more than `count_max`.
+    pub(super) fn candidate_count(&self, values: &[RouteValue], count_max: usize) -> usize {
+        let ranks = Rank::ALWAYS_READ..=Rank::LAST;
+        values.iter().flat_map(|value| self.candidates.of(*value, &ranks)).take(count_max + 1).count()
     }
 
-    /// The rows with these values, in the order of partitions and offsets. None if there are more than `count_max` candidates. Blocks
-    /// if the index has a file.
+    /// The rows with these values, or the first of them, in the order of partitions and offsets. None if there are more than
+    /// `count_max` candidates. Blocks if the index has a file.
     pub(super) fn rows_with(
-        &self,
-        topic: &TopicName,
+        &mut self,
         values: &[RouteValue],
+        order: Option<&OrderSelection>,
         count_max: usize,
     ) -> Result<Option<FoundRows>, FileError> {
-        let in_memory = values.iter().flat_map(|value| self.candidates.of(*value));
-        let mut candidates: Vec<_> = in_memory.map(|candidate| candidate.place).take(count_max + 1).collect();
-        if let Some(file) = &self.file {
-            file.read_candidates(values, &self.view(), count_max + 1, &mut candidates)?;
+        let wanted = order.map(|order| self.first_ranks(values, order)).transpose()?.unwrap_or_default();
+        let view = self.view();
+        let mut candidates = Vec::new();
+        for (value, ranks) in values.iter().flat_map(|value| wanted.iter().map(|ranks| (*value, ranks))) {
+            let room = (count_max + 1).saturating_sub(candidates.len());
+            candidates.extend(self.candidates.of(value, &ranks).map(|candidate| candidate.place).take(room));
+            if let Some(file) = &self.file {
+                file.read_candidates(value, &ranks, &view, &mut |candidate| {
+                    candidates.push(candidate.place);
+                    candidates.len() <= count_max
+                })?;
+            }
         }
         if candidates.len() > count_max {
             return Ok(None);
@@ -184,10 +201,7 @@ impl KeyIndex {
         candidates.sort_unstable_by_key(Place::at);
         let mut places = self.places_of(&keys)?;
         places.rows.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
-        Ok(Some(match self.candidates.copies(topic, values, &places.rows) {
-            Some(copies) => (FoundPlaces { rows: Vec::new(), ..places }, copies),
-            None => (places, Vec::new()),
-        }))
+        Ok(Some((places, wanted.bound)))
     }
 
     /// Blocks if the index has a file.
@@ -211,6 +225,24 @@ impl KeyIndex {
             spans.push(Span { pass: *pass, offsets: reader.partition.log_start()..reader.next });
         }
         View(spans)
+    }
+
+    /// A candidate in the file counts without a check. If it is no row, the query widens the bound.
+    fn first_ranks(&mut self, values: &[RouteValue], order: &OrderSelection) -> Result<WantedRanks, FileError> {
+        let view = self.view();
+        let log_starts = self.marks(PartitionHandle::log_start);
+        let mut searches = order.searches();
+        for search in &mut searches {
+            for value in values {
+                self.candidates.offer(*value, search, &|place| {
+                    place.offset >= log_starts[place.partition.0 as usize] && self.entries.has(place)
+                });
+                if let Some((file, missing)) = self.file.as_ref().zip(search.missing()) {
+                    file.read_candidates(*value, &missing, &view, &mut |candidate| search.add(candidate.rank))?;
+                }
+            }
+        }
+        Ok(WantedRanks::new(&searches))
     }
 
     /// With a file it never must: an entry there would become the last again.

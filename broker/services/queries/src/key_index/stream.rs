@@ -1,23 +1,25 @@
-//! The index of a stream: it finds all kept records with some values of a column, and within a range of a time column. It has no build
-//! of its own. A query that reads offsets which the index lacks adds them for all others, so the index may be dropped at any time.
+//! The index of a stream: it finds all kept records with some values of a column, within a range of a time column, or the first
+//! of these in an order. It has no build of its own. A query that reads offsets which the index lacks adds them for all others,
+//! so the index may be dropped at any time.
 //!
 //! Not here: what it keeps of a partition (`blocks`).
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use levada_engine::{EngineHandle, PartitionHandle, Topic};
 use levada_extension::CallBatch;
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp};
 use levada_processors::{ReadSize, StoredRecords};
-use levada_sql::limits::SQL_STREAM_INDEX_BYTES_MAX;
-use levada_sql::{RoutingColumn, RoutingTerm};
+use levada_sql::{Rank, RoutingColumn, RoutingTerm};
 use levada_threads::boxed;
 use tokio::sync::OwnedMutexGuard;
 
 use super::blocks::{ALL_TIMES, Block, Blocks, Finding, List, WantedRecords};
 use super::form::{IndexForm, IndexKind, KeyForm, read_routes};
+use super::order::{OrderSelection, WantedRanks};
 use super::{IN_PLACE_MAX, KeyIndexes, READ_SIZE};
 use crate::error::QueryCause;
 use crate::memory::Share;
@@ -37,6 +39,8 @@ pub(crate) struct TimeSelection {
 pub(crate) struct RecordSelection {
     form: IndexForm,
     wanted: WantedRecords,
+    /// See [`passed`](Self::passed).
+    passed: Arc<AtomicU64>,
 }
 
 struct StreamIndex {
@@ -68,12 +72,26 @@ impl RecordSelection {
         term: Option<&RoutingTerm>,
         times: Option<&TimeSelection>,
     ) -> Option<Arc<Self>> {
-        (term.is_some() || times.is_some()).then(|| Self::new(engine, topic, IndexKind::Stream, term, times))
+        (term.is_some() || times.is_some()).then(|| Self::new(engine, topic, IndexKind::Stream, term, times).into())
     }
 
     /// All versions of some keys of a table. The index may give versions that compaction has removed.
     pub(crate) fn of_versions(engine: &EngineHandle, topic: &Topic, keys: &RoutingTerm) -> Arc<Self> {
-        Self::new(engine, topic, IndexKind::Versions, Some(keys), None)
+        Self::new(engine, topic, IndexKind::Versions, Some(keys), None).into()
+    }
+
+    /// The records that were read from the log for it, to add them to the index or because they lie between wanted ones.
+    pub(crate) fn passed(&self) -> u64 {
+        self.passed.load(Ordering::Relaxed)
+    }
+
+    /// If it has only the [first](KeyIndexes::select_first) records: all others have a greater rank.
+    pub(crate) fn bound(&self) -> Option<Rank> {
+        self.wanted.ranks.bound
+    }
+
+    fn pass(&self, records: usize) {
+        self.passed.fetch_add(records as u64, Ordering::Relaxed);
     }
 
     fn new(
@@ -82,17 +100,52 @@ impl RecordSelection {
         kind: IndexKind,
         term: Option<&RoutingTerm>,
         times: Option<&TimeSelection>,
-    ) -> Arc<Self> {
+    ) -> Self {
         let column = term.map(|term| &term.column);
         let time = times.map(|times| &times.column);
         let mut form = IndexForm::with_columns(engine, topic, KeyForm::decoded(engine, topic), column, time);
         form.kind = kind;
         let values = term.map(|term| term.values.clone()).unwrap_or_default();
-        Arc::new(Self { form, wanted: WantedRecords { values, times: times.map_or(ALL_TIMES, |it| it.range.clone()) } })
+        let times = times.map_or(ALL_TIMES, |times| times.range.clone());
+        Self { form, wanted: WantedRecords { values, times, ranks: WantedRanks::default() }, passed: Arc::default() }
     }
 }
 
 impl KeyIndexes {
+    /// As [`RecordSelection::of_stream`], for the first records in an order, among those after the positions of some readers.
+    #[boxed]
+    pub(crate) async fn select_first(
+        &self,
+        who: &Principal,
+        topic: &Topic,
+        term: Option<&RoutingTerm>,
+        times: Option<&TimeSelection>,
+        order: &OrderSelection,
+        readers: &[Reader],
+    ) -> Result<Arc<RecordSelection>, QueryCause> {
+        let engine = self.processors.engine();
+        let mut all = RecordSelection::new(engine, topic, IndexKind::Stream, term, times);
+        all.form = all.form.in_order_of(engine, topic, &order.column);
+        all.wanted.ranks = WantedRanks::all();
+        let all = Arc::new(all);
+        let mut searches = order.searches();
+        for reader in readers {
+            let index = Arc::new(self.lock_complete_stream(who, &all, reader).await?);
+            let all = all.clone();
+            let partition = reader.partition.index();
+            let start = reader.next;
+            let offer = move || {
+                for search in &mut searches {
+                    index.partitions[&partition].blocks.offer(&all.wanted, start, search);
+                }
+                searches
+            };
+            searches = self.processors.slices(who).run_brief(offer).await;
+        }
+        let wanted = WantedRecords { ranks: WantedRanks::new(&searches), ..all.wanted.clone() };
+        Ok(Arc::new(RecordSelection { form: all.form.clone(), wanted, passed: all.passed.clone() }))
+    }
+
     /// As [`Reader::read`], but it passes the records that the selection excludes.
     #[boxed]
     pub(crate) async fn read_selected(
@@ -107,7 +160,7 @@ impl KeyIndexes {
             return Ok(reader.read(&self.processors, who, end, size).await?);
         }
         let size = ReadSize { records: size.records.max(IN_PLACE_MAX), ..size };
-        let mut index = Arc::new(self.lock_stream(who, selection, reader).await);
+        let mut index = Arc::new(self.lock_stream(selection, reader).await);
         let partition = reader.partition.index();
         let finding = {
             let index = index.clone();
@@ -125,6 +178,7 @@ impl KeyIndexes {
                     *reader = ahead;
                     return Ok(records);
                 };
+                selection.pass(records.batch.record_count() - block.count(&selection.wanted));
                 let finding = block.find(&selection.wanted, size);
                 self.keep_block(Arc::get_mut(&mut index).expect("the slice has ended"), selection, reader, block);
                 finding
@@ -144,7 +198,9 @@ impl KeyIndexes {
                 let end = offsets[offsets.len() - 1].advance(1);
                 let size = ReadSize { records: READ_SIZE.records.min((end.0 - reader.next.0) as usize), ..size };
                 let mut records = reader.read(&self.processors, who, end, size).await?;
+                let count = records.batch.record_count();
                 retain_records(&mut records.batch, &mut |offset| offsets.binary_search(&offset).is_ok());
+                selection.pass(count - records.batch.record_count());
                 Ok(records)
             }
             Finding::NoList(_) => unreachable!("a new block with wanted records has a list"),
@@ -154,28 +210,47 @@ impl KeyIndexes {
     /// For some versions after a reader's position, in order: whether a record may come before each with a later timestamp.
     pub(crate) async fn are_behind(
         &self,
-        who: &Principal,
         selection: &RecordSelection,
         reader: &Reader,
         versions: &[(Offset, Timestamp)],
     ) -> Vec<bool> {
-        let index = self.lock_stream(who, selection, reader).await;
+        let index = self.lock_stream(selection, reader).await;
         index.partitions[&reader.partition.index()].blocks.are_behind(reader.next, versions)
     }
 
     /// Lets the next query read a reader's partition from the log.
-    pub(crate) async fn forget_partition(&self, who: &Principal, selection: &RecordSelection, reader: &Reader) {
-        self.lock_stream(who, selection, reader).await.partitions.remove(&reader.partition.index());
+    pub(crate) async fn forget_partition(&self, selection: &RecordSelection, reader: &Reader) {
+        self.lock_stream(selection, reader).await.partitions.remove(&reader.partition.index());
     }
 
-    /// The index then has the reader's partition, without the blocks that may be wrong.
-    async fn lock_stream(
+    /// As [`lock_stream`](Self::lock_stream), after it has added the offsets from the reader's position on that the index lacks.
+    async fn lock_complete_stream(
         &self,
         who: &Principal,
         selection: &RecordSelection,
         reader: &Reader,
-    ) -> OwnedMutexGuard<StreamIndex> {
-        let mut index = self.index_of(who, &reader.topic, &selection.form, StreamIndex::new).lock_owned().await;
+    ) -> Result<OwnedMutexGuard<StreamIndex>, QueryCause> {
+        let end = reader.partition.last_stable_offset();
+        let mut ahead = reader.clone();
+        loop {
+            let mut index = self.lock_stream(selection, reader).await;
+            let gap = index.partitions[&reader.partition.index()].blocks.first_gap(ahead.next..end);
+            let Some(gap) = gap else { return Ok(index) };
+            ahead.skip_to(gap.start);
+            let records = ahead.read(&self.processors, who, gap.end, READ_SIZE).await?;
+            selection.pass(records.batch.record_count());
+            if ahead.is_unclean() {
+                return Ok(index);
+            }
+            if let Some(block) = self.new_block(who, selection, gap.start..ahead.next, &records).await? {
+                self.keep_block(&mut index, selection, reader, block);
+            }
+        }
+    }
+
+    /// The index then has the reader's partition, without the blocks that may be wrong.
+    async fn lock_stream(&self, selection: &RecordSelection, reader: &Reader) -> OwnedMutexGuard<StreamIndex> {
+        let mut index = self.index_of(&reader.topic, &selection.form, StreamIndex::new).lock_owned().await;
         let known = index.partitions.entry(reader.partition.index()).or_insert_with(|| KnownPartition::new(reader));
         if !known.marks.are_current(reader) {
             *known = KnownPartition::new(reader);
@@ -197,17 +272,24 @@ impl KeyIndexes {
         if offsets.is_empty() || removed + damaged > 0 || times.as_ref().is_some_and(|times| times.len() != count) {
             return Ok(None);
         }
-        let mut block = Block::new(offsets, times.as_deref());
+        let order = read_routes(selection.form.order.as_ref(), who, batch).await?;
+        if order.as_ref().is_some_and(|order| order.len() != count) {
+            return Ok(None);
+        }
+        let mut block = Block::new(offsets, times.as_deref(), order.as_deref());
         // A few records get a list in any case, so that they can join the block before them.
         if !block.may_have(&selection.wanted) && count > IN_PLACE_MAX {
             return Ok(Some(block));
         }
         let values = read_routes(selection.form.column.as_ref(), who, batch).await?;
         block.list = if count <= IN_PLACE_MAX {
-            List::new(batch, values.as_deref(), times.as_deref())
+            List::new(batch, values.as_deref(), times.as_deref(), order.as_deref())
         } else {
             let batch = batch.clone();
-            self.processors.slices(who).run(move || List::new(&batch, values.as_deref(), times.as_deref())).await
+            self.processors
+                .slices(who)
+                .run(move || List::new(&batch, values.as_deref(), times.as_deref(), order.as_deref()))
+                .await
         };
         Ok(block.list.is_some().then_some(block))
     }
@@ -222,7 +304,7 @@ impl KeyIndexes {
                 list.copies = None;
             }
         }
-        let bytes_max = SQL_STREAM_INDEX_BYTES_MAX.min(index.share.bytes_max() / LISTS_PART);
+        let bytes_max = index.share.bytes_max() / LISTS_PART;
         let known = index.partitions.get_mut(&reader.partition.index()).expect("it was locked for the partition");
         known.blocks.insert(block);
         known.memory_bytes = known.blocks.trim(bytes_max / state.partitions().count().max(1));

@@ -6,10 +6,12 @@
 mod key_filter;
 mod look_ups;
 mod notes;
+mod orders;
 mod rounds;
 mod start;
 mod subscriptions;
 mod tail;
+mod union;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -38,6 +40,7 @@ use crate::service::QueryService;
 pub(super) use key_filter::KeyFilter;
 pub(crate) use notes::SECOND_MS;
 pub(super) use notes::SourceNotes;
+pub(super) use orders::SourceOrder;
 pub(crate) use subscriptions::can_route;
 
 /// The cause of the warning that a writer is behind.
@@ -60,7 +63,10 @@ pub(super) struct Sources {
     /// See [`Sources::reach_ends`].
     must_reach_ends: bool,
     has_missed_rows: bool,
+    /// The records that the stages have got.
     pub(super) read: u64,
+    /// See [`Sources::really_read`]. The index of a stream counts for itself.
+    passed: u64,
     /// Table records without a key.
     pub(super) keyless: u64,
     /// Offsets that were damaged, or removed before they were read.
@@ -101,8 +107,9 @@ pub(super) struct Source {
     /// After the round of a bounded query, a table that was looked up has all keys of the look-up here, also the missing ones.
     pub(super) selection: RowSelection,
     pub(super) times: Option<TimeSelection>,
-    /// Both for the index of a stream, once the source is open.
-    pub(super) indexed: Option<Arc<RecordSelection>>,
+    pub(super) order: Option<Box<SourceOrder>>,
+    /// All three for the index of a stream, once the source is open. A union has one for each term.
+    pub(super) indexed: Vec<Arc<RecordSelection>>,
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
     /// Only a push query has one.
@@ -164,6 +171,7 @@ impl Sources {
             must_reach_ends: true,
             has_missed_rows: false,
             read: 0,
+            passed: 0,
             keyless: 0,
             lost: 0,
             hidden: BTreeMap::new(),
@@ -177,6 +185,12 @@ impl Sources {
 
     pub(super) fn principal(&self) -> &Principal {
         &self.permissions.who
+    }
+
+    /// Also with the records that were read from the log only to add them to an index, or because they lie between wanted ones.
+    pub(super) fn really_read(&self) -> u64 {
+        let of_streams = self.sources.iter().flat_map(|source| &source.indexed).map(|selection| selection.passed());
+        self.read + self.passed + of_streams.sum::<u64>()
     }
 
     pub(super) fn source_of(&self, part: usize) -> &Source {
@@ -222,6 +236,7 @@ impl Sources {
             PartKind::Scan(None) => None,
             PartKind::Scan(Some(scan)) => {
                 let batch = scan.read(&self.service, size).await?;
+                self.passed += std::mem::take(&mut scan.passed);
                 self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows();
@@ -240,12 +255,9 @@ impl Sources {
                 return Ok(Some(batch));
             }
             PartKind::Partition(part) => {
-                let QueryService { indexes, processors, .. } = &*self.service;
                 let who = &self.permissions.who;
-                let records = match &source.indexed {
-                    Some(selection) => indexes.read_selected(who, selection, &mut part.reader, part.end, size).await?,
-                    None => part.reader.read(processors, who, part.end, size).await?,
-                };
+                let records =
+                    union::read_union(&self.service, who, &source.indexed, &mut part.reader, part.end, size).await?;
                 part.check(!matches!(source.begin, Begin::Stream(..)))?;
                 self.lost += records.damaged + records.removed;
                 Some(records.batch)

@@ -2,6 +2,7 @@
 
 mod kept;
 mod look_ups;
+mod widening;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,7 +24,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::omissions::Omissions;
 use super::once::OnceStage;
-use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceNotes, SourceOptions, Sources, can_route};
+use super::sources::{
+    Begin, KeyFilter, QueryKind, Source, SourceNotes, SourceOptions, SourceOrder, Sources, can_route,
+};
 use super::table_scan::RowSelection;
 use crate::error::QueryCause;
 use crate::key_index::TimeSelection;
@@ -33,6 +36,7 @@ use crate::run::Progress;
 use crate::service::QueryService;
 pub(crate) use kept::KeptAggregate;
 use look_ups::LookUps;
+use widening::Inputs;
 
 /// The waits before a read is tried again.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
@@ -44,7 +48,7 @@ const HELD_PART: usize = 3;
 const RECORD_BYTES: usize = 256;
 
 /// For each stage of a plan, its document once it is compiled. It is empty if the query does not keep them.
-pub(crate) type CompiledStages = [OnceCell<CompiledDocument>];
+pub(crate) type CompiledStages = [Arc<OnceCell<CompiledDocument>>];
 
 /// All stages of a query, with its topics.
 pub(super) struct Stages {
@@ -52,6 +56,8 @@ pub(super) struct Stages {
     stages: Vec<Stage>,
     pub(super) sources: Sources,
     look_ups: LookUps,
+    /// Only if a source has an order.
+    inputs: Option<Box<Inputs>>,
     pub(super) omissions: Omissions,
     /// All that the query reads.
     topics: Arc<[TopicName]>,
@@ -103,11 +109,12 @@ impl Stages {
     pub(super) async fn new(
         service: &Arc<QueryService>,
         permissions: &Arc<Permissions>,
-        PreparedQuery { plan, specs, terms, wait, is_live, .. }: &PreparedQuery,
-        compiled: &CompiledStages,
+        prepared: &Arc<PreparedQuery>,
+        compiled: &Arc<CompiledStages>,
         now: Timestamp,
         memory_bytes: usize,
     ) -> Result<Self, QueryCause> {
+        let PreparedQuery { plan, specs, terms, wait, is_live, .. } = &**prepared;
         let engine = &service.engine;
         let mut stages = Vec::<Stage>::with_capacity(plan.stages.len());
         let mut sources = Vec::with_capacity(plan.sources.len());
@@ -146,7 +153,7 @@ impl Stages {
                 engine.find_module(module).await?;
             }
             let for_this_run = OnceCell::new();
-            let cell = compiled.get(stage).unwrap_or(&for_this_run);
+            let cell = compiled.get(stage).map_or(&for_this_run, Arc::as_ref);
             let document = cell.get_or_try_init(|| CompiledDocument::new(&slices, &user, spec, mode)).await?;
             let mut run = MemoryRun::new(engine, &slices, &user, spec, document, mode).await?;
             let mut origins = Vec::new();
@@ -178,6 +185,13 @@ impl Stages {
                         true => (Begin::History, RowSelection::All, None),
                         false => begin(plan, stage, source, role, term.as_ref(), now),
                     };
+                    let order = match begin {
+                        Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows => {
+                            let read = planned.reads.iter().find(|read| read.topic == source.topic.as_str());
+                            read.and_then(|read| read.order.as_ref())
+                        }
+                        Begin::History => None,
+                    };
                     sources.push(Source {
                         stage,
                         role,
@@ -186,7 +200,8 @@ impl Stages {
                         begin,
                         selection,
                         times,
-                        indexed: None,
+                        order: order.map(|order| SourceOrder::new(order, now)),
+                        indexed: Vec::new(),
                         reads_stored_keys,
                         subscription: plan
                             .is_push
@@ -217,12 +232,17 @@ impl Stages {
             delay: Duration::from_millis(delays.max().unwrap_or(0)),
         };
         let look_ups = plan.look_ups.iter().filter(|look_up| !stages[look_up.stage].gives_history);
+        let inputs = sources.iter().any(|source| source.order.is_some()).then(|| {
+            let permissions = permissions.clone();
+            Box::new(Inputs { permissions, prepared: prepared.clone(), compiled: compiled.clone(), now, memory_bytes })
+        });
         Ok(Self {
             service: service.clone(),
+            inputs,
             look_ups: LookUps::new(look_ups.cloned().collect()),
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
-            omissions: Omissions::new(service, permissions.clone(), plan, specs, terms),
+            omissions: Omissions::new(service, permissions.clone(), prepared),
             topics: permissions.topics.clone(),
             page_times: PageTimes::default(),
             updates_warning,
@@ -278,10 +298,14 @@ impl Stages {
     }
 
     async fn try_next_rows(&mut self) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
-        if self.look_ups.are_done() {
-            return self.pull(self.stages.len() - 1).await;
+        if let Some(sort) = self.short_sort() {
+            self.widen(sort).await?;
+        } else if !self.look_ups.are_done() {
+            Box::pin(self.advance_look_up()).await?;
+        } else {
+            // Until it has sorted, a sort gives no rows.
+            return self.pull(self.unchecked_sort().unwrap_or(self.stages.len() - 1)).await;
         }
-        Box::pin(self.advance_look_up()).await?;
         Ok(Some(Vec::new()))
     }
 
@@ -520,6 +544,9 @@ fn begin(
         _ if plan.is_push && matches!(begin, Begin::Stream(..)) => RowSelection::All,
         (Some(keys), _) => RowSelection::Keys(keys),
         (None, Some(term)) => RowSelection::Term(term.clone()),
+        (None, None) if let Some(read) = read.filter(|read| !read.union.is_empty()) => {
+            RowSelection::Union(read.union.clone())
+        }
         (None, None) => RowSelection::All,
     };
     let range = read.and_then(|read| read.range.as_ref());

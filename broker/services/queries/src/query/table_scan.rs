@@ -1,19 +1,21 @@
 //! Reads the current rows of a table, each once: the records that its key index names, in the order of their offsets.
 
+mod union;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use levada_engine::Topic;
-use levada_extension::{CallBatch, CallSection, SectionWriter};
+use levada_extension::{CallBatch, CallRecord, SectionWriter};
 use levada_model::Principal;
 use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 use levada_processors::ReadSize;
-use levada_sql::RoutingTerm;
+use levada_sql::{Rank, RoutingTerm};
 
 use crate::error::QueryCause;
 use crate::key_index::{
-    FoundPlaces, IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, TimeSelection,
-    WantedRows,
+    FoundPlaces, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, OrderSelection, Origin, Place, PlacePages,
+    Snapshot, TimeSelection, WantedRows,
 };
 use crate::service::QueryService;
 
@@ -26,6 +28,8 @@ pub(super) enum RowSelection {
     Keys(Vec<Vec<u8>>),
     /// An index of the term's column finds them.
     Term(RoutingTerm),
+    /// They meet one of these terms. Only a bounded query has it.
+    Union(Vec<RoutingTerm>),
 }
 
 /// The records of a table that are still to be read.
@@ -33,8 +37,6 @@ pub(super) struct TableScan {
     who: Principal,
     topic: Arc<Topic>,
     form: IndexForm,
-    /// The records that the index has given itself.
-    copies: VecDeque<CallSection>,
     places: VecDeque<Place>,
     /// The places after those, if the index has a file.
     pages: Option<PlacePages>,
@@ -45,11 +47,31 @@ pub(super) struct TableScan {
     has_missed_rows: bool,
     /// The first [hidden](FoundPlaces::hidden) value of the keys so far.
     pub(super) hidden: Option<Place>,
+    /// If it has only the first rows in an order: all others have a greater rank.
+    pub(super) bound: Option<Rank>,
+    /// The records that were read from the log for the index, or that lie between its rows. The caller takes them.
+    pub(super) passed: u64,
+}
+
+/// What narrows the rows of a source besides their values. A table has at most one of both.
+#[derive(Clone, Copy)]
+pub(super) struct Ranges<'a> {
+    pub(super) times: Option<&'a TimeSelection>,
+    pub(super) order: Option<&'a OrderSelection>,
 }
 
 impl RowSelection {
     pub(super) fn term(&self) -> Option<&RoutingTerm> {
         if let Self::Term(term) = self { Some(term) } else { None }
+    }
+
+    /// Each row meets one of them, unless there are none.
+    pub(super) fn terms(&self) -> &[RoutingTerm] {
+        match self {
+            Self::All | Self::Keys(_) => &[],
+            Self::Term(term) => std::slice::from_ref(term),
+            Self::Union(terms) => terms,
+        }
     }
 }
 
@@ -61,16 +83,27 @@ impl TableScan {
         topic: &Arc<Topic>,
         form: KeyForm,
         selection: &RowSelection,
-        times: Option<&TimeSelection>,
+        Ranges { times, order }: Ranges<'_>,
         is_bounded: bool,
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
         let hashes: Vec<_>;
         let (form, wanted) = match selection {
+            RowSelection::Union(terms) => {
+                return Box::pin(Self::of_union(service, who, topic, form, terms, Ranges { times, order })).await;
+            }
             _ if let Some(TimeSelection { column: time, range }) = times => {
                 let (column, values) = selection.term().map(|term| (&term.column, &term.values[..])).unzip();
                 (
                     IndexForm::with_columns(&service.engine, topic, form, column, Some(time)),
                     WantedRows::Times(range, values),
+                )
+            }
+            RowSelection::All | RowSelection::Term(_) if let Some(order) = order => {
+                let (column, values) = selection.term().map(|term| (&term.column, &term.values[..])).unzip();
+                let form = IndexForm::with_columns(&service.engine, topic, form, column, None);
+                (
+                    form.in_order_of(&service.engine, topic, &order.column),
+                    WantedRows::First(order, values.unwrap_or_default()),
                 )
             }
             RowSelection::All => (IndexForm::of_keys(form), WantedRows::All),
@@ -82,7 +115,8 @@ impl TableScan {
                 (IndexForm::with_columns(&service.engine, topic, form, Some(column), None), WantedRows::Values(values))
             }
         };
-        let Snapshot { places, pages, copies, partitions } = service.indexes.find(who, topic, &form, wanted).await?;
+        let Snapshot { places, pages, bound, partitions, read } =
+            service.indexes.find(who, topic, &form, wanted).await?;
         let topic = topic.clone();
         let hidden = places.hidden.first().copied();
         let places = places.rows.into();
@@ -91,13 +125,14 @@ impl TableScan {
                 who: who.clone(),
                 topic,
                 form,
-                copies: copies.into(),
                 places,
                 pages,
                 removed: Vec::new(),
                 is_bounded,
                 has_missed_rows: false,
                 hidden,
+                bound,
+                passed: read,
             },
             partitions,
         ))
@@ -105,13 +140,11 @@ impl TableScan {
 
     /// About how many rows are left.
     pub(super) fn left(&self) -> usize {
-        let copies: usize = self.copies.iter().map(|section| section.record_count as usize).sum();
-        copies + self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
+        self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let copies: usize = self.copies.iter().map(|section| section.records.len()).sum();
-        copies + (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
+        (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
     }
 
     /// Whether the scan of a push query has left out rows, because their records were removed.
@@ -125,9 +158,6 @@ impl TableScan {
         service: &QueryService,
         size: ReadSize,
     ) -> Result<Option<CallBatch>, QueryCause> {
-        if let Some(section) = self.copies.pop_front() {
-            return Ok(Some(CallBatch { moment: service.engine.moment(None), sections: vec![section] }));
-        }
         if self.places.is_empty() && !self.removed.is_empty() {
             self.find_again(service).await?;
         }
@@ -143,6 +173,12 @@ impl TableScan {
             self.places.retain(|place| place.partition != first.partition);
             return Ok(Some(CallBatch { moment: service.engine.moment(None), sections: Vec::new() }));
         };
+        let origin = Origin::new(&self.topic, &partition);
+        // A scan of a whole file would only push the copies of other queries out.
+        let has_copies = self.form.has_column() && self.pages.is_none();
+        if has_copies && let Some(batch) = self.read_copies(service, &origin, size) {
+            return Ok(Some(batch));
+        }
         let mut last = first.offset;
         for place in self.places.iter().take(size.records) {
             if place.partition != first.partition || place.offset.0 - last.0 > GAP_OFFSETS_MAX {
@@ -161,7 +197,14 @@ impl TableScan {
         let moment = stored.batch.moment;
         let mut form = self.form.keys.clone();
         let indexes = service.indexes.clone();
-        let select = move || select(&stored.batch, places, &mut form, &indexes.hasher);
+        let stored_count = stored.batch.record_count() as u64;
+        let select = move || {
+            select(&stored.batch, places, &mut form, &indexes.hasher, &|key, record| {
+                if has_copies {
+                    indexes.keep_copy(&origin, key, record);
+                }
+            })
+        };
         let (wanted, removed) =
             if self.form.keys.decodes() { service.processors.slices(&self.who).run(select).await } else { select() };
         match self.is_bounded {
@@ -169,8 +212,23 @@ impl TableScan {
             false => self.has_missed_rows |= !removed.is_empty(),
         }
         let section = wanted.finish(self.topic.name().clone(), first.partition);
-        let sections = Vec::from_iter((section.record_count > 0).then_some(section));
+        self.passed += stored_count - u64::from(section.record_count);
+        let sections = if section.record_count > 0 { vec![section] } else { Vec::new() };
         Ok(Some(CallBatch { moment, sections }))
+    }
+
+    /// The next records, if the first of them has a copy.
+    fn read_copies(&mut self, service: &QueryService, origin: &Origin, size: ReadSize) -> Option<CallBatch> {
+        let partition = self.places.front()?.partition;
+        let places = self.places.iter().take(size.records).take_while(|place| place.partition == partition);
+        let mut section = SectionWriter::default();
+        let count = service.indexes.read_copies(origin, places, size.bytes, &mut section);
+        if count == 0 {
+            return None;
+        }
+        self.places.drain(..count);
+        let sections = vec![section.finish(self.topic.name().clone(), partition)];
+        Some(CallBatch { moment: service.engine.moment(None), sections })
     }
 
     /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
@@ -184,12 +242,13 @@ impl TableScan {
     }
 }
 
-/// The records at these places, and the places that no longer have the record of their key.
+/// The records at these places, and the places that no longer have the record of their key. `visit` gets each such record.
 fn select(
     batch: &CallBatch,
     places: Vec<Place>,
     form: &mut KeyForm,
     hasher: &KeyHasher,
+    visit: &dyn Fn(KeyHash, &CallRecord<'_>),
 ) -> (SectionWriter, Vec<Place>) {
     let mut records = batch.records().flatten().peekable();
     let mut wanted = SectionWriter::default();
@@ -199,7 +258,10 @@ fn select(
         let record = records.next_if(|record| record.offset == place.offset);
         let record = record.filter(|it| form.key_of(it).is_some_and(|key| hasher.hash(&key) == place.key));
         match record.and_then(|record| Some((record, record.to_record().ok()?.headers))) {
-            Some((it, headers)) => drop(wanted.push(it.offset, it.timestamp, it.key, it.value, &headers)),
+            Some((record, headers)) => {
+                wanted.push(record.offset, record.timestamp, record.key, record.value, &headers);
+                visit(place.key, &record);
+            }
             None => removed.push(place),
         }
     }

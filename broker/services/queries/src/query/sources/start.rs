@@ -10,7 +10,7 @@ use crate::error::QueryCause;
 use crate::key_index::{KeyForm, RecordSelection};
 use crate::query::cursor::{self, Cursor, StreamPosition};
 use crate::query::partition_part::PartitionPart;
-use crate::query::table_scan::{RowSelection, TableScan};
+use crate::query::table_scan::{Ranges, RowSelection, TableScan};
 use crate::reader::Reader;
 
 impl Sources {
@@ -31,15 +31,14 @@ impl Sources {
 
     /// Gives a source its parts. If it has them, adds those of new partitions.
     pub(super) async fn open_source(&mut self, index: usize) -> Result<(), QueryCause> {
-        let Source { topic, begin, is_open, selection, times, .. } = &self.sources[index];
+        let Source { topic, begin, is_open, .. } = &self.sources[index];
         if topic.is_deleted() {
             return Err(FetchError::NotFound(topic.name().clone()).into());
         }
         let readers = match begin {
             Begin::Stream(start, time) if !is_open => {
                 let readers = self.stream_readers(&self.sources[index], *start, *time).await?;
-                self.sources[index].indexed =
-                    RecordSelection::of_stream(&self.service.engine, topic, selection.term(), times.as_ref());
+                self.select_records(index, &readers).await?;
                 readers
             }
             Begin::CurrentRows if !is_open => {
@@ -63,14 +62,42 @@ impl Sources {
         Ok(())
     }
 
+    /// Lets the index of a stream exclude records from these positions on.
+    pub(super) async fn select_records(&mut self, index: usize, readers: &[Reader]) -> Result<(), QueryCause> {
+        let Source { topic, selection, times, order, indexed, .. } = &mut self.sources[index];
+        let mut terms: Vec<_> = selection.terms().iter().map(Some).collect();
+        if terms.is_empty() {
+            terms.push(None);
+        }
+        let Some(order) = order else {
+            let engine = &self.service.engine;
+            let selections =
+                terms.into_iter().map(|term| RecordSelection::of_stream(engine, topic, term, times.as_ref()));
+            *indexed = selections.flatten().collect();
+            return Ok(());
+        };
+        let who = &self.permissions.who;
+        let mut selections = Vec::new();
+        for term in terms {
+            let first = self.service.indexes.select_first(who, topic, term, times.as_ref(), &order.selection, readers);
+            selections.push(first.await?);
+        }
+        order.bound = selections.iter().filter_map(|first| first.bound()).min();
+        *indexed = selections;
+        Ok(())
+    }
+
     /// The scan of a table. For a push query, also the readers of the changes after it.
     pub(super) async fn open_scan(&mut self, index: usize) -> Result<(PartKind, Vec<Reader>), QueryCause> {
-        let Source { topic, selection, times, reads_stored_keys, .. } = &mut self.sources[index];
+        let Source { topic, selection, times, order, reads_stored_keys, .. } = &mut self.sources[index];
         let who = &self.permissions.who;
         let is_bounded = self.options.kind == QueryKind::Bounded;
         let form = if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
-        let (scan, partitions) =
-            TableScan::new(&self.service, who, topic, form, selection, times.as_ref(), is_bounded).await?;
+        let ranges = Ranges { times: times.as_ref(), order: order.as_ref().map(|order| &order.selection) };
+        let (scan, partitions) = TableScan::new(&self.service, who, topic, form, selection, ranges, is_bounded).await?;
+        if let Some(order) = order {
+            order.bound = scan.bound;
+        }
         if !matches!(selection, RowSelection::Keys(_)) {
             self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
         }

@@ -5,8 +5,6 @@ use std::time::Duration;
 use levada_api::SqlRequest;
 use levada_harness::{me, pass, produce, simulate};
 use levada_history::Dice;
-use levada_model::Principal;
-use levada_sql::limits::SQL_INDEXED_COLUMNS_MAX;
 use serde_json::{Value, json};
 
 use super::{watch, with_params};
@@ -76,13 +74,6 @@ fn an_index_accepts_what_equality_accepts_and_keeps_the_warning_about_a_broken_r
         produce(&node, "t", vec![in_partition(1, "a", r#"{"shop":9}"#, 3)]).await;
         assert_eq!(live.lines_within(100).await, [json!({"type": "delete", "key": "a"})]);
         assert_eq!(node.queries.stats().key_indexes, 1, "one scan has served all");
-
-        let of_other = sql_request("SELECT shop FROM t WHERE other = 1");
-        node.try_sql(&Principal::operator(), of_other).await.unwrap();
-        for column in 0..2 * SQL_INDEXED_COLUMNS_MAX {
-            node.sql(&format!("SELECT shop FROM t WHERE c{column} = 1")).await;
-        }
-        assert_eq!(node.queries.stats().key_indexes, SQL_INDEXED_COLUMNS_MAX as u64 + 1, "that of the operator stays");
     });
 }
 

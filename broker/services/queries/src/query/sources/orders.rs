@@ -1,0 +1,65 @@
+//! The sources of which a sort needs only the first rows, and their bounds. Not here: when a bound is too narrow (`stages`).
+
+use std::time::Duration;
+
+use levada_model::Timestamp;
+use levada_sql::Rank;
+use levada_sql::plan::ReadOrder;
+
+use super::Sources;
+use crate::key_index::OrderSelection;
+
+/// The first bound leaves this part (1/N) more rows than the sort needs, because conditions and joins often drop a few.
+const SPARE_PART: usize = 4;
+/// Each further bound leaves at least so many times the rows, so the earlier attempts cost little beside the last one.
+const WIDENING_FACTOR: usize = 4;
+
+/// The [`ReadOrder`] of a source in one attempt.
+pub(in crate::query) struct SourceOrder {
+    /// The index of the stage that sorts.
+    sort: usize,
+    pub(super) selection: OrderSelection,
+    /// The source leaves out only rows with a greater rank. None if it leaves out none, or is not open yet.
+    pub(super) bound: Option<Rank>,
+    /// The records that the earlier attempts of the query have read.
+    read_before: u64,
+}
+
+impl SourceOrder {
+    pub(in crate::query) fn new(order: &ReadOrder, now: Timestamp) -> Box<Self> {
+        let rows = usize::try_from(order.rows).unwrap_or(usize::MAX);
+        let count = rows.saturating_add(rows.div_ceil(SPARE_PART));
+        let selection = OrderSelection { column: order.column.clone(), ranks: order.ranks_at(now), count };
+        Box::new(Self { sort: order.sort, selection, bound: None, read_before: 0 })
+    }
+}
+
+impl Sources {
+    /// Each bound, after the stage that sorts the rows of its source.
+    pub(in crate::query) fn bounds(&self) -> impl Iterator<Item = (usize, Rank)> {
+        let orders = self.sources.iter().flat_map(|source| &source.order);
+        orders.filter_map(|order| Some((order.sort, order.bound?)))
+    }
+
+    /// Takes the place of the sources of the same plan, with which the result of a sort was short. Call it before they are open.
+    pub(in crate::query) fn widen(&mut self, earlier: &Self, sort: usize) {
+        let orders = self.sources.iter_mut().flat_map(|source| &mut source.order);
+        for (order, narrow) in orders.zip(earlier.sources.iter().flat_map(|source| &source.order)) {
+            order.read_before = earlier.read;
+            order.selection.count = narrow.selection.count;
+            if order.sort == sort {
+                // Ties, NULLs and other sources can make an attempt much more expensive than its bound says.
+                let read = usize::try_from(earlier.read - narrow.read_before).unwrap_or(usize::MAX);
+                order.selection.count =
+                    narrow.selection.count.saturating_mul(WIDENING_FACTOR).max(read.saturating_mul(2));
+            }
+        }
+        self.read = earlier.read;
+        self.passed = earlier.really_read() - earlier.read;
+        // A query waits only once for a writer that is behind.
+        self.writer_lag.clone_from(&earlier.writer_lag);
+        if self.writer_lag.is_some() {
+            self.options.wait = Duration::ZERO;
+        }
+    }
+}
