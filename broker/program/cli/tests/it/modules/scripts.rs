@@ -1,6 +1,8 @@
 //! Scripts in the real interpreter. One test has all cases, because each broker compiles the interpreter. Dry runs would compile it
 //! again, so the tests of the dashboard have those.
 
+mod cuts;
+
 use std::path::Path;
 
 use serde_json::json;
@@ -25,7 +27,10 @@ fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
     a_clone_keeps_the_digits(&server);
     functions_have_a_body(&server);
     a_function_without_parameters_makes_ids_and_keeps_its_module(&server);
+    functions_return_exact_values_or_fail(&server);
+    a_script_gets_the_parts_that_it_reads(&server);
     a_persistent_query_keeps_the_code_of_its_function(&server);
+    super::script_instances::run(&server);
     server.terminate();
     let server = Server::on(dir.path(), &[]);
     assert_eq!(server.select("shout(s) FROM words"), ["ÄB"]);
@@ -159,6 +164,49 @@ fn a_function_without_parameters_makes_ids_and_keeps_its_module(server: &Server)
     assert!(sql(server, of_module).err.contains("use CROSS JOIN UNNEST"));
 }
 
+fn functions_return_exact_values_or_fail(server: &Server) {
+    let create = |returns: &str, body: &str| {
+        sql(server, &format!("CREATE OR REPLACE FUNCTION f(a BIGINT) RETURNS {returns} LANGUAGE js AS $$\n{body} $$"))
+    };
+    for (returns, body, expected) in [
+        ("STRING", "export function f(id) { return typeof id + id % 10n }", "bigint0"),
+        ("INT", "export default () => 7", "7"),
+        ("INT", "for (i = sum = 0; i < 4; i++) sum += i; return sum", "6"),
+        ("INT", "const down = (n) => n && 1 + down(n - 1); return down(1000)", "1000"),
+        ("DATE", "return new Date('2026-01-31T23:00Z')", "2026-01-31"),
+        ("TIME", "return new Date('2026-01-31T23:00Z')", "23:00:00"),
+        ("STRUCT<b ARRAY<BYTES>>", "return { b: [Uint8Array.of(255)] }", "/w=="),
+        ("STRING", "return new URL('/?q=%C3%A4+b', 'http://a').searchParams.get('q')", "ä b"),
+        ("STRING", "return sha256('abc')", "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"),
+    ] {
+        create(returns, body).ok();
+        let rows = server.select("CAST(f(1541815603606036500) AS STRING) FROM words");
+        assert!(rows[0].contains(expected), "{body}: {rows:?}");
+    }
+    assert!(create("INT", "a + 1").failed(1).contains("the body returns nothing"));
+    for (body, reason) in [
+        ("if (a < 0) return 1", "f returned undefined: for NULL, return null"),
+        ("return [1, NaN]", "f returned NaN as result[1]"),
+        ("return { seen: new Set() }", "an instance of Set as result.seen"),
+        ("return { kind: Symbol() }", "a symbol as result.kind"),
+        ("const up = () => [1].map(up); return up()", "Maximum call stack size exceeded (script.js:2)"),
+        ("return new Date(0).toLocaleDateString('en-CA')", "FORMAT_TIMESTAMP in SQL (script.js:2)"),
+        ("return 'a'.localeCompare('b', undefined, { numeric: true })", "would ignore its locale"),
+    ] {
+        create("JSON", body).ok();
+        let printed = sql(server, "SELECT f(1) FROM words").err;
+        assert!(printed.contains(reason) && printed.contains("(script.js:"), "{body}: {printed}");
+    }
+}
+
+fn a_script_gets_the_parts_that_it_reads(server: &Server) {
+    let script = "const place = (all) => `${all.key} ${all.topic} ${all.offset}`;
+        transform({ transform: (record) => ({ emit: [{ text: place(record) }] }) })";
+    push(server, "places", script).ok();
+    let read = server.levada(&["consume", "amounts", "--filter=module:places", "--template=%v"]).ok();
+    assert_eq!(read, "a:1 amounts 0\na:2 amounts 1\na:3 amounts 2\n");
+}
+
 fn a_persistent_query_keeps_the_code_of_its_function(server: &Server) {
     let statements = "CREATE STREAM numbers (n INT); CREATE STREAM larger AS SELECT one_more(n) AS n FROM numbers;
         CREATE OR REPLACE FUNCTION one_more(n INT) RETURNS INT LANGUAGE JAVASCRIPT AS $$ return n + 100 $$;
@@ -171,13 +219,13 @@ fn a_persistent_query_keeps_the_code_of_its_function(server: &Server) {
     );
 }
 
-fn push(server: &Server, name: &str, script: impl AsRef<[u8]>) -> Printed {
+pub(super) fn push(server: &Server, name: &str, script: impl AsRef<[u8]>) -> Printed {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("script.js");
     write_file(&file, script);
     server.levada(&["module", "push", name, text(&file)])
 }
 
-fn sql(server: &Server, statements: &str) -> Printed {
+pub(super) fn sql(server: &Server, statements: &str) -> Printed {
     server.pipe(&["sql"], statements)
 }
