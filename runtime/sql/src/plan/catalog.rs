@@ -3,11 +3,12 @@
 use levada_api::{ProcessorRow, RowKindWord};
 use levada_model::{RecordPart, SchemaType};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::meanings::{ColumnMeanings, Meaning};
 use super::schemas;
 use crate::error::{Span, SqlError};
-use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns};
+use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns, parse_type};
 use crate::types::Type;
 
 /// What exists. Each name is exact: the planner matches case and makes suggestions, from the lists.
@@ -25,6 +26,10 @@ pub trait Catalog {
     /// The `CREATE VIEW` statement of the view.
     fn view(&self, _name: &str) -> Option<String> {
         None
+    }
+    /// Whether the table of this name is a materialized view.
+    fn is_materialized(&self, _name: &str) -> bool {
+        false
     }
     /// The topic.
     fn topic(&self, name: &str) -> Option<TopicFacts>;
@@ -182,12 +187,16 @@ pub struct Column {
 impl FunctionScript {
     /// How the text of each such module begins.
     pub const BEGINNING: &str = "sqlFunction(";
+}
 
-    /// The text of the module. The lines of the body keep their numbers.
+impl FunctionDeclaration {
+    /// The text of the module of a function in JavaScript. The lines of the body keep their numbers.
     #[must_use]
-    pub fn module_text(&self) -> String {
-        let Self { names, is_strict, body } = self;
-        format!("{}{{ isStrict: {is_strict} }}, function ({}) {{{body}\n}});\n", Self::BEGINNING, names.join(", "))
+    pub fn module_text(&self) -> Option<String> {
+        let FunctionScript { names, is_strict, body } = self.script.as_ref()?;
+        let returns = parse_type(&self.returns).unwrap_or(Type::Json);
+        let options = json!({ "name": self.name, "isStrict": is_strict, "returns": type_for_script(&returns) });
+        Some(format!("{}{options}, function ({}) {{{body}\n}});\n", FunctionScript::BEGINNING, names.join(", ")))
     }
 }
 
@@ -327,6 +336,9 @@ pub(super) fn find_source(name: &Name, catalog: &dyn Catalog) -> Result<Option<(
 /// The stream or table that a statement writes.
 pub(super) fn target(name: &Name, catalog: &dyn Catalog) -> Result<Declaration, SqlError> {
     let (target, _) = source(name, catalog)?;
+    if catalog.is_materialized(&target.name) {
+        return Err(SqlError::invalid(name.span, format!("{name} is a materialized view: write to its source")));
+    }
     if target.is_read_only {
         return Err(SqlError::invalid(name.span, format!("{name} is read-only: declare it without SOURCE")));
     }
@@ -373,4 +385,16 @@ fn source_names(catalog: &dyn Catalog) -> Vec<String> {
     names.sort_unstable();
     names.dedup();
     names
+}
+
+/// A type in the form in which `plugins/interpreter` reads it.
+fn type_for_script(sql_type: &Type) -> serde_json::Value {
+    match sql_type {
+        Type::Array(item) | Type::Map(item) => json!({ "item": type_for_script(item) }),
+        Type::Struct(fields) => {
+            let fields: Vec<_> = fields.iter().map(|(name, field)| json!([name, type_for_script(field)])).collect();
+            json!({ "fields": fields })
+        }
+        simple => json!(simple.to_string()),
+    }
 }
