@@ -1,11 +1,14 @@
 //! Dashboards of live queries, beside the polling of PostgreSQL in the same run: `cargo bench -p levada-benches -- live`.
 //!
-//! Further arguments select among these measurements: customers, polling, opening, sliding, history. `polling` needs PostgreSQL (in
-//! Debian: `postgresql`), and starts a server of its own. `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS`
-//! (default 3) how often a figure is measured, and `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a quick trial,
-//! `LEVADA_BENCH_PERCENT` (default 100) reduces the customers and the records.
+//! Further arguments select among these measurements: customers, polling, opening, sliding, history, last, team, large, columns, inner.
+//! All but `opening`, `sliding` and `history` need PostgreSQL (in Debian: `postgresql`), and start a server of their own.
+//! `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS` (default 3) how often a figure is measured, and
+//! `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a quick trial, `LEVADA_BENCH_PERCENT` (default 100) reduces the
+//! customers and the records.
 
+mod applications;
 mod cases;
+mod loads;
 mod pages;
 mod postgres;
 mod shops;
@@ -30,12 +33,17 @@ pub(crate) fn run() {
         seconds: number("LEVADA_BENCH_SECONDS", 30),
         percent: number("LEVADA_BENCH_PERCENT", 100),
     };
-    let all: [(&str, Case); 5] = [
+    let all: [(&str, Case); 10] = [
         ("customers", cases::many_customers),
         ("polling", cases::beside_polling),
         ("opening", cases::opening),
         ("sliding", cases::sliding_count),
         ("history", cases::long_history),
+        ("last", applications::last_messages),
+        ("team", applications::team),
+        ("large", applications::large_table),
+        ("columns", applications::many_columns),
+        ("inner", applications::inner_query),
     ];
     table::head();
     for (name, run) in all {

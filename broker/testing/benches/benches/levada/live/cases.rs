@@ -1,6 +1,5 @@
 //! The measurements of live queries. Each has a new broker, so it also builds the indexes.
 
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::pages::{OrderKind, Pages, record, start_broker};
@@ -14,16 +13,28 @@ use crate::viewers::queries::{fill, print};
 
 /// A run pauses after a costly version, and the first one builds the indexes. A load begins so much later.
 const SETTLING_SECONDS: usize = 5;
+const POLLING: &str = "polling PostgreSQL each second";
 
-/// How many dashboards a node keeps up to date.
+/// How many dashboards a node keeps up to date, and whether a write then takes longer to reach its page.
 pub(super) fn many_customers(size: Size) {
-    let count = size.of(10_000);
-    let shops = Shops { count, hits: 100 * count, orders: 20 * count, products: size.of(20_000) };
-    let (broker, _dir) = start_broker(shops, OrderKind::Table);
-    let (cores, delays) = watch_dashboards(&broker, shops, size);
-    let what = format!("{count} customers with five live tiles, {WRITES_A_SECOND} records/s");
-    table::figure(&format!("{what}: most memory"), &format!("{} MiB", broker.server.memory_kib("VmHWM:") >> 10));
-    table::figure(&format!("{what}: from a write to the page"), &format!("{delays}, {cores:.2} cores"));
+    let [many, few] = [10_000, 1_000].map(|count| {
+        let count = size.of(count);
+        Shops { count, hits: 100 * count, orders: 20 * count, products: size.of(20_000) }
+    });
+    let [(memory_kib, (cores, delays)), (_, (_, of_few))] = [many, few].map(|shops| {
+        let (broker, _dir) = start_broker(shops, OrderKind::Table);
+        let watched = watch_dashboards(&broker, shops, size);
+        (broker.server.memory_kib("VmHWM:"), watched)
+    });
+    let (their_cores, their_delays) = postgres::measure(many, size.seconds);
+    let what = format!("{} customers with five live tiles, {WRITES_A_SECOND} records/s", many.count);
+    table::figure(&format!("{what}: most memory"), &format!("{} MiB", memory_kib >> 10));
+    let theirs = format!("{POLLING} {their_cores:.2} cores");
+    table::row(&format!("{what}: CPU time"), &format!("{cores:.2} cores"), &theirs, Turns::single(cores / their_cores));
+    let what = format!("{what}: from a write to the page");
+    let delays = [delays];
+    print_comparison(&what, &delays, &format!("{} customers", few.count), &[of_few]);
+    print_comparison(&what, &delays, POLLING, &[their_delays]);
 }
 
 /// The same dashboards from both servers, with each kind of join.
@@ -39,15 +50,14 @@ pub(super) fn beside_polling(size: Size) {
             turns.push(watch_dashboards(&broker, shops, size));
         }
     }
-    let baseline = "polling PostgreSQL each second";
     let (their_cores, their_delays) = split(polled);
     for (_, kind, turns) in live {
         let (cores, delays) = split(turns);
         let what =
             format!("{count} dashboards over {} hits, orders in a {kind}, {WRITES_A_SECOND} records/s", shops.hits);
-        let theirs = format!("{baseline} {their_cores:.2} cores");
+        let theirs = format!("{POLLING} {their_cores:.2} cores");
         table::row(&format!("{what}: CPU time"), &format!("{cores:.2} cores"), &theirs, cores.ratio_to(&their_cores));
-        print_comparison(&format!("{what}: from a write to the page"), &delays, baseline, &their_delays);
+        print_comparison(&format!("{what}: from a write to the page"), &delays, POLLING, &their_delays);
     }
 }
 
@@ -122,12 +132,12 @@ fn watch_dashboards(broker: &Broker, shops: Shops, size: Size) -> (f64, Percenti
 
 /// Sends `rate` requests a second with `batch` hits each. Returns the broker's CPU time in milliseconds, and the pages' new versions.
 fn write_hits(broker: &Broker, pages: &Pages, shops: Shops, [rate, batch]: [u64; 2], size: Size) -> [f64; 2] {
-    pages.seen.versions.store(0, Ordering::Relaxed);
+    pages.seen.take_versions();
     let before = broker.server.cpu_seconds();
     for (request, _) in (0..size.seconds * rate).zip(ticks(Instant::now(), rate)) {
         fill(broker, "hits", batch, |n| record(shops, Source::Hits, shops.hits + request * batch + n, now_ms()));
     }
-    [(broker.server.cpu_seconds() - before) * 1e3, pages.seen.versions.load(Ordering::Relaxed) as f64]
+    [(broker.server.cpu_seconds() - before) * 1e3, pages.seen.take_versions() as f64]
 }
 
 fn settle() {

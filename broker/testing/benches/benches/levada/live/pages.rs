@@ -1,9 +1,8 @@
 //! Levada's side: a broker with the records of the shops, and a page with one WebSocket for each shop.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use reqwest::Method;
@@ -38,7 +37,8 @@ pub(super) struct Pages {
 #[derive(Default)]
 pub(super) struct Seen {
     pub(super) delays: Delays,
-    pub(super) versions: AtomicU64,
+    versions: Mutex<u64>,
+    shown: Condvar,
 }
 
 struct Page {
@@ -60,15 +60,19 @@ pub(super) fn start_broker(shops: Shops, orders: OrderKind) -> (Broker, TempDir)
             (Source::Orders, OrderKind::Stream) => ("STREAM", "id INT KEY, shop INT, product INT, amount INT"),
             (Source::Hits, _) => ("STREAM", "shop INT, page STRING, visitor INT, ts TIMESTAMP"),
         };
-        let name = source.name();
-        let config =
-            json!({ "durability": "page-cache", "cleanup.policy": if kind == "TABLE" { "compact" } else { "delete" } });
-        broker.json(Method::POST, "/v1/topics", &json!({ "name": name, "partitions": 1, "config": config }));
-        let sql = format!("CREATE {kind} {name} ({columns}) WITH (KAFKA_TOPIC='{name}')");
-        broker.json(Method::POST, "/v1/sql", &json!({ "sql": sql }));
-        fill(&broker, name, count, |n| record(shops, source, n, now_ms));
+        create_topic(&broker, kind, source.name(), columns);
+        fill(&broker, source.name(), count, |n| record(shops, source, n, now_ms));
     }
     (broker, dir)
+}
+
+/// `kind` is `TABLE` or `STREAM`.
+pub(super) fn create_topic(broker: &Broker, kind: &str, name: &str, columns: &str) {
+    let config =
+        json!({ "durability": "page-cache", "cleanup.policy": if kind == "TABLE" { "compact" } else { "delete" } });
+    broker.json(Method::POST, "/v1/topics", &json!({ "name": name, "partitions": 1, "config": config }));
+    let sql = format!("CREATE {kind} {name} ({columns}) WITH (KAFKA_TOPIC='{name}')");
+    broker.json(Method::POST, "/v1/sql", &json!({ "sql": sql }));
 }
 
 pub(super) fn record(shops: Shops, source: Source, n: u64, now_ms: i64) -> String {
@@ -78,24 +82,45 @@ pub(super) fn record(shops: Shops, source: Source, n: u64, now_ms: i64) -> Strin
 impl Pages {
     /// Returns when the pages of the first shops have all their rows.
     pub(super) fn open(broker: &Broker, shops: u64, queries: &[String], interval_ms: Option<u64>) -> Self {
+        Self::open_sockets(broker, shops, &|shop| {
+            let requests = queries.iter().map(|sql| {
+                let mut request = json!({ "sql": sql, "params": vec![shop; sql.matches('?').count()] });
+                if let Some(interval_ms) = interval_ms {
+                    request["interval_ms"] = interval_ms.into();
+                }
+                request
+            });
+            ("/v1/ws".to_owned(), requests.collect())
+        })
+    }
+
+    /// The same for a page with each ticket. The names of its queries are their numbers.
+    pub(super) fn open_tickets(broker: &Broker, tickets: &[String], queries: usize) -> Self {
+        Self::open_sockets(broker, tickets.len() as u64, &|page| {
+            let requests = (0..queries).map(|index| json!({ "name": index.to_string() }));
+            (format!("/v1/ws?ticket={}", tickets[page as usize]), requests.collect())
+        })
+    }
+
+    /// `socket_of` returns the path of a page's socket, and what each of its subscriptions asks for.
+    fn open_sockets(broker: &Broker, count: u64, socket_of: &dyn Fn(u64) -> (String, Vec<Value>)) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let seen = Arc::new(Seen::default());
-        let pages = stream::iter(0..shops).map(async |shop| {
-            let mut socket = Socket::open(&broker.server, "/v1/ws").await.expect("it opens");
-            for (id, sql) in queries.iter().enumerate() {
-                let params = vec![shop; sql.matches('?').count()];
-                let mut subscribe =
-                    json!({ "type": "subscribe", "id": id, "sql": sql, "params": params, "versions": true });
-                if let Some(interval_ms) = interval_ms {
-                    subscribe["interval_ms"] = interval_ms.into();
-                }
+        let pages = stream::iter(0..count).map(async |shop| {
+            let (path, requests) = socket_of(shop);
+            let mut socket = Socket::open(&broker.server, &path).await.expect("it opens");
+            let tiles = requests.len();
+            for (id, mut subscribe) in requests.into_iter().enumerate() {
+                subscribe["type"] = "subscribe".into();
+                subscribe["id"] = id.into();
+                subscribe["versions"] = true.into();
                 for message in [subscribe, json!({ "type": "credit", "id": id, "records": 1_000_000 })] {
                     socket.send(&message.to_string()).await.expect("it reads");
                 }
             }
             let mut page = Page { shop, socket, seen: seen.clone(), rows: HashMap::new() };
-            while page.rows.len() < queries.len() {
+            while page.rows.len() < tiles {
                 page.receive().await;
             }
             page
@@ -108,6 +133,21 @@ impl Pages {
     /// The same for the live form of some tiles.
     pub(super) fn open_live(broker: &Broker, shops: u64, tiles: &[&str]) -> Self {
         Self::open(broker, shops, &tiles.iter().map(|sql| format!("LIVE {sql}")).collect::<Vec<_>>(), None)
+    }
+}
+
+impl Seen {
+    /// The number of versions that the pages have got since the last call.
+    pub(super) fn take_versions(&self) -> u64 {
+        std::mem::take(&mut self.versions.lock().expect("no thread panics"))
+    }
+
+    /// Waits until that number is at least `count`.
+    pub(super) fn wait_for_versions(&self, count: u64) {
+        let versions = self.versions.lock().expect("no thread panics");
+        let waited = self.shown.wait_timeout_while(versions, Duration::from_secs(60), |versions| *versions < count);
+        let (versions, wait) = waited.expect("no thread panics");
+        assert!(!wait.timed_out(), "the pages have only {versions} of {count} versions");
     }
 }
 
@@ -137,7 +177,8 @@ impl Page {
             match line["type"].as_str() {
                 Some("row") if let Some(rows) = self.rows.get_mut(&tile) => rows.push(line["row"].clone()),
                 Some("caught_up") => {
-                    self.seen.versions.fetch_add(1, Ordering::Relaxed);
+                    *self.seen.versions.lock().expect("no thread panics") += 1;
+                    self.seen.shown.notify_one();
                     let rows = self.rows.insert(tile, Vec::new()).unwrap_or_default();
                     for (column, value) in rows.iter().filter_map(Value::as_object).flatten() {
                         self.seen.delays.note(self.shop, column, value.as_u64().unwrap_or(0));

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::shops::{Delays, Shops, Source, TILES, now_ms, ticks};
+use super::shops::{Delays, Shops, TILES, now_ms, ticks};
 use crate::measuring::latency::Percentiles;
 use crate::measuring::temporary_dir;
 
@@ -30,7 +30,7 @@ const INDEXES: &str = "
     CHECKPOINT";
 
 /// A server in a temporary folder, until this is dropped.
-struct Postgres {
+pub(super) struct Postgres {
     dir: TempDir,
     programs: PathBuf,
     port: u16,
@@ -38,7 +38,7 @@ struct Postgres {
 }
 
 /// A `psql`.
-struct Connection {
+pub(super) struct Connection {
     child: Child,
     output: BufReader<ChildStdout>,
 }
@@ -50,9 +50,7 @@ pub(super) fn measure(shops: Shops, seconds: u64) -> (f64, Percentiles) {
     writer.load(shops);
     let mut pool: Vec<_> = (0..CONNECTIONS).map(|_| server.connect()).collect();
     for connection in &mut pool {
-        for (tile, sql) in TILES.iter().enumerate() {
-            connection.run(&format!("PREPARE tile{tile}(int) AS {}", sql.replace('?', "$1")));
-        }
+        connection.prepare(&TILES.map(str::to_owned));
     }
     let delays = &Delays::default();
     let before = server.cpu_seconds();
@@ -69,14 +67,14 @@ pub(super) fn measure(shops: Shops, seconds: u64) -> (f64, Percentiles) {
                 polls.for_each(|(shop, _)| connection.poll(shop, delays));
             });
         }
-        shops.write(seconds, delays, &mut |source, n| writer.insert(source, &shops.row(source, n, now_ms())))
+        shops.write(seconds, delays, &mut |source, n| writer.insert(source.name(), &shops.row(source, n, now_ms())))
     });
     ((server.cpu_seconds() - before) / began.elapsed().as_secs_f64(), percentiles)
 }
 
 impl Postgres {
     #[expect(clippy::disallowed_methods, reason = "initdb reads a file")]
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let port =
             TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr()).expect("a free port").port();
         let password = RandomState::new().hash_one(port).to_string();
@@ -109,7 +107,7 @@ impl Postgres {
         command.status().is_ok_and(|status| status.success())
     }
 
-    fn connect(&self) -> Connection {
+    pub(super) fn connect(&self) -> Connection {
         let mut command = Command::new(self.programs.join("psql"));
         command.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--expanded", "--set=ON_ERROR_STOP=1"]);
         command.arg(format!("hostaddr=127.0.0.1 port={} user=bench dbname=postgres", self.port));
@@ -119,7 +117,7 @@ impl Postgres {
     }
 
     /// Of the main process and of all its children, also those that have ended.
-    fn cpu_seconds(&self) -> f64 {
+    pub(super) fn cpu_seconds(&self) -> f64 {
         let file = std::fs::read_to_string(self.dir.path().join("data/postmaster.pid")).expect("it runs");
         let main = file.lines().next().expect("its first line is the process");
         let mut ticks = 0.0;
@@ -145,32 +143,47 @@ impl Connection {
         self.run(TABLES);
         let now_ms = now_ms();
         for (source, count) in shops.history() {
-            let name = source.name();
-            self.run(&format!(
-                "PREPARE add_{name}(json) AS INSERT INTO {name} SELECT * FROM json_populate_recordset(NULL::{name}, $1)"
-            ));
-            for first in (0..count).step_by(1_000) {
-                let rows: Vec<_> = (first..count.min(first + 1_000)).map(|n| shops.row(source, n, now_ms)).collect();
-                self.insert(source, &rows.join(","));
-            }
+            self.fill(source.name(), count, &|n| shops.row(source, n, now_ms));
         }
         self.run(INDEXES);
     }
 
-    /// `rows` are JSON objects with commas between them.
-    fn insert(&mut self, source: Source, rows: &str) {
-        self.run(&format!("EXECUTE add_{}('[{rows}]')", source.name()));
+    /// Gives a new table its first rows, which are JSON objects.
+    pub(super) fn fill(&mut self, table: &str, count: u64, row: &dyn Fn(u64) -> String) {
+        self.run(&format!(
+            "PREPARE add_{table}(json) AS INSERT INTO {table} SELECT * FROM json_populate_recordset(NULL::{table}, $1)"
+        ));
+        for first in (0..count).step_by(1_000) {
+            let rows: Vec<_> = (first..count.min(first + 1_000)).map(row).collect();
+            self.insert(table, &rows.join(","));
+        }
+    }
+
+    /// For a table that it has filled. `rows` are JSON objects with commas between them.
+    pub(super) fn insert(&mut self, table: &str, rows: &str) {
+        self.run(&format!("EXECUTE add_{table}('[{rows}]')"));
+    }
+
+    pub(super) fn prepare(&mut self, queries: &[String]) {
+        for (tile, sql) in queries.iter().enumerate() {
+            self.run(&format!("PREPARE tile{tile}(int) AS {}", sql.replace('?', "$1")));
+        }
+    }
+
+    /// Runs so many prepared queries in one round trip, with this value for each `?`.
+    pub(super) fn execute(&mut self, count: usize, value: u64) -> String {
+        let tiles: Vec<_> = (0..count).map(|tile| format!("EXECUTE tile{tile}({value})")).collect();
+        self.run(&tiles.join(r"\;"))
     }
 
     fn poll(&mut self, shop: u64, delays: &Delays) {
-        let tiles: Vec<_> = (0..TILES.len()).map(|tile| format!("EXECUTE tile{tile}({shop})")).collect();
-        for (column, value) in self.run(&tiles.join(r"\;")).lines().filter_map(|line| line.split_once('|')) {
+        for (column, value) in self.execute(TILES.len(), shop).lines().filter_map(|line| line.split_once('|')) {
             delays.note(shop, column, value.parse().unwrap_or(0));
         }
     }
 
     /// Returns a line `column|value` for each value.
-    fn run(&mut self, sql: &str) -> String {
+    pub(super) fn run(&mut self, sql: &str) -> String {
         let input = self.child.stdin.as_mut().expect("it was asked for");
         input.write_all(format!("{sql};\n\\echo done\n").as_bytes()).expect("psql reads");
         let mut text = String::new();
