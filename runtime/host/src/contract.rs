@@ -203,11 +203,20 @@ pub(crate) struct AssignInput {
 pub(crate) trait ResultSize {
     /// About its number of bytes.
     fn size_bytes(&self) -> usize;
+
+    /// Whether the module has returned an error.
+    fn is_fault(&self) -> bool {
+        false
+    }
 }
 
 impl<T: ResultSize> ResultSize for GuestResult<T> {
     fn size_bytes(&self) -> usize {
         self.as_ref().map_or(0, T::size_bytes)
+    }
+
+    fn is_fault(&self) -> bool {
+        self.is_err()
     }
 }
 

@@ -165,6 +165,16 @@ impl Instance {
         self.script_world.map_or_else(|| self.exports.worlds(), |world| vec![world])
     }
 
+    /// The error for the last call, if that did not get the memory that it wanted.
+    pub(crate) fn memory_error(&self) -> Option<CallError> {
+        memory_error(self.store.data())
+    }
+
+    /// The memory that the last call has added.
+    pub(crate) fn grown_bytes(&self) -> usize {
+        self.store.data().grown_bytes()
+    }
+
     /// Whether the instance uses more than half of its memory. Then the next call gets a new one, before this one fails.
     pub(crate) fn is_full(&self) -> bool {
         self.store.data().memory.bytes() > self.store.data().memory.bytes_max() / 2
@@ -221,29 +231,33 @@ fn convert_error(store: &mut Store<State>, error: &wasmtime::Error) -> CallError
     // If memory is denied while an instance starts, this is an error without a trap. Later `memory.grow` fails, and a module
     // that cannot continue executes `unreachable`. Any other trap has another cause.
     let gave_up = trap.is_none_or(|trap| *trap == Trap::UnreachableCodeReached);
-    let (cause, reason) = match (late, state.memory.denied.filter(|_| gave_up)) {
-        (true, _) => (StopCause::Deadline, TOO_LONG.to_owned()),
-        (false, Some(MemoryDenied::Shared)) => {
-            return CallError::Busy(ModuleBusy {
-                reason: "modules use all the memory that they may; try again".to_owned(),
-            });
-        }
-        (false, Some(MemoryDenied::Instance)) => {
-            let max = state.memory.bytes_max();
-            (StopCause::Memory, format!("it needs more than {max} bytes of memory"))
-        }
-        (false, None) => {
-            state.end_call();
-            let message = if gave_up { state.take_last_error() } else { None };
-            let frames = error.downcast_ref::<WasmBacktrace>().map_or(&[][..], WasmBacktrace::frames);
-            let reason = message.unwrap_or_else(|| trapped(error, frames));
-            match frames.iter().find_map(source_lines::line_of) {
-                Some(line) if !reason.contains(line) => (StopCause::Trap, format!("{reason}, called at {line}")),
-                _ => (StopCause::Trap, reason),
-            }
-        }
+    if late {
+        return CallError::Stopped { cause: StopCause::Deadline, reason: TOO_LONG.to_owned() };
+    }
+    if gave_up && let Some(error) = memory_error(state) {
+        return error;
+    }
+    state.end_call();
+    let message = if gave_up { state.take_last_error() } else { None };
+    let frames = error.downcast_ref::<WasmBacktrace>().map_or(&[][..], WasmBacktrace::frames);
+    let reason = message.unwrap_or_else(|| trapped(error, frames));
+    let reason = match frames.iter().find_map(source_lines::line_of) {
+        Some(line) if !reason.contains(line) => format!("{reason}, called at {line}"),
+        _ => reason,
     };
-    CallError::Stopped { cause, reason: truncated(reason, MODULE_REASON_BYTES_MAX) }
+    CallError::Stopped { cause: StopCause::Trap, reason: truncated(reason, MODULE_REASON_BYTES_MAX) }
+}
+
+fn memory_error(state: &State) -> Option<CallError> {
+    Some(match state.memory.denied? {
+        MemoryDenied::Shared => {
+            CallError::Busy(ModuleBusy { reason: "modules use all the memory that they may; try again".to_owned() })
+        }
+        MemoryDenied::Instance => CallError::Stopped {
+            cause: StopCause::Memory,
+            reason: format!("it needs more than {} bytes of memory", state.memory.bytes_max()),
+        },
+    })
 }
 
 /// Describes a trap without a message of the module: its kind and, if the module has names, the function.

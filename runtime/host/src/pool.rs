@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use levada_model::Principal;
 use parking_lot::Mutex;
 
 use crate::instance::Instance;
+use crate::threads::job_principal;
 
 /// Most idle instances.
 const IDLE_MAX: usize = 128;
@@ -28,12 +30,14 @@ pub(crate) struct InstanceSlot(Arc<Budget>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BudgetExhausted;
 
-/// The module version and config that an idle instance has.
-#[derive(Clone, Debug)]
+/// Which calls may use an idle instance.
+#[derive(Debug)]
 pub(crate) struct InstanceKey {
     /// The number that a version has while it is loaded.
     pub(crate) version: u64,
     pub(crate) config: Arc<str>,
+    /// The memory of an instance can keep the records of earlier calls, so principals share no instance.
+    principal: Principal,
 }
 
 /// Instances that wait for their next call, the longest idle first.
@@ -86,9 +90,16 @@ fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> Result<(), Budge
 }
 
 impl InstanceKey {
+    /// For the job of the calling thread. An extension can serve many principals, so only its job knows the present one.
+    pub(crate) fn of_job(version: u64, config: Arc<str>) -> Self {
+        Self { version, config, principal: job_principal() }
+    }
+
     /// A config with rules has up to a megabyte, and each call looks for its instance. So the addresses are compared first.
     fn is_same(&self, other: &Self) -> bool {
-        self.version == other.version && (Arc::ptr_eq(&self.config, &other.config) || self.config == other.config)
+        self.version == other.version
+            && self.principal == other.principal
+            && (Arc::ptr_eq(&self.config, &other.config) || self.config == other.config)
     }
 }
 

@@ -113,8 +113,13 @@ impl State {
 
     /// Whether the call has to stop. New memory gives it more time, since the system needs long for the first write to a page.
     pub(crate) fn check_deadline(&mut self) -> bool {
-        let grown_mib = self.memory.bytes.saturating_sub(self.bytes_before) >> 20;
+        let grown_mib = self.grown_bytes() >> 20;
         self.timer.tick(Duration::from_millis(grown_mib as u64 * MODULE_GROWTH_MIB_MS))
+    }
+
+    /// The memory that the last call has added.
+    pub(crate) fn grown_bytes(&self) -> usize {
+        self.memory.bytes.saturating_sub(self.bytes_before)
     }
 
     /// Adds text without a newline at its end to the log.

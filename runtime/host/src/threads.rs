@@ -8,7 +8,7 @@
 //! A pool has more threads than the machine has cores. Not here: the turns, in which the jobs that have a thread share the cores
 //! (`levada_threads::Scheduler`), and the deadlines, which stop a call (`deadline`).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::num::NonZeroUsize;
@@ -31,8 +31,8 @@ const LATE_QUEUES_MAX: usize = 4_096;
 const KINDS: [ModuleWork; 3] = [ModuleWork::Produce, ModuleWork::Process, ModuleWork::Read];
 
 thread_local! {
-    /// Whether this thread belongs to a host.
-    static IS_OF_HOST: Cell<bool> = const { Cell::new(false) };
+    /// For whom the job of this thread runs. None on a thread that does not belong to a host.
+    static PRINCIPAL: RefCell<Option<Principal>> = const { RefCell::new(None) };
     /// Whether the job of this thread has missed a deadline.
     static IS_LATE: Cell<bool> = const { Cell::new(false) };
 }
@@ -81,7 +81,12 @@ struct Queue {
 
 /// Whether the calling thread belongs to a host, and so may run modules.
 pub(crate) fn is_host_thread() -> bool {
-    IS_OF_HOST.get()
+    PRINCIPAL.with_borrow(Option::is_some)
+}
+
+/// For whom the job of the calling thread runs.
+pub(crate) fn job_principal() -> Principal {
+    PRINCIPAL.with_borrow(Clone::clone).expect("modules run only in the jobs of a host")
 }
 
 /// Notes that the job of this thread has missed a deadline.
@@ -225,7 +230,6 @@ impl Pool {
 
     fn serve(self: &Arc<Self>) {
         let _vital = Vital;
-        IS_OF_HOST.set(true);
         let mut state = self.state.lock();
         while !state.stopping {
             let Some((key, job)) = state.chosen.pop_front() else {
@@ -233,6 +237,7 @@ impl Pool {
                 continue;
             };
             drop(state);
+            PRINCIPAL.set(Some(key.caller.who.clone()));
             // A panic is a bug of the host or of the job, and affects this job only: its channel closes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
                 tracing::error!("a job on a module's thread panicked");

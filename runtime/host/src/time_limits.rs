@@ -85,8 +85,15 @@ impl TimeRules {
 
     /// In a dry run, a call that can be divided gets few instructions, so that quick records do not hide a slow one.
     pub(crate) fn of_call(self, call: &Call) -> CallLimits {
+        let stop = self.stop(call);
+        // An assignor has the time of several records. With more for all its time, an endless loop would take over two seconds.
+        let cpu = if call.units_min > 1 {
+            self.in_engine(stop.saturating_sub(self.start())) + self.start()
+        } else {
+            self.in_engine(stop)
+        };
         CallLimits {
-            cpu: self.in_engine(self.stop(call)),
+            cpu,
             instructions: call.is_divisible.then_some(self.limits.record_ms * MODULE_DRY_RUN_CALL_INSTRUCTIONS),
             moment: call.moment,
             is_repeated: false,
@@ -102,8 +109,18 @@ impl TimeRules {
         format!("{TOO_LONG}: the limit for a start is {start_ms} ms of CPU time (start_ms); prepare less, or {RAISE}")
     }
 
-    pub(crate) fn stop_reason(self) -> String {
+    /// `grown_bytes` is the memory that the call has added.
+    pub(crate) fn stop_reason(self, grown_bytes: usize) -> String {
+        /// A call that is stopped after so much growth was probably on its way to the limit of its memory.
+        const MUCH_MIB: usize = 16;
         let ModuleTimeLimits { record_ms, start_ms } = self.limits;
+        let grown_mib = grown_bytes >> 20;
+        if grown_mib >= MUCH_MIB {
+            return format!(
+                "{TOO_LONG}, and its memory grew by {grown_mib} MiB in this call: look for a loop that allocates without end; if \
+                 the call needs that memory, {RAISE}"
+            );
+        }
         format!(
             "{TOO_LONG}: the limits are {record_ms} ms of CPU time for a record (record_ms), and {start_ms} ms more for a first \
              use (start_ms); look for an endless loop, or {RAISE}"

@@ -8,7 +8,7 @@ mod transform;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use levada_extension::{
@@ -48,6 +48,8 @@ pub(crate) struct Version {
     start_ms: AtomicU64,
     /// How many records of the last call fit a time slice, up to those of a first call.
     first_records: AtomicUsize,
+    /// Of a dry run that has ended: the error of all further calls.
+    ended: OnceLock<ModuleCallError>,
 }
 
 /// The interfaces for transforms that a module exports.
@@ -61,7 +63,16 @@ struct TransformExports {
 #[derive(Clone)]
 struct Extension {
     version: Arc<Version>,
-    key: InstanceKey,
+    config: Arc<str>,
+}
+
+/// What a call on a thread of the host has left.
+struct CallOutcome<A> {
+    result: Result<A, ModuleCallError>,
+    /// For the module's log.
+    lines: LogLines,
+    /// None if it cannot be used again.
+    instance: Option<(InstanceKey, Instance)>,
 }
 
 impl Version {
@@ -89,6 +100,7 @@ impl Version {
             record_ms: limits.record_ms.into(),
             start_ms: limits.start_ms.into(),
             first_records: MODULE_SLICE_RECORDS_FIRST.into(),
+            ended: OnceLock::new(),
         })
     }
 
@@ -98,19 +110,19 @@ impl Version {
             return Err(ModuleConfigError::World { world });
         }
         let version = self.this.upgrade().expect("the caller has a reference to the version");
-        let extension = Extension { version, key: InstanceKey { version: self.number, config: config.into() } };
+        let extension = Extension { version, config: config.into() };
         let first = extension.clone();
         // The schema is untrusted too, so its check runs on the module's threads.
         self.host.threads.call(
             || extension.queue_key(),
             move || {
-                let checked = first.version.schema.check(&first.version.host, &first.key.config);
+                let checked = first.version.schema.check(&first.version.host, &first.config);
                 if let Err(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. }) = checked {
                     note_missed_deadline();
                 }
                 checked?;
-                let instance = first.instance()?;
-                first.version.host.idle.insert(first.key, instance);
+                let (key, instance) = first.instance()?;
+                first.version.host.idle.insert(key, instance);
                 Ok::<_, ModuleConfigError>(())
             },
         )??;
@@ -150,6 +162,18 @@ impl Version {
     fn warn_if_near(&self, what: &str, used: Duration, limit: Duration, setting: &str) {
         if self.is_dry_run() && self.time_rules().is_critical(used, limit) {
             self.template.telemetry.add_line(LogLevel::Warn, near_limit_warning(what, used, limit, setting));
+        }
+    }
+
+    /// Ends a dry run at a call that cannot be divided, and has used up its time or its memory. An endless loop would cost as
+    /// much again for each further record.
+    fn end_dry_run_at(&self, call: &Call, fault: &ModuleCallError) {
+        if let ModuleCallError::Stopped { cause: cause @ (StopCause::Deadline | StopCause::Memory), reason } = fault
+            && self.is_dry_run()
+            && !call.is_divisible
+        {
+            let reason = format!("not called, because an earlier call has ended the dry run: {reason}");
+            self.ended.get_or_init(|| ModuleCallError::Stopped { cause: *cause, reason });
         }
     }
 
@@ -256,15 +280,26 @@ impl Extension {
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
         cancellation_point_now();
+        if let Some(fault) = self.version.ended.get() {
+            return Err(fault.clone());
+        }
         // Without the clone if possible: all threads that call this version share its reference counts.
-        let (result, lines) = if is_host_thread() {
+        let CallOutcome { result, lines, instance } = if is_host_thread() {
             self.call_here(call, function)
         } else {
             let extension = self.clone();
             self.version.host.threads.call(|| self.queue_key(), move || extension.call_here(call, function))?
         };
+        let result = result.inspect_err(|fault| self.version.end_dry_run_at(&call, fault));
         let telemetry = &self.version.template.telemetry;
         let result = result.and_then(|result| decode(result).inspect_err(|fault| telemetry.count_error(fault)));
+        // The caller repeats a failed call in parts. These must not find what that call has left in the variables of a script.
+        let has_failed = !matches!(result, Ok(_) | Err(ModuleCallError::Unsupported));
+        if let Some((key, instance)) = instance
+            && !(has_failed && self.version.template.script.is_some())
+        {
+            self.version.host.idle.insert(key, instance);
+        }
         match &result {
             Ok(_) | Err(ModuleCallError::Unsupported | ModuleCallError::Busy(_) | ModuleCallError::TooLarge { .. }) => {
                 telemetry.add_lines(lines);
@@ -286,24 +321,34 @@ impl Extension {
 
     /// The queue for a call that is made outside of a job. Only tools and tests do that; a node calls modules in jobs.
     fn queue_key(&self) -> QueueKey {
-        let use_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.key.config);
-        QueueKey { version: self.key.version, caller: ModuleCaller { who: Principal::broker(), use_id } }
+        let use_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.config);
+        QueueKey { version: self.version.number, caller: ModuleCaller { who: Principal::broker(), use_id } }
     }
 
-    /// Calls the module on this thread. Also returns the lines for its log.
+    /// Calls the module on this thread.
     fn call_here<A: ResultSize>(
         &self,
         call: Call,
         function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)>,
-    ) -> (Result<A, ModuleCallError>, LogLines) {
-        let mut instance = match self.instance() {
-            Ok(instance) => instance,
-            Err(error) => return (Err(error.into()), LogLines::default()),
+    ) -> CallOutcome<A> {
+        let (key, mut instance) = match self.instance() {
+            Ok(found) => found,
+            Err(error) => return CallOutcome { result: Err(error.into()), lines: LogLines::default(), instance: None },
         };
         let version = &self.version;
         let rules = version.time_rules();
         let (result, mut usage, lines) = instance.call(rules.of_call(&call), &function);
-        let mut result = result.map(|(result,)| result).map_err(|error| error.explain_deadline(|| rules.stop_reason()));
+        let mut result = match result {
+            // An interpreter turns a lack of memory into an exception.
+            Ok((result,))
+                if result.is_fault()
+                    && let Some(error) = instance.memory_error() =>
+            {
+                Err(error)
+            }
+            Ok((result,)) => Ok(result),
+            Err(error) => Err(error.explain_deadline(|| rules.stop_reason(instance.grown_bytes()))),
+        };
         // A stopped instance is never used again.
         let mut is_usable = result.is_ok();
         let mut steady_cpu = usage.cpu;
@@ -334,17 +379,16 @@ impl Extension {
         version.template.telemetry.count_call(call.records, end, usage);
         version.note_pace(call.records, steady_cpu);
         // A full instance would fail soon.
-        if is_usable && !instance.is_full() {
-            version.host.idle.insert(self.key.clone(), instance);
-        }
-        (result.map_err(ModuleCallError::from), lines)
+        let instance = (is_usable && !instance.is_full()).then_some((key, instance));
+        CallOutcome { result: result.map_err(ModuleCallError::from), lines, instance }
     }
 
-    /// Returns an idle instance with this config, or starts one.
-    fn instance(&self) -> Result<Instance, ModuleConfigError> {
-        let Version { host, template, .. } = &*self.version;
-        if let Some(instance) = host.idle.take(&self.key) {
-            return Ok(instance);
+    /// Returns an idle instance for the job of this thread, or starts one.
+    fn instance(&self) -> Result<(InstanceKey, Instance), ModuleConfigError> {
+        let Version { host, template, number, .. } = &*self.version;
+        let key = InstanceKey::of_job(*number, Arc::clone(&self.config));
+        if let Some(instance) = host.idle.take(&key) {
+            return Ok((key, instance));
         }
         let rules = self.version.time_rules();
         let mut limits = rules.of_start();
@@ -363,13 +407,13 @@ impl Extension {
                 return Err(ModuleConfigError::Refused { reason: refusal.to_string() });
             }
         };
-        let config = self.key.config.to_string();
+        let config = self.config.to_string();
         let (result, usage, lines) = instance.call(limits, |store, exports| exports.init.call(store, (config,)));
         template.telemetry.add_lines(lines);
         template.telemetry.count_instance();
         self.version.count_start(result.as_ref().map_or_else(CallError::end, |_| CallEnd::Returned), usage);
         match result {
-            Ok((Ok(()),)) => Ok(instance),
+            Ok((Ok(()),)) => Ok((key, instance)),
             Ok((Err(reason),)) => {
                 Err(ModuleConfigError::Refused { reason: truncated(reason, MODULE_REASON_BYTES_MAX) })
             }

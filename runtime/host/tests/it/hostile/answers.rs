@@ -1,6 +1,9 @@
 //! Tests of invalid results.
 
-use levada_extension::{ModuleCallError, ModuleResultError, StopCause, Verdicts};
+use std::sync::mpsc::channel;
+
+use levada_extension::{ModuleCallError, ModuleCaller, ModuleResultError, ModuleWork, StopCause, Verdicts};
+use levada_model::Principal;
 
 use super::guest::Guest;
 use super::time::stopped;
@@ -108,4 +111,20 @@ fn different_results_for_the_same_record_are_accepted() {
     let transform = module.transform("{}").expect("a transform");
     assert_eq!(transform.transform(&batch(&["a"])), Ok(Verdicts::Keep(vec![0])));
     assert_eq!(transform.transform(&batch(&["a"])), Ok(Verdicts::Keep(vec![])));
+}
+
+#[test]
+fn principals_share_no_instance_of_one_extension() {
+    let bench = Bench::new();
+    let only_first_call = "(i32.store (i32.const 1100) (i32.eq (global.get $calls) (i32.const 1)))";
+    let module = bench.module(Guest::transform(only_first_call).build());
+    let transform = module.transform("{}").expect("a transform");
+    let is_new = [("ann", 0), ("bob", 0), ("ann", 1), ("bob", 0)].map(|(name, use_id)| {
+        let (sender, receiver) = channel();
+        let transform = transform.clone();
+        let job = Box::new(move || drop(sender.send(transform.transform(&batch(&["a"])))));
+        module.run(ModuleWork::Read, ModuleCaller { who: Principal::named(name), use_id }, job).expect("it is queued");
+        receiver.recv().expect("it runs") == Ok(Verdicts::Keep(vec![0]))
+    });
+    assert_eq!(is_new, [true, true, false, false]);
 }
