@@ -46,7 +46,7 @@ pub struct Coordinator {
     due: Timers<GroupName>,
     /// The version of the topics that the groups use; none after a restart.
     topics_version: Option<u64>,
-    /// Groups that have not read this version yet.
+    /// Groups that have not read this version yet, or the active version of their assignor.
     outdated_groups: BTreeSet<GroupName>,
     next_token: u64,
     /// The queues, and the names that have only the settings of a queue. Only these can also be in `groups`.
@@ -203,6 +203,13 @@ impl Coordinator {
             all.absorb(step);
         }
         all
+    }
+
+    /// Finds the groups whose assignor is a module with another active version. The next [`tick`](Self::tick) rebalances them.
+    pub fn follow_assignors(&mut self, topics: &dyn TopicsView) -> Step<()> {
+        let outdated = self.groups.iter().filter(|(_, group)| group.has_outdated_assignor(topics));
+        self.outdated_groups.extend(outdated.map(|(name, _)| name.clone()));
+        Step::empty(())
     }
 
     /// A member joins. The call never waits.

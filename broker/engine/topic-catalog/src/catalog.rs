@@ -10,7 +10,9 @@ use levada_coordinator::{TopicInfo, TopicsView};
 use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
 use levada_membership::Metadata;
 use levada_metadata::{Image, PartitionImage, TopicImage};
-use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName};
+use levada_model::{
+    Feature, ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName,
+};
 use levada_module_registry::{Emits, Extension, FromModule};
 use levada_object_store::StoreRoot;
 use levada_partition::{Counter, LogDirectory, NextReport, Partition, WaitingReaders};
@@ -213,6 +215,14 @@ impl TopicsView for Catalog {
         let Some(topic) = self.topics().by_id(id).cloned() else { return Vec::new() };
         let state = topic.state();
         state.partitions().map(|partition| (partition.index(), partition.last_stable_offset())).collect()
+    }
+
+    fn assignor_version(&self, vote: &str) -> Option<u32> {
+        // The config follows a space.
+        let module = ModuleRef::in_setting(vote.split(' ').next()?)?;
+        let image = self.routes.metadata.image();
+        let active = image.modules.get(&module.name)?.active;
+        (module.version.is_none() && image.nodes.has(Feature::AssignorVersions)).then_some(active)
     }
 }
 

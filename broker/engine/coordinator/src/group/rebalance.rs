@@ -60,6 +60,29 @@ impl Group {
         self.head.rebalance_due = true;
     }
 
+    /// Whether the assignor is a module whose active version has changed since the start of the last rebalance.
+    pub(crate) fn has_outdated_assignor(&self, topics: &dyn TopicsView) -> bool {
+        !self.members.is_empty()
+            && self.assignor_version(topics).is_some_and(|active| self.head.assignor_version != Some(active))
+    }
+
+    /// Requests a rebalance if the assignor has another active version.
+    pub(crate) fn follow_assignor(&mut self, ctx: &Context<'_>, topics: &dyn TopicsView) {
+        if !self.has_outdated_assignor(topics) {
+            return;
+        }
+        // The groups of an older release have no version, and an upgrade must move no partition.
+        if self.head.assignor_version.is_some() {
+            self.request_rebalance(ctx);
+        }
+        self.head.assignor_version = self.assignor_version(topics);
+    }
+
+    fn assignor_version(&self, topics: &dyn TopicsView) -> Option<u32> {
+        let of_task = self.rebalance.task.as_ref().map(|task| &task.assignor);
+        topics.assignor_version(of_task.or(self.head.assignor.as_ref())?)
+    }
+
     /// The first member has joined: waits for more members.
     pub(super) fn delay_first_rebalance(&mut self, ctx: &Context<'_>) {
         self.head.rebalance_due = true;
@@ -80,6 +103,7 @@ impl Group {
         self.refresh_topics(ctx, topics);
         let input = self.assignor_input();
         let assignor = ctx.assignor.cloned().unwrap_or_else(|| self.preferred_assignor());
+        self.head.assignor_version = topics.assignor_version(&assignor);
         let token = *ctx.next_token;
         *ctx.next_token += 1;
         self.rebalance.last = Some(ctx.now.tick);

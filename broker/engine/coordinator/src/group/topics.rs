@@ -19,9 +19,10 @@ use crate::records::{OffsetRecord, StartRecord};
 use crate::{Committed, PartitionStart, Start, TopicInfo, TopicsView};
 
 impl Group {
-    /// Some topics have changed, perhaps also topics of this group.
+    /// Some topics or assignors have changed, perhaps also those of this group. Each group gets this after a load, too.
     pub(crate) fn topics_changed(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) {
         self.drop_offsets(topics);
+        self.follow_assignor(ctx, topics);
         if self.refresh_topics(ctx, topics) {
             self.request_rebalance(ctx);
         }

@@ -15,6 +15,7 @@ const DUE: u8 = 1;
 const EMPTY: u8 = 2;
 const FALLBACK: u8 = 4;
 const CLASSIC: u8 = 8;
+const ASSIGNOR_VERSION: u8 = 16;
 
 /// A group. The default is a group that never had a member; it is not stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub(crate) struct GroupRecord {
     pub(crate) empty_since: Option<Timestamp>,
     /// The assignor of the present assignment.
     pub(crate) assignor: Option<Arc<str>>,
+    /// The [version of the assignor](crate::TopicsView::assignor_version) at the start of the last rebalance.
+    pub(crate) assignor_version: Option<u32>,
     /// Why another assignor computed the present assignment.
     pub(crate) fallback: Option<AssignorFallback>,
     /// What the members of Kafka's classic protocol have in common; none for the other protocol.
@@ -67,7 +70,8 @@ impl GroupRecord {
         let flags = (u8::from(self.rebalance_due) * DUE)
             | (u8::from(self.empty_since.is_some()) * EMPTY)
             | (u8::from(self.fallback.is_some()) * FALLBACK)
-            | (u8::from(self.classic.is_some()) * CLASSIC);
+            | (u8::from(self.classic.is_some()) * CLASSIC)
+            | (u8::from(self.assignor_version.is_some()) * ASSIGNOR_VERSION);
         let mut bytes = vec![VERSION, flags];
         bytes.put_u32(self.generation.0);
         bytes.put_i64(self.empty_since.unwrap_or_default().0);
@@ -82,6 +86,9 @@ impl GroupRecord {
             put_text(&mut bytes, classic.protocol.as_deref().unwrap_or_default());
             put_text(&mut bytes, classic.leader.as_ref().map_or("", MemberId::as_str));
         }
+        if let Some(version) = self.assignor_version {
+            bytes.put_u32(version);
+        }
         bytes.into()
     }
 
@@ -92,7 +99,7 @@ impl GroupRecord {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::open(bytes, VERSION)?;
         let flags = reader.u8()?;
-        if flags & !(DUE | EMPTY | FALLBACK | CLASSIC) != 0 {
+        if flags & !(DUE | EMPTY | FALLBACK | CLASSIC | ASSIGNOR_VERSION) != 0 {
             return Err(format!("unknown flags {flags}"));
         }
         let generation = Generation(reader.u32()?);
@@ -100,11 +107,13 @@ impl GroupRecord {
         let assignor = reader.text()?;
         let fallback = (flags & FALLBACK != 0).then(|| fallback(&mut reader)).transpose()?;
         let classic = (flags & CLASSIC != 0).then(|| classic(&mut reader)).transpose()?;
+        let assignor_version = (flags & ASSIGNOR_VERSION != 0).then(|| reader.u32()).transpose()?;
         let record = Self {
             generation,
             rebalance_due: flags & DUE != 0,
             empty_since: (flags & EMPTY != 0).then_some(empty_since),
             assignor: (!assignor.is_empty()).then(|| assignor.into()),
+            assignor_version,
             fallback,
             classic,
         };
@@ -137,13 +146,14 @@ mod tests {
         #[test]
         fn a_stored_record_is_read_back(
             generation: u32, rebalance_due: bool, empty_since: Option<i64>, assignor in "[a-z:-]{0,20}",
-            fallback: Option<u32>, reason in ".{0,40}", leader: Option<bool>,
+            fallback: Option<u32>, reason in ".{0,40}", leader: Option<bool>, assignor_version: Option<u32>,
         ) {
             let record = GroupRecord {
                 generation: Generation(generation),
                 rebalance_due,
                 empty_since: empty_since.map(Timestamp),
                 assignor: (!assignor.is_empty()).then(|| assignor.as_str().into()),
+                assignor_version,
                 fallback: fallback.map(|generation| AssignorFallback {
                     generation: Generation(generation),
                     assignor: assignor.as_str().into(),
@@ -160,7 +170,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_read_or_rejected(
-            version in 0u8..4, flags in 0u8..32, bytes in proptest::collection::vec(any::<u8>(), 0..60),
+            version in 0u8..4, flags in 0u8..64, bytes in proptest::collection::vec(any::<u8>(), 0..60),
         ) {
             let bytes = [&[version, flags], &bytes[..]].concat();
             drop(decode_key(&bytes));
@@ -178,6 +188,7 @@ mod tests {
             rebalance_due: true,
             empty_since: Some(Timestamp(258)),
             assignor: Some("range".into()),
+            assignor_version: Some(3),
             fallback: Some(fallback),
             classic: Some(ClassicState {
                 protocol_type: "c".to_owned(),
@@ -185,9 +196,9 @@ mod tests {
                 leader: Some(MemberId::new("m").expect("within the rule")),
             }),
         };
-        let start = [1, 15, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 1, 2, 0, 5, b'r', b'a', b'n', b'g', b'e'];
+        let start = [1, 31, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 1, 2, 0, 5, b'r', b'a', b'n', b'g', b'e'];
         let fallback = [0, 0, 0, 4, 0, 1, b'm', 0, 2, b'n', b'o'];
         let classic = [0, 1, b'c', 0, 1, b'p', 0, 1, b'm'];
-        assert_eq!(record.encode(), [&start[..], &fallback, &classic].concat());
+        assert_eq!(record.encode(), [&start[..], &fallback, &classic, &[0, 0, 0, 3]].concat());
     }
 }

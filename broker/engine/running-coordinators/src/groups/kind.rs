@@ -20,7 +20,7 @@ use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
 use crate::queue_types::{OutlineErrors, OwnWorkers};
-use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
+use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, outcome_of, transaction_end};
 
 /// The kind of the coordinators of groups.
 pub struct GroupKind {
@@ -117,6 +117,12 @@ impl Kind for GroupKind {
 
     fn tick(machine: &mut Coordinator, now: Now, topics: &Catalog) -> Step<()> {
         machine.tick(now, topics)
+    }
+
+    fn follow_metadata(set: &Arc<ShardSet<Self>>) {
+        if !set.context().metadata.image().modules.is_empty() {
+            set.step_loaded(|machine, _, topics| machine.follow_assignors(topics));
+        }
     }
 
     fn parts<T>(step: Step<T>) -> StepParts<T, Self> {

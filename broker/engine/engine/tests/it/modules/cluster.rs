@@ -6,23 +6,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    Acks, BatchesRequest, Engine, FetchRequest, Idempotence, KafkaBatch, ModuleError, ModuleUse, ProduceError,
-    ProduceRecord, ProduceRequest, Produced, StartPosition,
+    Acks, BatchesRequest, ConsumerHeartbeat, Engine, FetchRequest, Idempotence, JoinGroup, KafkaBatch, ModuleError,
+    ModuleUse, ProduceError, ProduceRecord, ProduceRequest, Produced, StartPosition,
 };
-use levada_extension::ModuleWorld;
+use levada_extension::{ModuleWorld, partition_of_key};
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{named, of, put, start_cluster};
 use levada_harness::{
     Calls, Cluster, Effect, START, create, eventually, me, name, p, pass, produce, read_from, record, request,
-    simulate, values,
+    simulate, until, values,
 };
 use levada_log::{NewBatch, Storage};
-use levada_model::{FEATURE_LEVEL, Feature, NodeId, Offset, OlderNode, ProducerEpoch, ProducerId, Sequence};
+use levada_model::limits::CONSUMER_OFFSETS_PARTITIONS;
+use levada_model::{FEATURE_LEVEL, Feature, GroupName, NodeId, Offset, OlderNode, ProducerEpoch, ProducerId, Sequence};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::assigning::{group, joining};
 use super::dry_runs::{dry_run, given};
+use crate::cluster::groups::consumer_join;
 use crate::retries::batch;
 
 const TOPIC: &str = "__modules";
@@ -176,6 +178,45 @@ fn every_node_can_try_a_new_module_and_knows_the_group_that_uses_it() {
             assert_eq!(engine.module(&me(), &named("m")).await.expect("there").used_by, [ModuleUse::Assignor(group())]);
             assert!(matches!(engine.delete_module(&me(), &named("m")).await, Err(ModuleError::InUse { .. })));
         }
+    });
+}
+
+#[test]
+fn stable_groups_follow_an_activation_and_a_rollback_of_their_assignor_also_during_a_failover() {
+    simulate(5, async {
+        let cluster = start_cluster(3).await;
+        let engine = cluster.node(1);
+        create(&engine, "t", 2, &[]).await;
+        put(&engine, "m", module(&["assignor"], json!({ "traps": true }))).await;
+        let kafka = GroupName::new("kafka").expect("a group");
+        let join = JoinGroup { session_timeout_ms: 300_000, ..joining("m") };
+        engine.join_group(&me(), &group(), join).await.expect("joined");
+        let join = ConsumerHeartbeat { assignor: Some("module:m".into()), ..consumer_join() };
+        engine.consumer_heartbeat(&me(), &kafka, join).await.expect("joined");
+        drop(engine);
+        let until_fallback = async |node: u32, group: &GroupName, has_fallback: bool| {
+            until("the group has the result of the active version", async || {
+                let described = cluster.node(node).describe_group(&me(), group).await;
+                described.is_ok_and(|group| !group.members.is_empty() && group.fallback.is_some() == has_fallback)
+            })
+            .await;
+        };
+        until_fallback(1, &group(), true).await;
+        until_fallback(1, &kafka, true).await;
+
+        put(&cluster.node(2), "m", module(&["assignor"], json!({}))).await;
+        until_fallback(1, &group(), false).await;
+        until_fallback(1, &kafka, false).await;
+
+        // The next coordinator knows from the log which version the group has.
+        pass(Duration::from_secs(1)).await;
+        let index = partition_of_key(group().as_str().as_bytes(), CONSUMER_OFFSETS_PARTITIONS);
+        let coordinator = cluster.leader("__consumer_offsets", index).await;
+        cluster.kill(coordinator);
+        let other = cluster.other_than(&[]);
+        until("it is rolled back", async || cluster.node(other).activate_module(&me(), &named("m"), 1).await.is_ok())
+            .await;
+        until_fallback(other, &group(), true).await;
     });
 }
 
