@@ -130,7 +130,7 @@ pub(crate) struct New {
     /// `aggregator` or `stateful` (a state and a timer for each key).
     #[arg(long)]
     world: World,
-    /// Programming language: rust, js, ts, python or go. Go has the worlds `transform` and `stateful`.
+    /// Programming language: rust, js, ts, python or go.
     #[arg(long, default_value = "rust")]
     lang: Language,
     /// Directory for the project. It must not exist or be empty. [default: the module's name]

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 /// All templates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTemplateList {
-    /// One for each world and language. Go has only `transform` and `stateful`.
+    /// One for each world and language.
     pub templates: Vec<ModuleTemplate>,
 }
 

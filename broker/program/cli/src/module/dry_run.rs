@@ -16,6 +16,7 @@ use levada_api::{
 use levada_client::Client;
 use levada_node::{NodeOptions, ServerOptions};
 use serde::Deserialize;
+use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::TimeLimitArgs;
@@ -28,6 +29,9 @@ use interpreter_cache::InterpreterCache;
 
 /// The name of the module in the temporary broker.
 const NAME: &str = "module";
+/// The worlds that run without a processor. Without `--world`, a module runs in the first one that it has.
+const WORLDS: [WorldWord; 4] =
+    [WorldWord::Transform, WorldWord::Partitioner, WorldWord::Aggregator, WorldWord::Assignor];
 const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which has its keys and its clock; use \
                                `levada module test MODULE.wasm --processor DOCUMENT.json`, or `levada processor dry-run`";
 
@@ -106,7 +110,7 @@ pub(crate) struct DryRun {
 struct InputArgs {
     /// Purpose of the module: transform, partitioner, assignor or aggregator. The input is records, as in `levada produce`. An
     /// assignor needs one JSON object instead: `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`.
-    /// [default: transform]
+    /// [default: that of the module; transform if it has several]
     #[arg(long, value_parser = world)]
     world: Option<WorldWord>,
     /// Config of the module, as JSON or `@FILE`. It replaces the one in a processor's document. [default: {}]
@@ -126,7 +130,6 @@ pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result
     }
     let file = ModuleFile::read(&command.module)?;
     let other = command.compare.as_deref().map(ModuleFile::read).transpose()?;
-    let request = command.input.with_lines()?;
     let report = in_temporary_broker(async |client| {
         let compare_with = match other {
             Some(other) => Some(other.upload(client, NAME, true).await?.0.version),
@@ -136,6 +139,8 @@ pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result
         if put.worlds == [WorldWord::Stateful] {
             return Err(Usage(NEEDS_PROCESSOR.to_owned()).into());
         }
+        let own = WORLDS.into_iter().find(|world| put.worlds.contains(world));
+        let request = command.input.with_lines(command.input.world.or(own).unwrap_or(WorldWord::Transform))?;
         command.limits.apply(client, NAME).await?;
         let version = Some(put.version);
         Ok(client.dry_run_module(NAME, &DryRunModule { version, compare_with, ..request }).await?)
@@ -168,28 +173,53 @@ async fn in_temporary_broker<T>(requests: impl AsyncFnOnce(&Client) -> anyhow::R
 
 /// Runs an uploaded version on a broker.
 pub(super) async fn run(command: DryRun, client: &Client, printer: &mut Printer) -> anyhow::Result<ExitCode> {
+    let script = command.script.as_deref().map(read_text).transpose()?;
+    let world = match command.input.world {
+        Some(world) => world,
+        None => own_world(&command, script.as_deref(), client).await?,
+    };
     let request = match command.topic {
         Some(topic) => DryRunModule {
             topic: Some(topic),
             from: Some(command.from),
             max_records: command.max,
-            ..command.input.without_lines()?
+            ..command.input.without_lines(world)?
         },
-        None => command.input.with_lines()?,
+        None => command.input.with_lines(world)?,
     };
-    let script = command.script.as_deref().map(read_text).transpose()?;
     let request = DryRunModule { version: command.number, script, compare_with: command.compare, ..request };
     print(&client.dry_run_module(&command.name, &request).await?, printer)
 }
 
+/// The first of [`WORLDS`] that the module has. Only the broker can evaluate a script, so this tries each with one empty record.
+async fn own_world(command: &DryRun, script: Option<&str>, client: &Client) -> anyhow::Result<WorldWord> {
+    let [of_records @ .., assignor] = WORLDS;
+    for world in of_records {
+        let request = DryRunModule {
+            version: command.number,
+            script: script.map(str::to_owned),
+            records: Some(to_raw_value(&json!([{ "value": null }]))?),
+            partition_count: None,
+            ..command.input.without_lines(world)?
+        };
+        let error = client.dry_run_module(&command.name, &request).await.err();
+        let mut fields = error.iter().filter_map(|error| error.problem()).flat_map(|problem| &problem.errors);
+        // The real run reports any other error.
+        if !fields.any(|field| field.pointer == "/world") {
+            return Ok(world);
+        }
+    }
+    Ok(assignor)
+}
+
 impl InputArgs {
     /// The request without records.
-    fn without_lines(&self) -> Result<DryRunModule, Usage> {
-        if self.world == Some(WorldWord::Stateful) {
+    fn without_lines(&self, world: WorldWord) -> Result<DryRunModule, Usage> {
+        if world == WorldWord::Stateful {
             return Err(Usage(NEEDS_PROCESSOR.to_owned()));
         }
         Ok(DryRunModule {
-            world: self.world.unwrap_or(WorldWord::Transform),
+            world,
             version: None,
             script: None,
             config: self.config.clone(),
@@ -205,9 +235,9 @@ impl InputArgs {
     }
 
     /// The request with the input lines.
-    fn with_lines(&self) -> anyhow::Result<DryRunModule> {
-        let request = self.without_lines()?;
-        let Input { records, members, topics } = read_input(self)?;
+    fn with_lines(&self, world: WorldWord) -> anyhow::Result<DryRunModule> {
+        let request = self.without_lines(world)?;
+        let Input { records, members, topics } = read_input(self, world)?;
         Ok(DryRunModule { records, members, topics, ..request })
     }
 }
@@ -222,8 +252,8 @@ struct Input {
     topics: Option<Vec<DryRunTopic>>,
 }
 
-fn read_input(args: &InputArgs) -> anyhow::Result<Input> {
-    if args.world == Some(WorldWord::Assignor) {
+fn read_input(args: &InputArgs, world: WorldWord) -> anyhow::Result<Input> {
+    if world == WorldWord::Assignor {
         return parse_json(&read_text(args.records.path())?).map_err(|error| {
             let expected = "an assignor needs the input {\"members\":[…],\"topics\":[…]}";
             Usage(format!("{expected}: {error}")).into()

@@ -1,6 +1,7 @@
 //! `levada module` and `levada processor` with the examples in Rust.
 
 mod rules;
+mod script_instances;
 mod scripts;
 mod with_processor;
 
@@ -196,7 +197,7 @@ fn an_assignor_is_tested_with_members_and_topics() {
     let group = "{\"members\":[{\"member_id\":\"m1\",\"instance_id\":\"big\"},{\"member_id\":\"m2\"}],
         \"topics\":[{\"topic\":\"orders\",\"partitions\":4}]}";
     let config = "{\"weights\":{\"big\":3}}";
-    let args = ["module", "test", text(&wasm), "--world", "assignor", "--config", config];
+    let args = ["module", "test", text(&wasm), "--config", config];
     let printed = run(program().args(args), group.as_bytes());
     assert!(printed.err.contains("2 members in, 2 out"), "{printed:?}");
     let out = printed.ok();
