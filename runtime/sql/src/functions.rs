@@ -91,7 +91,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("GROUP_CONCAT", "STRING_AGG"),
 ];
 /// Functions of other products, and what to write instead.
-const ALTERNATIVES: [(&[&str], &str); 8] = [
+const ALTERNATIVES: [(&[&str], &str); 9] = [
     (&["ANY", "SOME", "ALL"], "value = ANY (SELECT …), value IN (…), or ARRAY_CONTAINS(array, value)"),
     (&["MODE"], "GROUP BY value ORDER BY COUNT(*) DESC LIMIT 1"),
     (
@@ -108,6 +108,7 @@ const ALTERNATIVES: [(&[&str], &str); 8] = [
         ],
         "FROM TUMBLE(source, time, INTERVAL '1' MINUTE), and GROUP BY window_start, window_end",
     ),
+    (&["SHA2", "DIGEST"], "SHA256(text) or MD5(text)"),
     (&["TO_DATE"], "PARSE_DATE(text, pattern)"),
     (&["STRPTIME"], "PARSE_TIMESTAMP(text, pattern), with a pattern such as 'yyyy-MM-dd HH:mm'"),
     (&["STRFTIME"], "FORMAT_TIMESTAMP(time, pattern)"),
@@ -127,6 +128,7 @@ const FIRST_RELEASE: &str = "\
 const LATER_FUNCTIONS: &[(Feature, &[&str])] = &[
     (Feature::SqlDialectFunctions, &["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"]),
     (Feature::SqlSeries, &["GENERATE_ARRAY"]),
+    (Feature::SqlSha256, &["SHA256"]),
 ];
 /// The functions that read the clock if they have no argument.
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use levada_model::{json, parse_base64};
 use md5::{Digest, Md5};
+use sha2::Sha256;
 
 use super::prepared::Prepared;
 use super::{Code, FunctionInfo, check_bytes};
@@ -51,7 +52,16 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MD5('abc')",
         result: r#""900150983cd24fb0d6963f7d28e17f72""#,
         arguments: 1..=1,
-        code: Code::Scalar(md5),
+        code: Code::Scalar(hash::<Md5>),
+    },
+    FunctionInfo {
+        name: "SHA256",
+        signatures: &["SHA256(text) -> STRING", "SHA256(BYTES) -> STRING"],
+        summary: "The SHA-256 hash, in hexadecimal digits.",
+        example: "SHA256('abc')",
+        result: r#""ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad""#,
+        arguments: 1..=1,
+        code: Code::Scalar(hash::<Sha256>),
     },
     FunctionInfo {
         name: "EXTRACTJSONFIELD",
@@ -146,7 +156,7 @@ fn encode(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }))
 }
 
-fn md5(call: &mut Call<'_>) -> Result<Function, SqlError> {
+fn hash<D: Digest>(call: &mut Call<'_>) -> Result<Function, SqlError> {
     if *call.ty(0) != Type::Bytes {
         call.expect(0, &Type::String)?;
     }
@@ -154,8 +164,8 @@ fn md5(call: &mut Call<'_>) -> Result<Function, SqlError> {
         let value = args.some(0)?;
         args.faults().spend(value.size_bytes())?;
         let hash = match value {
-            Value::Bytes(bytes) => Md5::digest(&*bytes),
-            Value::String(text) => Md5::digest(text.as_bytes()),
+            Value::Bytes(bytes) => D::digest(&*bytes),
+            Value::String(text) => D::digest(text.as_bytes()),
             _ => return Err(Failure::Null),
         };
         Ok(Value::String(Encoding::Hex.encode(&hash)?.into()))

@@ -127,7 +127,11 @@ pub(super) fn dropped(
         if may_be_missing { catalog::find_source(name, catalog)? } else { Some(catalog::source(name, catalog)?) };
     match found {
         Some((declared, true)) => {
-            let own = if declared.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
+            let own = match declared.is_table() {
+                true if catalog.is_materialized(&declared.name) => ObjectKind::MaterializedView,
+                true => ObjectKind::Table,
+                false => ObjectKind::Stream,
+            };
             if own != kind {
                 return Err(SqlError::invalid(name.span, format!("{name} is a {own}: write DROP {own}")));
             }
@@ -286,7 +290,7 @@ fn complete_row(
     RowChain::of_source(row).map(drop).map_err(|error| error.at(pattern.unwrap_or(time).span))
 }
 
-fn new_topic(
+pub(super) fn new_topic(
     create: &Create,
     properties: Properties<'_>,
     declaration: &Declaration,

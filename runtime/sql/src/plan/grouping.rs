@@ -21,7 +21,7 @@ use super::shape::Shape;
 use super::trees::{self, rewrite};
 use crate::aggregates::{AggregateModule, AggregatePlan, AggregateQuery};
 use crate::error::SqlError;
-use crate::syntax::{Expr, ExprKind, Window, WindowKind};
+use crate::syntax::{Expr, ExprKind, SelectItem, Window, WindowKind};
 use crate::types::Type;
 
 /// Without `GRACE PERIOD`, a window accepts records until this long after its start, as in ksqlDB.
@@ -35,6 +35,8 @@ pub(super) struct Grouping {
     aggregate: SqlAggregate,
     /// Of the result.
     columns: Vec<Column>,
+    /// See [`Aggregate::items`].
+    items: Vec<SelectItem>,
 }
 
 /// The resolved clauses of a query that aggregates.
@@ -60,6 +62,7 @@ struct Lifter<'a> {
 impl Grouping {
     pub(super) fn new(mut clauses: Clauses, names: &Names<'_>) -> Result<Self, SqlError> {
         clauses.outputs.check_no_spread()?;
+        let items = clauses.outputs.items();
         let mut lifter = Lifter { names, input: Outputs::default(), keys: Vec::new(), calls: Vec::new() };
         lifter.add_keys(&clauses.groups, clauses.keeps_null)?;
         let key_count = lifter.input.named.len();
@@ -76,7 +79,7 @@ impl Grouping {
         let mut pointers: Vec<_> =
             input.named[..key_count].iter().map(|key| format!("/{}", pointer_token(&key.name))).collect();
         let json = if key_count == 1 { Pointers::One(pointers.remove(0)) } else { Pointers::Several(pointers) };
-        Ok(Self { input, group_by: GroupBy::Json(JsonKey { json, of: None }), aggregate, columns })
+        Ok(Self { input, group_by: GroupBy::Json(JsonKey { json, of: None }), aggregate, columns, items })
     }
 
     /// Lets the steps also compute a time, and returns the name of its column.
@@ -93,8 +96,8 @@ impl Grouping {
         shape: Shape,
         names: &Names<'_>,
     ) -> Result<Relation, SqlError> {
-        let aggregate =
-            Aggregate { group_by: self.group_by, calls: self.aggregate, window: None, emit: None, has_one_row: false };
+        let Self { group_by, aggregate: calls, items, .. } = self;
+        let aggregate = Aggregate { group_by, calls, window: None, emit: None, items, has_one_row: false };
         let inputs = vec![rows.select(conditions, self.input, names)?];
         Ok(Relation { operation: Operation::Aggregate(Box::new(aggregate)), inputs, columns: self.columns, shape })
     }

@@ -2,6 +2,7 @@
 //! with `EXPLODE`. Not here: the place of that list among the other joins (`joins`).
 
 use levada_api::JoinKindWord;
+use levada_model::Feature;
 
 use super::catalog::Column;
 use super::joins::SourceSet;
@@ -47,10 +48,13 @@ pub(super) fn elements(
     for (index, value) in function.expressions().into_iter().enumerate() {
         let value = names.resolve(value)?;
         let is_constant = trees::columns(&value).is_empty() && !trees::has_subquery(&value);
-        if !is_constant && !SourceSet::before(next).can_compute(&value, names) {
-            let detail = "this function can use the columns of the sources before it, but no query, no module and no outer \
-                          column: compute its arguments in an inner query";
+        if !is_constant && !SourceSet::before(next).has_columns_of(&value, names) {
+            let detail = "this function can use the columns of the sources before it, but no query and no outer column: \
+                          compute its arguments in an inner query";
             return Err(SqlError::invalid(span, detail));
+        }
+        if !is_constant && names.find_module_call(&value).is_some() {
+            names.planner.need(Feature::FunctionPlaces);
         }
         names.type_of(&value)?;
         let name = Name::exact(&names.sources[next].columns[index].name);

@@ -5,12 +5,13 @@
 
 use levada_api::CallStep;
 
+use super::catalog::{self, Catalog};
 use super::names::Names;
 use super::outputs::{Outputs, short_text};
 use super::planner::Mode;
 use super::trees;
 use crate::error::SqlError;
-use crate::functions::{listed_name, reads_clock};
+use crate::functions::{is_of_first_release, listed_name, reads_clock};
 use crate::syntax::{Expr, ExprKind, Name};
 
 /// Most parts in the guards of one call. Each branch of a `CASE` repeats the tests before it, so the text could grow with their square.
@@ -46,6 +47,22 @@ pub(super) fn calls_for_each_element(values: &[&Expr], names: &Names<'_>) -> boo
         "{first} is called once for all rows of EXPLODE: if it draws random numbers, use CROSS JOIN UNNEST instead"
     ));
     false
+}
+
+/// For a value that the planner computes itself, without a step. `place` names its clause.
+pub(super) fn reject_calls(value: &Expr, place: &str, catalog: &dyn Catalog) -> Result<(), SqlError> {
+    for part in value.parts() {
+        if let ExprKind::Call { name, .. } = &part.kind
+            && !is_of_first_release(&name.text)
+            && catalog::find_function(name, catalog)?.is_some()
+        {
+            let detail = format!(
+                "{place} can call only built-in functions, and {name} is a module: SELECT its result first, and pass that as a ?"
+            );
+            return Err(SqlError::invalid(part.span, detail));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn is_explode(expr: &Expr) -> bool {

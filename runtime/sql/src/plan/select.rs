@@ -24,7 +24,7 @@ use super::names::{NamedSource, Names};
 use super::outputs::Outputs;
 use super::planner::{Mode, Planner, Wish};
 use super::types::OpenFields;
-use super::{meanings, ratios, temporal, trees};
+use super::{meanings, module_calls, ratios, temporal, trees};
 use crate::binder::bind_as;
 use crate::error::SqlError;
 use crate::faults::Faults;
@@ -299,6 +299,7 @@ impl<'a> Select<'a> {
 
     /// The value of `LIMIT` or `OFFSET`, such as `20`, `LEAST(?, 100)` or `? * 20`.
     fn row_count(&mut self, clause: &str, count: &Expr) -> Result<u64, SqlError> {
+        module_calls::reject_calls(count, clause, self.names.planner.catalog)?;
         let parameter = count.parts().into_iter().find(|part| matches!(part.kind, ExprKind::Parameter(_)));
         let value = match self.names.resolve(count) {
             Ok(Expr { kind: ExprKind::Number(digits), .. }) if let Ok(count) = digits.parse() => return Ok(count),

@@ -56,6 +56,19 @@ impl Names<'_> {
     }
 }
 
+impl FunctionDeclaration {
+    /// A script gets a `DATE` as a number, of which `new Date` silently makes a time in 1970.
+    #[must_use]
+    pub fn date_warning(&self) -> Option<String> {
+        let mut parameters = self.script.as_ref()?.names.iter().zip(&self.parameters);
+        let (name, text) = parameters.find(|(_, text)| parse_type(text).is_ok_and(|sql_type| has_date(&sql_type)))?;
+        let days = if text == "DATE" { name } else { "days" };
+        Some(format!(
+            "in the parameter {name}, a DATE is the number of days since 1970-01-01: for a Date, write new Date({days} * 86400000)"
+        ))
+    }
+}
+
 impl Module {
     pub(super) fn new(declaration: FunctionDeclaration) -> Result<Self, SqlError> {
         let parameters = declaration.parameters.iter().map(|text| parse_type(text)).collect::<Result<_, _>>()?;
@@ -148,5 +161,13 @@ impl Scope for Typing<'_> {
             _ => None,
         };
         Ok(sql_type.map(|sql_type| (0, sql_type)))
+    }
+}
+
+fn has_date(sql_type: &Type) -> bool {
+    match sql_type {
+        Type::Array(inner) | Type::Map(inner) => has_date(inner),
+        Type::Struct(fields) => fields.iter().any(|(_, field)| has_date(field)),
+        other => *other == Type::Date,
     }
 }

@@ -47,6 +47,8 @@ const OTHER_NAMES: [(&str, Type); 20] = [
     ("TIMESTAMP_LTZ", Type::Timestamp),
     ("JSONB", Type::Json),
 ];
+/// The same for the names that need [`Feature::SqlSizedTypes`].
+const SIZED_NAMES: [(&str, Type); 2] = [("INT64", Type::BigInt), ("FLOAT64", Type::Double)];
 /// What other databases have after the type of a column.
 const CONSTRAINTS: [(&str, (&str, &str)); 5] = [
     ("NOT NULL", ("NOT NULL is", "leave it out, and filter with IS NOT NULL, or let the topic require a schema")),
@@ -191,6 +193,10 @@ impl Parser<'_> {
     }
 
     fn plain_type(&mut self) -> Result<Type, SqlError> {
+        if let Some((_, found)) = SIZED_NAMES.into_iter().find(|(word, _)| self.take(word)) {
+            self.needs.add(Feature::SqlSizedTypes);
+            return Ok(found);
+        }
         let other = OTHER_NAMES.into_iter().find(|(words, _)| self.take_newer(words));
         let Some((_, found)) = other.or_else(|| PLAIN_TYPES.into_iter().find(|(word, _)| self.take(word))) else {
             let plain = PLAIN_TYPES.map(|(word, _)| word);

@@ -7,6 +7,8 @@ use super::statements::IfExists;
 use crate::error::{Span, SqlError};
 use crate::types::Type;
 
+/// How other products promise that equal arguments give equal results. A plan does not depend on it.
+const PROMISES: [&str; 2] = ["IMMUTABLE", "DETERMINISTIC"];
 /// The second words of types, as in `DOUBLE PRECISION`.
 const TYPE_ENDINGS: [&str; 4] = ["PRECISION", "VARYING", "WITH", "WITHOUT"];
 
@@ -37,13 +39,24 @@ impl Parser<'_> {
         self.expect("(")?;
         let parameters = if self.take(")") { Vec::new() } else { self.in_parentheses(Self::function_parameter)? };
         self.expect("RETURNS")?;
+        if self.peek().is("TABLE") {
+            let detail = "a function returns one value: return an ARRAY, and write CROSS JOIN UNNEST(…) in the query";
+            return Err(SqlError::invalid(self.peek().span, detail));
+        }
         let returns = self.sql_type()?;
+        self.take_promise();
         let code = if self.take("AS MODULE") {
             FunctionCode::Module { module: self.placed_string()?, config: self.after("CONFIG", Self::placed_string)? }
         } else {
             self.function_script()?
         };
+        self.take_promise();
         Ok(CreateFunction { name, is_aggregate, if_exists, parameters, returns, code })
+    }
+
+    /// The stored declaration does not have the word.
+    fn take_promise(&mut self) -> bool {
+        PROMISES.iter().any(|word| self.take(word))
     }
 
     fn function_parameter(&mut self) -> Result<(Option<Name>, Type), SqlError> {
@@ -70,7 +83,7 @@ impl Parser<'_> {
                     _ if has_language => return Err(self.unexpected("the code between $$ and $$")),
                     _ => return Err(self.unexpected("MODULE, or the code between $$ and $$")),
                 });
-            } else {
+            } else if !self.take_promise() {
                 return match body {
                     Some(body) if has_language => Ok(FunctionCode::Script { body, is_strict }),
                     Some(_) => Err(self.unexpected("LANGUAGE JAVASCRIPT")),

@@ -4,6 +4,7 @@
 //!
 //! A function in JavaScript is a script in the module N. Its declaration names the version, so the same holds for its code.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_engine::{Extension, FromModule, ModuleError};
@@ -12,7 +13,7 @@ use levada_metadata::Command;
 use levada_model::limits::MODULE_CONFIG_BYTES_MAX;
 use levada_model::{ModuleName, ModuleRef, Operation, Resource};
 use levada_processors::StatementChange;
-use levada_sql::plan::{FunctionDeclaration, FunctionScript, IfExists};
+use levada_sql::plan::{Catalog as _, FunctionDeclaration, FunctionScript, IfExists};
 use levada_sql::{Span, SqlError};
 
 use super::{Answer, Attempt, Attempted, checked_name, done, kept};
@@ -50,16 +51,44 @@ impl Attempt<'_> {
         }
         // Before a script is stored, so that a function beyond a limit leaves no module.
         let mut declaration = self.to_stored_function(function, exists, span)?;
-        match &function.script {
-            Some(script) => {
-                let module = self.store_script(&name, script.module_text(), span).await?.to_string();
-                declaration =
-                    self.to_stored_function(&FunctionDeclaration { module, ..function.clone() }, exists, span)?;
+        let mut function = function.clone();
+        match function.module_text() {
+            Some(text) => {
+                function.module = self.store_script(&name, text, span).await?.to_string();
+                declaration = self.to_stored_function(&function, exists, span)?;
             }
-            None => self.check_module_of(function, module).await?,
+            None => self.check_module_of(&function, module).await?,
         }
+        let warning = self.earlier_code_warning(&name, &function);
         let declaration = Some(Command::DeclareFunction { name, declaration: Some(declaration) });
-        self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
+        let mut answer = self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await?;
+        if let Some(Answer::Warned(_, warnings)) = &mut answer {
+            warnings.extend(warning);
+        }
+        Ok(answer)
+    }
+
+    /// Names the persistent queries that will not call the `new` function, because they have an earlier one of this name.
+    fn earlier_code_warning(&self, name: &ModuleName, new: &FunctionDeclaration) -> Option<String> {
+        let old = self.catalog().function(name.as_str());
+        // A query can have code that an earlier statement has replaced or dropped.
+        let has_scripts = old.iter().chain([new]).any(|function| function.script.is_some());
+        let replaced = old.filter(|old| old != new).map(|old| old.module);
+        let queries = self.queries().filter(|query| {
+            let stages = query.stages.iter().filter_map(|stage| self.image.processors.get(stage));
+            stages.flat_map(|stage| stage.spec.modules()).any(|module| {
+                let text = module.to_string();
+                let is_script = has_scripts && module.name == *name && module.version.is_some();
+                (is_script && text != new.module) || replaced == Some(text)
+            })
+        });
+        let queries: BTreeSet<_> = queries.map(|query| self.describe_query(query)).collect();
+        let keep = if queries.len() == 1 { "keeps" } else { "keep" };
+        let list = queries.into_iter().reduce(|list, query| format!("{list}, {query}"))?;
+        Some(format!(
+            "{list} {keep} the earlier code of {name}: REBUILD each query to compute all its rows with the new code, or replace \
+             it to change only its later rows"
+        ))
     }
 
     pub(super) async fn drop_function(&self, name: &str, span: Span) -> Attempted {

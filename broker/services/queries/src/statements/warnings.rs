@@ -33,7 +33,9 @@ impl Attempt<'_> {
                     about_topic.into_iter().flatten().chain(self.check_declaration(&plan.declaration).await).collect()
                 }
             },
+            Plan::CreateFunction { declaration, .. } => declaration.date_warning().into_iter().collect(),
             Plan::InsertQuery { query, .. } => self.check_sources(query).await,
+            Plan::Change(change) => self.overwritten(&change.name).into_iter().collect(),
             Plan::Write { name, warnings, .. } => self.overwritten(name).into_iter().chain(warnings.clone()).collect(),
             Plan::Describe { declaration, .. } => {
                 Vec::from_iter(other_key_order(declaration, &declaration.selected_columns().unwrap_or_default()))

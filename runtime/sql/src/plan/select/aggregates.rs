@@ -97,6 +97,15 @@ impl Select<'_> {
         self.conditions.iter().try_for_each(|it| self.names.check_result(it, &Type::Boolean)).and(Ok(rows))
     }
 
+    /// Whether a result calls a module outside its aggregates and its keys. Such a call is a step after the aggregate.
+    pub(super) fn has_later_call(&self, value: &Expr) -> bool {
+        self.names.find_module_call(value).is_some()
+            && !self.names.is_aggregate_call(value)
+            && !has_value(self.groups.as_deref().unwrap_or_default(), value)
+            && (matches!(&value.kind, ExprKind::Call { name, .. } if self.names.module(name).is_some())
+                || value.children().into_iter().any(|child| self.has_later_call(child)))
+    }
+
     /// The values of the groups, and the time that the window names.
     fn keys_and_time(&self) -> (&[Expr], Option<&Expr>) {
         let groups = self.groups.as_deref().unwrap_or_default();

@@ -2,6 +2,7 @@
 //! (the files beside this one).
 
 use levada_api::EmitWord;
+use levada_model::Feature;
 
 use super::Select;
 use crate::error::{Span, SqlError};
@@ -49,7 +50,10 @@ impl Select<'_> {
         let mut rows = self.source_rows(wish_of_sources)?;
         self.check_source(&rows)?;
         rows = self.add_subqueries(rows, wish_of_sources)?;
-        if self.groups.is_some() && is_plain {
+        if self.groups.is_some() && is_plain && self.results().into_iter().any(|value| self.has_later_call(value)) {
+            self.names.planner.need(Feature::FunctionPlaces);
+            self.check_key(&self.shape_of_groups()?, shows_key)?;
+        } else if self.groups.is_some() && is_plain {
             let (keys, selected) = self.add_sort_columns()?;
             let shape = self.shape_of_groups()?;
             self.check_key(&shape, shows_key)?;
@@ -107,6 +111,22 @@ impl Select<'_> {
         let rows = rows.select(ready, carried, &self.names)?.checked(self.query.span)?;
         self.names.define(&rows.columns);
         Ok(rows)
+    }
+
+    /// The same before the join with the next query in an expression. A join calls no module, so this computes its operands that do.
+    pub(super) fn narrow_for_subquery(&mut self, rows: Relation) -> Result<Relation, SqlError> {
+        let with_calls = self.find_subquery(false).filter(|query| self.names.find_module_call(query).is_some());
+        let Some(text) = with_calls.map(Expr::to_string) else { return self.narrow(rows, &mut |_, _| Ok(false)) };
+        self.names.planner.need(Feature::FunctionPlaces);
+        self.narrow(rows, &mut |expr, carried| {
+            if !matches!(expr.kind, ExprKind::Query(_)) || expr.to_string() != text {
+                return Ok(false);
+            }
+            for operand in expr.children_mut() {
+                *operand = carried.carry(operand)?;
+            }
+            Ok(true)
+        })
     }
 
     /// The same, where the selected values are computed already.

@@ -218,3 +218,89 @@ fn the_state_of_a_join_does_not_depend_on_the_guards_of_calls() {
         assert!(fixed.contains(r#""call":"#) && !fixed.contains(r#""when":"#), "{fixed}");
     });
 }
+
+/// The rows of a query that ends, in the order of their texts.
+async fn sorted_rows(node: &Node, query: &str) -> Vec<String> {
+    let mut rows: Vec<_> = node.rows(query).await.iter().map(Value::to_string).collect();
+    rows.sort_unstable();
+    rows
+}
+
+#[test]
+fn a_function_gives_the_rows_of_its_built_in_twin_in_each_place() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        node.sql(
+            "CREATE TABLE u (k STRING PRIMARY KEY, v STRING); INSERT INTO u VALUES ('1', 'a'), ('2', 'z');
+             INSERT INTO t VALUES ('A', 'x'), ('B', 'y'), ('a', 'lower');
+             INSERT INTO s VALUES ('1', 'a'), ('1', 'b'), ('2', 'c,d')",
+        )
+        .await;
+        let stored = [
+            ("TABLE", "k, @(MAX(v)) AS a, @(k) AS b FROM s GROUP BY k HAVING @(MIN(v)) = 'A'"),
+            ("TABLE", "@(v) AS g, @(@(v) || MIN(k)) AS a FROM u GROUP BY @(v)"),
+            ("STREAM", "e FROM s CROSS JOIN UNNEST(SPLIT(@(v), ',')) AS x(e)"),
+            ("STREAM", "s.v AS a, t.v AS b FROM s LEFT JOIN t ON @(s.v) = t.k"),
+            ("STREAM", "l.v AS a, r.k AS b FROM s l JOIN s r WITHIN 1 HOUR ON @(l.v) = @(r.v)"),
+            ("TABLE", "u.k AS a, t.v AS b FROM u JOIN t ON @(u.v) = t.k"),
+            ("STREAM", "v FROM s WHERE @(v) IN (SELECT k FROM t)"),
+        ];
+        let once = [
+            "k FROM s GROUP BY k ORDER BY @(MAX(v)) DESC LIMIT 1",
+            "@(MAX(@(v)) OVER (PARTITION BY @(k))) AS a FROM s",
+            "u.v AS a, t.v AS b FROM u FULL JOIN t ON @(u.v) = t.k AND @(t.v) = @('x')",
+            "l.v AS a, r.v AS b FROM s l JOIN s r WITHIN 1 HOUR ON l.k = r.k AND @(l.v || r.v) = 'AB'",
+            "u.k AS a, o.v AS b FROM u LEFT JOIN t ON u.v = t.k LEFT JOIN t o ON @(COALESCE(t.k, 'b')) = o.k",
+            "v, @(v) NOT IN (SELECT k FROM t) AS a FROM s",
+        ];
+        for query in stored.map(|(_, query)| query).into_iter().chain(once) {
+            let expected = sorted_rows(&node, &format!("SELECT {}", query.replace('@', "UCASE"))).await;
+            assert!(!expected.is_empty(), "{query}");
+            assert_eq!(
+                sorted_rows(&node, &format!("SELECT {}", query.replace('@', "shout"))).await,
+                expected,
+                "{query}"
+            );
+        }
+        for (number, (kind, query)) in stored.into_iter().enumerate() {
+            let mut tables = Vec::new();
+            for function in ["UCASE", "shout"] {
+                let name = format!("{function}{number}");
+                node.sql(&format!("CREATE {kind} {name} AS SELECT {}", query.replace('@', function))).await;
+                tables.push(sorted_rows(&node, &format!("SELECT * FROM {name}")).await);
+            }
+            assert!(!tables[0].is_empty() && tables[0] == tables[1], "{query}: {tables:?}");
+        }
+        for (statement, limit) in [
+            ("SELECT 1 FROM u LEFT JOIN t ON shout(u.v || t.v) = 'AX'", "the columns of only one side"),
+            ("SELECT v FROM s LIMIT LEN(shout('a'))", "LIMIT can call only built-in functions"),
+            ("CREATE TABLE keyless AS SELECT shout(MAX(v)) AS a FROM s GROUP BY k", "select k"),
+        ] {
+            let error = format!("{:?}", node.error(statement).await);
+            assert!(error.contains(limit), "{statement}: {error}");
+        }
+    });
+}
+
+#[test]
+fn a_replaced_function_names_the_queries_that_keep_its_code() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        upload(&node, "plain", "transform", json!({})).await;
+        write(&node, "s", &["a"]).await;
+        node.sql(
+            "CREATE STREAM one AS SELECT shout(v) AS a FROM s; CREATE STREAM other AS SELECT v FROM s;
+             CREATE TABLE two AS SELECT k, MAX(shout(v)) AS a FROM s GROUP BY k",
+        )
+        .await;
+        let same = "CREATE OR REPLACE FUNCTION shout(STRING) RETURNS STRING AS MODULE 'upper'";
+        assert_eq!(warnings_of(&node.sql(same).await), [""; 0]);
+        let warnings = warnings_of(&node.sql(&same.replace("upper", "plain")).await).concat();
+        assert!(
+            warnings.starts_with("the query one, the query two keep the earlier code of shout: REBUILD"),
+            "{warnings}"
+        );
+    });
+}
