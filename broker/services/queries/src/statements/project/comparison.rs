@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_api::{ApplySql, ChangeAction, Fate, ProcessorDocument, Projects};
+use levada_api::{ApplySql, ChangeAction, Fate, ProcessorDocument, Projects, SqlChange};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
 use levada_model::{ModuleName, ModuleRef, Operation, Resource, TopicName};
 use levada_processors::{StatementChange, gives_same_rows, is_same_plan};
-use levada_sql::plan::{Declaration, FunctionDeclaration, FunctionScript, ObjectKind, normalize_columns};
+use levada_sql::plan::{Declaration, FunctionDeclaration, ObjectKind, normalize_columns};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
@@ -52,7 +52,7 @@ pub(super) struct Comparison<'a> {
 pub(super) struct Step {
     pub(super) definition: Definition,
     /// The indexes of the earlier steps that it needs.
-    needs: Vec<usize>,
+    pub(super) needs: Vec<usize>,
     pub(super) draft: Draft,
     pub(super) action: ChangeAction,
     /// Why its query changes.
@@ -113,8 +113,8 @@ impl<'a> Comparison<'a> {
         let flags = steps.iter().zip(needed).map(|(step, is_needed)| {
             let adds_to_stream =
                 step.definition.outline.kind.is_none() && step.sink().is_some_and(|it| self.exists(it));
-            step.is_rebuilt
-                || (is_needed && step.action != ChangeAction::Keep && !step.keeps_state() && !adds_to_stream)
+            let runs_alone = step.keeps_state() || step.is_materialized() || adds_to_stream;
+            step.is_rebuilt || (is_needed && step.action != ChangeAction::Keep && !runs_alone)
         });
         flags.collect()
     }
@@ -158,6 +158,7 @@ impl<'a> Comparison<'a> {
         let stages = &step.draft.change.stages;
         image.query_of(query.name()).is_some_and(|old| old.stages == query.stages && self.sink_of(old) == Some(sink))
             && self.exists(sink)
+            && !step.is_materialized()
             && !step.renames_column
             && !query.reads.iter().any(|name| self.converted.contains(name.as_str()))
             && image.flaws_of(sink).all(|flaw| flaw.is_mixture() || flaw.is_of_sources())
@@ -211,8 +212,8 @@ impl<'a> Comparison<'a> {
     fn converted_by(&self, definition: &Definition) -> Option<&'a StoredText> {
         let mut same_name = self.stored.iter().filter(|text| text.name == definition.name());
         same_name.find(|text| match (text.kind, definition.outline.kind) {
-            (Some(ObjectKind::View), Some(ObjectKind::Stream | ObjectKind::Table)) => true,
-            (Some(ObjectKind::Stream | ObjectKind::Table), Some(ObjectKind::View)) => {
+            (Some(ObjectKind::View), Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView)) => true,
+            (Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView), Some(ObjectKind::View)) => {
                 self.fate_of(text) == Fate::Deleted
             }
             _ => false,
@@ -247,6 +248,9 @@ impl<'a> Comparison<'a> {
         {
             return Ok(is_same_definition(&image.declarations[name], text));
         }
+        if step.is_materialized() {
+            return Ok(new.topic.is_none() && self.real.kind_of(new) == Some(SqlChange::Unchanged));
+        }
         let runs_plan = step.query().is_some_and(|query| is_same_plan(image, query.name(), &new.stages));
         // The stored text would now be planned with other definitions than those that the query runs with.
         let is_outdated = step
@@ -270,6 +274,9 @@ impl<'a> Comparison<'a> {
     /// Decides whether the query of a step is rebuilt, and why.
     async fn decide_query(&mut self, step: &mut Step) {
         let (Some(query), Some(sink)) = (step.query().cloned(), step.sink().cloned()) else { return };
+        if step.is_materialized() {
+            return;
+        }
         let source = query.topics.iter().find(|topic| self.rebuilt.contains(*topic));
         let is_new = step.action == ChangeAction::Create;
         step.cause = if is_new { self.earlier_rows(step, &sink).await } else { self.difference(step, &sink) };
@@ -370,7 +377,7 @@ impl<'a> Comparison<'a> {
             attempt.image.functions.contains_key(&name),
         )?;
         attempt.authorize(Operation::Read, Resource::Module(&module.name))?;
-        match function.script.as_ref().map(FunctionScript::module_text) {
+        match function.module_text() {
             Some(code) if self.stores_code => {
                 function.module = attempt.store_script(&name, code, attempt.span).await?.to_string()
             }
@@ -412,7 +419,12 @@ impl Step {
     }
 
     pub(super) fn keeps_state(&self) -> bool {
-        self.action == ChangeAction::Replace && self.query().is_some()
+        self.action == ChangeAction::Replace && self.query().is_some() && !self.is_materialized()
+    }
+
+    /// A materialized view is never a part of a rebuild. It computes all its rows with each change.
+    pub(super) fn is_materialized(&self) -> bool {
+        self.definition.outline.kind == Some(ObjectKind::MaterializedView)
     }
 }
 
