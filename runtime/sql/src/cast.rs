@@ -186,6 +186,7 @@ impl<'a> Value<'a> {
             }
             (Self::Boolean(truth), Type::Int | Type::BigInt) => Self::Int(truth.into()),
             (Self::Int(number), Type::Date | Type::Timestamp) => doubts.time_of_integer(number, to)?,
+            (Self::Int(ms), Type::Time) => Self::read_text(ms.to_string().into(), to, doubts)?,
             (Self::Date(days, unit), Type::Timestamp) => Self::Timestamp(i64::from(days) * DAY_MS, unit),
             (Self::Timestamp(ms, unit), Type::Date) => {
                 Self::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::YEAR)?, unit)

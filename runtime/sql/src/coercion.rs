@@ -39,8 +39,9 @@ impl Operand {
         self.bound.needs.add(feature);
     }
 
-    /// Converts it where this type is expected. A text literal also serves as a time.
+    /// Converts it where this type is expected. A text literal also serves as a time, and so does a written integer.
     pub(crate) fn expect(&mut self, to: &Type) -> Result<(), SqlError> {
+        self.read_time(to)?;
         self.read_literal(to);
         let is_time_literal = *self.ty() == Type::String && to.is_time() && self.bound.constant().is_some();
         if !self.ty().converts_to(to) && !is_time_literal {
@@ -76,7 +77,24 @@ impl Operand {
         }
     }
 
-    /// The same in a comparison. As texts, numbers would have a wrong order.
+    /// Reads a written integer as a time of this type, because a result has its times as such numbers, and a page sends
+    /// them back. A computed one stays, because `2026-01-31` without quotes is 1994.
+    fn read_time(&mut self, to: &Type) -> Result<(), SqlError> {
+        if !to.is_time() || !self.is_written_integer() {
+            return Ok(());
+        }
+        self.convert_checked(Conversion::Implicit(to.clone()), to)?;
+        self.need(Feature::SqlTimeNumbers);
+        Ok(())
+    }
+
+    fn is_written_integer(&self) -> bool {
+        matches!(self.ty(), Type::Int | Type::BigInt)
+            && self.bound.constant().is_some()
+            && self.bound.label().parse::<i64>().is_ok()
+    }
+
+    /// [`read_literal`](Self::read_literal) in a comparison. As texts, numbers would have a wrong order.
     pub(crate) fn read_literal_for(&mut self, operator: Operator, other: &Self) {
         if *other.ty() != Type::String || !operator.is_order() {
             self.read_literal(other.ty());
@@ -90,6 +108,7 @@ impl Operand {
             (Type::Boolean, Type::Int | Type::BigInt) | (Type::Int | Type::BigInt, Type::Date) => {
                 self.need(Feature::SqlConversions)
             }
+            (Type::Int, Type::Time) if self.is_written_integer() => self.need(Feature::SqlTimeNumbers),
             (from, _) => {
                 let is_ms = *from == Type::BigInt && to.is_time();
                 let remedy = if is_ms { ": for milliseconds, write FROM_UNIXTIME around it" } else { "" };
@@ -139,7 +158,11 @@ impl Operand {
                     .constant()
                     .is_some_and(|text| is_time_text(text) || (operator.is_order() && is_spelled_day(text)))
         });
-        let Some(ty) = is_time.then_some(Type::Timestamp).or(comparison_type(self.ty(), other.ty())) else {
+        let ty = is_time.then_some(Type::Timestamp).or(comparison_type(self.ty(), other.ty()));
+        if ty.is_none() {
+            other.need(Feature::SqlTimeNumbers);
+        }
+        let Some(ty) = ty.or_else(|| self.type_beside(&other)).or_else(|| other.type_beside(self)) else {
             let label = self.bound.label();
             let ty = self.ty();
             let remedy = if [ty, other.ty()].contains(&&Type::Bytes) { BYTES_AS_TEXT } else { "CAST for one of them" };
@@ -150,6 +173,27 @@ impl Operand {
         }
         let conversion = conversion_for_comparison(operator, self.ty(), &other.bound, &ty);
         Ok(Test { conversion, operator, other: other.bound })
+    }
+
+    /// The type in which it is compared with a value of another kind, if that is a time in a number, or both are rows.
+    fn type_beside(&self, other: &Self) -> Option<Type> {
+        let (Type::Struct(own), Type::Struct(others)) = (self.ty(), other.ty()) else {
+            return (self.ty().is_time() && other.is_written_integer()).then(|| self.ty().clone());
+        };
+        if !own.iter().map(|field| &field.0).eq(others.iter().map(|field| &field.0)) {
+            return None;
+        }
+        let is_constant = other.bound.constant().is_some();
+        let fields = own.iter().zip(others.iter()).map(|((name, ty), (_, beside))| {
+            let is_read = match beside {
+                Type::Int | Type::BigInt => ty.is_time(),
+                Type::String => ty.is_number(),
+                _ => false,
+            };
+            let read = (is_constant && is_read).then(|| if *ty == Type::Int { Type::BigInt } else { ty.clone() });
+            Some((name.clone(), comparison_type(ty, beside).or(read)?))
+        });
+        fields.collect::<Option<_>>().map(Type::Struct)
     }
 
     /// An error that begins with its text and its type.
@@ -208,6 +252,7 @@ fn read_literals(operands: &mut [Operand]) -> Result<(), SqlError> {
     let leader = typed.min_by_key(|operand| operand.bound.constant().is_some() && !operand.ty().is_time());
     let ty = leader.map_or(Type::Null, |leader| leader.ty().clone());
     for operand in operands {
+        operand.read_time(&ty)?;
         if ty.is_time() && matches!(operand.bound.constant(), Some(Value::String(_))) {
             operand.expect(&ty)?;
         }

@@ -19,6 +19,8 @@ const CAUSES_MAX: usize = 64;
 const WORK_STEP_BYTES: usize = 64 << 10;
 /// So many bytes that are only read count as one byte of work.
 pub(crate) const READ_BYTES_PER_BYTE: usize = 8;
+/// How the cause of each [failure](FaultKind::Failed) begins.
+pub(crate) const GAVE_NULL: &str = "gave NULL for";
 
 /// What goes wrong in one batch. It also has the time of the batch, and limits the work for each record.
 #[derive(Debug)]
@@ -213,8 +215,8 @@ impl Faults {
             None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::Doubtful => return,
             None => {
                 let cause = match kind {
-                    FaultKind::Failed if subject.is_empty() => "gave NULL for further expressions".to_owned(),
-                    FaultKind::Failed => format!("gave NULL for {subject}: {reason}"),
+                    FaultKind::Failed if subject.is_empty() => format!("{GAVE_NULL} further expressions"),
+                    FaultKind::Failed => format!("{GAVE_NULL} {subject}: {reason}"),
                     FaultKind::Skipped => format!("skipped, because {subject} {reason}"),
                     FaultKind::Doubtful => format!("with {subject} {reason}"),
                 };

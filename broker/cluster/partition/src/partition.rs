@@ -5,6 +5,7 @@
 
 mod committing;
 mod compaction;
+mod conflicts;
 mod fetch;
 mod following;
 mod leading;
@@ -36,6 +37,7 @@ use levada_threads::{WatchedValue, is_simulated};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use compaction::{CompactError, CompactionLimit, CompactionPause, PassFailure, remedy};
+pub use conflicts::Conflicts;
 pub use fetch::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, PartitionKey};
 pub(crate) use following::ReceivedReply;
 pub use mapped::MappedBatches;

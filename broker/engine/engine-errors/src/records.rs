@@ -264,6 +264,19 @@ pub enum StoreError {
     OtherTry(PartitionIndex),
 }
 
+impl StoreError {
+    /// The end of the log, if the partition has rejected the append because of its expected offset.
+    #[must_use]
+    pub fn next_offset(&self) -> Option<Offset> {
+        match self {
+            Self::Partition(PartitionError::Rejected(AppendError::OffsetMismatch { next_offset })) => {
+                Some(*next_offset)
+            }
+            _ => None,
+        }
+    }
+}
+
 impl From<AppendError> for StoreError {
     fn from(error: AppendError) -> Self {
         Self::Partition(error.into())

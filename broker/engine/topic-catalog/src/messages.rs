@@ -7,7 +7,7 @@ use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicId};
 use levada_partition::{
-    Acks, AppendResults, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
+    Acks, AppendResults, Conflicts, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
 };
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -138,6 +138,9 @@ pub(crate) enum Answer {
 pub(crate) struct AppendOptions {
     check: SequenceCheck,
     expected_offset: Option<Offset>,
+    /// Another value than the default needs `Feature::Updates`.
+    #[serde(default, skip_serializing_if = "Conflicts::is_all")]
+    conflicts: Conflicts,
     keyless: bool,
     acks: Acks,
     pub(crate) admission: Admission,
@@ -242,8 +245,8 @@ impl QueueKind {
 
 impl AppendOptions {
     pub(crate) fn of(append: &NewAppend, admission: Admission) -> Self {
-        let NewAppend { check, expected_offset, keyless, acks, .. } = *append;
-        Self { check, expected_offset, keyless, acks, admission }
+        let NewAppend { check, expected_offset, conflicts, keyless, acks, .. } = *append;
+        Self { check, expected_offset, conflicts, keyless, acks, admission }
     }
 
     /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into it.
@@ -253,8 +256,15 @@ impl AppendOptions {
         while !bytes.is_empty() {
             batches.push(BatchBuf::parse(&mut bytes)?);
         }
-        let Self { check, expected_offset, keyless, acks, .. } = self;
-        Ok(NewAppend { expected_offset, keyless, acks, leader_epoch: Some(epoch), ..NewAppend::new(batches, check) })
+        let Self { check, expected_offset, conflicts, keyless, acks, .. } = self;
+        Ok(NewAppend {
+            expected_offset,
+            conflicts,
+            keyless,
+            acks,
+            leader_epoch: Some(epoch),
+            ..NewAppend::new(batches, check)
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{ApplySql, DryRunSchema, SchemaDryRun, SqlPlan, SqlRequest};
-use levada_engine::FetchError;
+use levada_engine::{FetchError, Idempotence};
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::Plan;
@@ -14,10 +14,10 @@ use levada_threads::{CpuWork, boxed, run_for};
 use crate::error::{ApplyError, QueryCause, QueryError};
 use crate::lines::SqlLines;
 use crate::lookup::{LookedUp, look_up};
-use crate::script::{Script, check_fields, check_order};
+use crate::script::{Script, check_fields, check_idempotence, check_order};
 use crate::service::QueryService;
 use crate::statements::QueryCosts;
-use crate::{dry_run, live, query, statements, stored_params};
+use crate::{changes, dry_run, live, query, statements, stored_params};
 
 impl QueryService {
     /// Parses all statements, and runs them in order. Returns when the last one is planned.
@@ -26,7 +26,18 @@ impl QueryService {
     /// See [`QueryCause`]. The statements before the one that failed have run.
     #[boxed]
     pub async fn run(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
-        self.run_request(Script::new(who, request), false).await
+        self.run_once(who, request, Idempotence::No).await
+    }
+
+    /// As [`run`](Self::run). With a key, an `UPDATE` of one row counts once, and any other `UPDATE` is refused.
+    #[boxed]
+    pub async fn run_once(
+        self: &Arc<Self>,
+        who: &Principal,
+        request: SqlRequest,
+        once: Idempotence,
+    ) -> Result<SqlLines, QueryError> {
+        self.run_request(Script { once, ..Script::new(who, request) }, false).await
     }
 
     /// As [`run`](Self::run), for a request that must change nothing: one `SELECT`, after any `SET`.
@@ -122,6 +133,7 @@ impl QueryService {
         let statements =
             run_for(&script.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
+        check_idempotence(&statements, &script.once)?;
         check_fields(&script.request, &statements)?;
         for statement in statements.into_iter().map(Arc::new) {
             if statement.is_live {
@@ -141,10 +153,18 @@ impl QueryService {
                             script.add(statements::explain(stages, Some(costs)), slips);
                         } else {
                             let warnings = self.explain_effects(script, inner).await?;
-                            script.add(statements::explain(stages, None), [slips, warnings].concat());
+                            let costs = match inner.view_query() {
+                                Some(select) => Some(self.explain_costs(script, &select).await?),
+                                None => None,
+                            };
+                            script.add(statements::explain(stages, costs), [slips, warnings].concat());
                         }
                     }
                     Plan::Set { start } => script.set(start),
+                    Plan::Change(_) => match changes::run(self, script, &statement, planned).await? {
+                        Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
+                        None => continue,
+                    },
                     _ => match stored_params::run_in_script(self, script, &statement, planned).await? {
                         Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
                         None => continue,
@@ -172,6 +192,6 @@ impl QueryService {
         let service = self.clone();
         let who = script.who.clone();
         let slices = self.processors.slices(&script.who);
-        Ok(slices.run(move || query::explain(&plan, &planned.image, &service.feeds, &who, &text, is_live)).await?)
+        Ok(slices.run(move || query::explain(&plan, &planned.image, &service, &who, &text, is_live)).await?)
     }
 }

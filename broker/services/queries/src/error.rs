@@ -59,6 +59,14 @@ pub enum QueryCause {
         "a stream, table, view or function of the query was replaced, dropped or rebuilt: run the query again, without a cursor"
     )]
     NamesChanged,
+    /// An `UPDATE` or a `DELETE` of several rows has failed while it wrote them.
+    #[error("the statement has ended early, and has changed {rows} of its rows: {cause}")]
+    EndedEarly {
+        /// So many are changed. If the cause leaves a doubt, the rows of one more append may be.
+        rows: u64,
+        /// Why.
+        cause: Box<QueryCause>,
+    },
     /// The node cannot do it now. A retry may succeed.
     #[error("{0}")]
     Busy(String),

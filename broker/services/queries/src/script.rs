@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use levada_api::{SqlChunk, SqlColumns, SqlDone, SqlKind, SqlLine, SqlRequest};
+use levada_engine::Idempotence;
 use levada_model::Principal;
 use levada_processors::{START_RULE, named_start};
 use levada_sql::limits::{SQL_INTERVAL_MS_MAX, SQL_TEXT_BYTES_MAX};
@@ -17,6 +18,8 @@ use crate::statements::Answer;
 pub(crate) struct Script {
     pub(crate) who: Principal,
     pub(crate) request: Arc<SqlRequest>,
+    /// Its `Idempotency-Key`, which only an `UPDATE` uses.
+    pub(crate) once: Idempotence,
     /// The lines of the statements that have run.
     pub(crate) lines: SqlChunk,
     /// Whether one of them has changed something.
@@ -34,6 +37,7 @@ impl Script {
         Self {
             who: who.clone(),
             request: Arc::new(request),
+            once: Idempotence::No,
             lines: SqlChunk::default(),
             is_partial: false,
             start: None,
@@ -47,6 +51,7 @@ impl Script {
         Self {
             who,
             request: self.request.clone(),
+            once: Idempotence::No,
             lines: SqlChunk::default(),
             is_partial: false,
             start: self.start.clone(),
@@ -106,6 +111,17 @@ pub(crate) fn check_order(statements: &[Statement], is_read_only: bool) -> Resul
         )),
         None => Ok(()),
     }
+}
+
+/// A repeated request would run its other changes again, and skip the `UPDATE` between them.
+pub(crate) fn check_idempotence(statements: &[Statement], once: &Idempotence) -> Result<(), SqlError> {
+    if *once == Idempotence::No || !statements.iter().any(Statement::is_update) {
+        return Ok(());
+    }
+    let mut changes = statements.iter().filter(|statement| !statement.is_set() && !statement.returns_rows());
+    let detail =
+        "an UPDATE with an Idempotency-Key must be the only change of its request: send each with a key of its own";
+    changes.nth(1).map_or(Ok(()), |second| Err(SqlError::invalid(second.span, detail)))
 }
 
 pub(crate) fn check_fields(request: &SqlRequest, statements: &[Statement]) -> Result<(), QueryCause> {

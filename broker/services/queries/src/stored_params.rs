@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_sql::SqlError;
 use levada_sql::plan::{PersistentQuery, with_values};
 use levada_sql::syntax::{Statement, parse_statements, split_statements};
 use levada_threads::{CpuWork, boxed, run_for};
@@ -15,6 +16,8 @@ use crate::statements::{self, Answer, query_of};
 
 const KEEPS_MARKS: &str = "a value of ? would have another meaning in the text, so the query cannot be rebuilt or exported: \
                            write the values in place of ?";
+const VIEW_KEEPS_MARKS: &str =
+    "a value of ? would have another meaning in the stored text of the view: write the values in place of ?";
 
 /// Runs a statement of a request, as [`run`](statements::run) does.
 pub(crate) async fn run_in_script(
@@ -30,6 +33,8 @@ pub(crate) async fn run_in_script(
     {
         match text_with_values(service, script, statement, query).await {
             Some(written) => text = written,
+            // A view runs from its text.
+            None if query.view.is_some() => return Err(SqlError::invalid(statement.span, VIEW_KEEPS_MARKS).into()),
             None => warning = Some(KEEPS_MARKS.to_owned()),
         }
     }

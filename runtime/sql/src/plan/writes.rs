@@ -1,13 +1,21 @@
-//! `INSERT INTO … VALUES` and `DELETE`: the planner computes their records, so that one bad value stops all of them.
+//! `INSERT INTO … VALUES` and `DELETE` by key: the planner computes their records, so that one bad value stops all of
+//! them. Not here: the statements that read their rows first (`changes`).
+
+mod changes;
+mod edit;
 
 use levada_api::SinkSchema;
 use levada_model::Timestamp;
 
+pub use self::changes::ChangePlan;
+pub(super) use self::changes::{delete, update};
+pub use self::edit::RowEdit;
 use super::bounds::{NoColumns, choices_of, record_keys};
 use super::catalog::{self, Catalog, Column, Declaration, column_index};
 use super::clock;
 use super::lists;
 use super::meanings;
+use super::module_calls::reject_calls;
 use super::names::Names;
 use super::planner::{Mode, Planner};
 use super::schemas::{self, Choice};
@@ -19,13 +27,15 @@ use crate::error::{Span, SqlError};
 use crate::faults::{FaultKind, Faults};
 use crate::formats::{Layout, encoded};
 use crate::limits::SQL_WRITE_BYTES_MAX;
-use crate::syntax::{Expr, ExprKind, Name, Source};
+use crate::syntax::{Expr, ExprKind, List, Name, Query};
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::Value;
 
 /// The rows of one statement usually share their mistake.
 const WARNINGS_MAX: usize = 3;
+/// Most columns that the warning about missing ones names.
+const LISTED_COLUMNS_MAX: usize = 5;
 
 /// Where a value of `INSERT` goes.
 #[derive(Clone, PartialEq)]
@@ -79,6 +89,7 @@ pub(super) fn insert(
         }
         let mut values = Vec::new();
         for (expr, (_, sql_type)) in row.iter().zip(&inserter.places) {
+            reject_calls(expr, "INSERT … VALUES", catalog)?;
             values.push(evaluator.evaluate(expr, sql_type)?);
         }
         let record =
@@ -88,6 +99,7 @@ pub(super) fn insert(
         evaluator.count_bytes(record.value.as_ref().map_or(0, Vec::len), *span)?;
         records.push(record);
     }
+    evaluator.warnings.extend(inserter.missing_columns_warning()?);
     let Inserter { target, schemas, .. } = inserter;
     Ok(Plan::Write {
         is_delete: false,
@@ -99,50 +111,48 @@ pub(super) fn insert(
     })
 }
 
-pub(super) fn delete(
+/// None unless the condition names whole keys and nothing else. Such a statement reads no row.
+fn delete_keys(
     name: &Name,
-    condition: &Expr,
+    query: &Query,
+    target: &Declaration,
     catalog: &dyn Catalog,
     settings: &Settings<'_>,
-) -> Result<Plan, SqlError> {
-    let target = catalog::target(name, catalog)?;
-    if !target.is_table() {
-        return Err(SqlError::invalid(
-            name.span,
-            format!("{name} is a stream: only the rows of a table can be deleted"),
-        ));
+) -> Result<Option<Plan>, SqlError> {
+    let (Some(source), Some(condition)) = (&query.from, &query.condition) else { return Ok(None) };
+    // Only a query can run an inner query or a module.
+    if query.all_queries().len() > 1 || reject_calls(condition, "DELETE", catalog).is_err() {
+        return Ok(None);
     }
     let planner = Planner::new(catalog, settings, Mode::Bounded);
     let mut names = Names::new(&planner);
-    names.add_stored(name, &Source::stored(name.clone()))?;
-    let shape = Shape::of_declaration(&target, name.span)?.resolve(0, &mut names);
+    names.add_stored(name, source)?;
+    let shape = Shape::of_declaration(target, name.span)?.resolve(0, &mut names);
     let conditions = names.condition(condition)?;
     lists::reject_whole_values(&conditions, &names)?;
+    let of_parts = shape.key.iter().map(|part| conditions.iter().find_map(|term| choices_of(term, &part.values[0])));
+    let of_parts: Option<Vec<_>> = of_parts.collect();
+    let Some(of_parts) = of_parts else { return Ok(None) };
+    if conditions.len() != shape.key.len() {
+        return Ok(None);
+    }
     let mut choices = Vec::new();
     let mut evaluator = Evaluator::new(&planner);
-    for part in &shape.key {
-        let values = conditions.iter().find_map(|condition| choices_of(condition, &part.values[0]));
-        let Some(values) = values.filter(|_| conditions.len() == shape.key.len()) else {
-            let detail = format!(
-                "DELETE needs the whole key and nothing else: write = or IN for {}, whose values a SELECT can find first",
-                shape.key_text(&names)
-            );
-            return Err(SqlError::invalid(condition.span, detail));
-        };
+    for (part, values) in shape.key.iter().zip(of_parts) {
         let values = values.iter().map(|value| evaluator.evaluate(value, &part.sql_type));
         choices.push(values.collect::<Result<_, _>>()?);
     }
-    let (layout, [key_schema, _]) = layout_of(&target, catalog, name.span)?;
+    let (layout, [key_schema, _]) = layout_of(target, catalog, name.span)?;
     let keys = record_keys(&choices, &layout).map_err(|detail| SqlError::invalid(condition.span, detail))?;
     let records = keys.into_iter().map(|key| NewRecord { key: Some(key), value: None, timestamp: None }).collect();
-    Ok(Plan::Write {
+    Ok(Some(Plan::Write {
         is_delete: true,
-        name: target.name,
-        topic: target.topic,
+        name: target.name.clone(),
+        topic: target.topic.clone(),
         records,
         schemas: [key_schema, None].into(),
         warnings: [planner.notes.slips.take(), evaluator.warnings].concat(),
-    })
+    }))
 }
 
 /// How the records of a stream or table are written. `ROWKEY` without a declaration is a key as decoding gives it.
@@ -194,6 +204,27 @@ impl Inserter {
             Err(_) if is_open => (Place::Field(name.text.clone()), Type::Json),
             Err(error) => return Err(error),
         })
+    }
+
+    /// A row of a table replaces the whole row of its key.
+    fn missing_columns_warning(&self) -> Result<Option<String>, SqlError> {
+        let named: Vec<_> = self
+            .places
+            .iter()
+            .filter_map(|(place, _)| if let Place::Column(index) = place { Some(&self.columns[*index]) } else { None })
+            .collect();
+        let written = self.target.written_columns()?;
+        let missing = written.iter().filter(|column| !named.contains(column));
+        let missing: Vec<_> = missing.map(|column| Name::exact(&column.name)).collect();
+        if missing.is_empty() || !self.target.is_table() {
+            return Ok(None);
+        }
+        let listed = List(&missing[..missing.len().min(LISTED_COLUMNS_MAX)]);
+        let more = if missing.len() > LISTED_COLUMNS_MAX { ", …" } else { "" };
+        Ok(Some(format!(
+            "INSERT replaces the whole row of a key, so a row that exists loses its {listed}{more}: write UPDATE to \
+             change some columns, or name all columns"
+        )))
     }
 
     fn record(&self, values: Vec<Value<'static>>, faults: &mut Faults) -> Result<NewRecord, String> {

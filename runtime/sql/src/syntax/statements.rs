@@ -1,4 +1,6 @@
-//! The trees and the grammar of statements. Not here: `SELECT`.
+//! The trees and the grammar of statements. Not here: `SELECT`, and the grammar of `UPDATE` and `DELETE` (`changes`).
+
+mod changes;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,22 +21,16 @@ const TYPES: (&str, &str) = ("named types are", "write the STRUCT in each column
 const ALL: (&str, &str) = ("ALL is", "name each query, as SHOW QUERIES lists them");
 const EXTENDED: (&str, &str) =
     ("EXTENDED is", "leave it out. SHOW STREAMS and SHOW TABLES have the formats, and SHOW QUERIES the counts");
-const MATERIALIZED: (&str, &str) = (
-    "MATERIALIZED VIEW is",
-    "write CREATE TABLE or CREATE STREAM with AS SELECT to store the rows, or CREATE VIEW and read it with LIVE SELECT",
-);
 const TEMPORARY: (&str, &str) = ("TEMPORARY is", "leave it out, and DROP the name later. For one query, write WITH");
 /// How statements of other products begin, each with its feature and what to do instead.
-const UNSUPPORTED: [(&str, (&str, &str)); 21] = [
+const UNSUPPORTED: [(&str, (&str, &str)); 19] = [
     ("VALUES", ("VALUES as a statement is", "write SELECT * FROM (VALUES …)")),
-    ("CREATE MATERIALIZED", MATERIALIZED),
-    ("CREATE OR REPLACE MATERIALIZED", MATERIALIZED),
+    ("REFRESH MATERIALIZED", ("REFRESH is", "a materialized view keeps itself up to date; RESUME computes it at once")),
     ("CREATE TEMPORARY", TEMPORARY),
     ("CREATE OR REPLACE TEMPORARY", TEMPORARY),
     ("CREATE TEMP", TEMPORARY),
     ("ALTER", ("ALTER is", "write CREATE OR REPLACE with all columns")),
     ("PRINT", ("PRINT is", "write SELECT ROWKEY, ROWVALUE FROM the topic")),
-    ("UPDATE", ("UPDATE is", "INSERT INTO a table replaces the row of its key")),
     ("DESCRIBE EXTENDED", EXTENDED),
     ("PAUSE ALL", ALL),
     ("RESUME ALL", ALL),
@@ -79,9 +75,16 @@ pub(crate) enum StatementKind {
         properties: Vec<Property>,
         query: Box<Query>,
     },
+    /// The query selects the rows, with the new value of each of the columns.
+    Update {
+        name: Name,
+        columns: Vec<Name>,
+        query: Box<Query>,
+    },
+    /// The query selects the rows, and has no columns yet.
     Delete {
         name: Name,
-        condition: Expr,
+        query: Box<Query>,
     },
     Drop {
         kind: ObjectKind,
@@ -107,7 +110,7 @@ pub(crate) enum StatementKind {
     },
 }
 
-/// `CREATE STREAM` or `CREATE TABLE`.
+/// `CREATE STREAM`, `CREATE TABLE` or `CREATE MATERIALIZED VIEW`.
 #[derive(Clone, Debug)]
 pub(crate) struct Create {
     pub(crate) name: Name,
@@ -117,6 +120,8 @@ pub(crate) struct Create {
     pub(crate) columns: Vec<ColumnDefinition>,
     pub(crate) properties: Vec<Property>,
     pub(crate) query: Option<Query>,
+    /// Only a materialized view has it. It is empty without `PRIMARY KEY`.
+    pub(crate) view_key: Option<Vec<Name>>,
 }
 
 #[derive(Clone, Debug)]
@@ -155,6 +160,7 @@ pub enum ObjectKind {
     Stream,
     Table,
     View,
+    MaterializedView,
     Function,
 }
 
@@ -165,6 +171,7 @@ pub enum ShowKind {
     Streams,
     Tables,
     Views,
+    MaterializedViews,
     Topics,
     Queries,
     Functions,
@@ -224,6 +231,12 @@ impl Statement {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }
     }
 
+    /// Whether it is `UPDATE`.
+    #[must_use]
+    pub fn is_update(&self) -> bool {
+        matches!(self.kind, StatementKind::Update { .. })
+    }
+
     /// Whether it is `SET`.
     #[must_use]
     pub fn is_set(&self) -> bool {
@@ -235,6 +248,8 @@ impl Statement {
         match &self.kind {
             StatementKind::Select(query)
             | StatementKind::InsertQuery { query, .. }
+            | StatementKind::Update { query, .. }
+            | StatementKind::Delete { query, .. }
             | StatementKind::DescribeView(query) => Some(query),
             StatementKind::Create(create) => create.query.as_ref(),
             StatementKind::CreateView(view) => Some(&view.query),
@@ -247,6 +262,8 @@ impl Statement {
         match &mut self.kind {
             StatementKind::Select(query)
             | StatementKind::InsertQuery { query, .. }
+            | StatementKind::Update { query, .. }
+            | StatementKind::Delete { query, .. }
             | StatementKind::DescribeView(query) => Some(query),
             StatementKind::Create(create) => create.query.as_mut(),
             StatementKind::CreateView(view) => Some(&mut view.query),
@@ -271,9 +288,8 @@ impl Statement {
 
     /// The [parts](Expr::parts) of all its expressions.
     pub(crate) fn parts(&self) -> Vec<&Expr> {
-        let expressions = match &self.kind {
+        let expressions: Vec<_> = match &self.kind {
             StatementKind::InsertValues { rows, .. } => rows.iter().flat_map(|row| &row.0).collect(),
-            StatementKind::Delete { condition, .. } => vec![condition],
             _ => self.query().into_iter().flat_map(Query::all_queries).flat_map(Query::expressions).collect(),
         };
         expressions.into_iter().flat_map(Expr::parts).collect()
@@ -295,6 +311,7 @@ impl fmt::Display for ObjectKind {
             Self::Stream => "STREAM",
             Self::Table => "TABLE",
             Self::View => "VIEW",
+            Self::MaterializedView => "MATERIALIZED VIEW",
             Self::Function => "FUNCTION",
         })
     }
@@ -328,10 +345,11 @@ impl<'a> Parser<'a> {
         if is_live && !self.is_at_query() {
             return Err(self.none_of(&["SELECT", "WITH"]));
         }
-        let rules: [(&str, Rule<'a, StatementKind>); 15] = [
+        let rules: [(&str, Rule<'a, StatementKind>); 16] = [
             ("SELECT", |parser| Ok(StatementKind::Select(parser.query()?.into()))),
             ("CREATE", Self::create),
             ("INSERT", Self::insert),
+            ("UPDATE", Self::update),
             ("DELETE", Self::delete),
             ("DROP", Self::drop),
             ("SHOW", Self::show),
@@ -378,6 +396,7 @@ impl<'a> Parser<'a> {
             ("STREAM", ObjectKind::Stream),
             ("TABLE", ObjectKind::Table),
             ("VIEW", ObjectKind::View),
+            ("MATERIALIZED VIEW", ObjectKind::MaterializedView),
             ("FUNCTION", ObjectKind::Function),
         ])
     }
@@ -390,7 +409,7 @@ impl<'a> Parser<'a> {
         if is_aggregate && !self.is_at("FUNCTION") {
             return Err(self.unexpected("FUNCTION"));
         }
-        if is_read_only && (self.is_at("FUNCTION") || self.is_at("VIEW")) {
+        if is_read_only && (self.is_at("FUNCTION") || self.is_at("VIEW") || self.is_at("MATERIALIZED")) {
             return Err(self.unexpected("STREAM or TABLE"));
         }
         let kind = self.object_kind()?;
@@ -410,6 +429,9 @@ impl<'a> Parser<'a> {
         if kind == ObjectKind::View {
             return self.view(name, if_exists).map(|view| StatementKind::CreateView(view.into()));
         }
+        if kind == ObjectKind::MaterializedView {
+            return self.materialized_view(name, if_exists).map(|view| StatementKind::Create(view.into()));
+        }
         Ok(StatementKind::Create(Box::new(Create {
             name,
             is_table: kind == ObjectKind::Table,
@@ -418,6 +440,7 @@ impl<'a> Parser<'a> {
             columns: self.after("(", Self::declared_columns)?.unwrap_or_default(),
             properties: self.properties()?,
             query: self.after("AS", Self::query)?,
+            view_key: None,
         })))
     }
 
@@ -444,7 +467,7 @@ impl<'a> Parser<'a> {
         Ok((self.string()?, span))
     }
 
-    fn properties(&mut self) -> Result<Vec<Property>, SqlError> {
+    pub(super) fn properties(&mut self) -> Result<Vec<Property>, SqlError> {
         if self.is_at_query() {
             return Ok(Vec::new());
         }
@@ -489,18 +512,11 @@ impl<'a> Parser<'a> {
         Ok((self.in_parentheses(Self::expression)?, self.since(start)))
     }
 
-    fn delete(&mut self) -> Result<StatementKind, SqlError> {
-        self.expect("DELETE FROM")?;
-        let name = self.object_name()?;
-        self.expect("WHERE")?;
-        Ok(StatementKind::Delete { name, condition: self.expression()? })
-    }
-
     fn drop(&mut self) -> Result<StatementKind, SqlError> {
         let kind = self.after_word(Self::object_kind)?;
         let may_be_missing = self.take("IF EXISTS");
         let name = self.object_name()?;
-        let has_topic = matches!(kind, ObjectKind::Stream | ObjectKind::Table);
+        let has_topic = matches!(kind, ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView);
         let delete_topic = has_topic && self.after("DELETE TOPIC", |_| Ok(()))?.is_some();
         Ok(StatementKind::Drop { kind, name, may_be_missing, delete_topic })
     }
@@ -511,7 +527,8 @@ impl<'a> Parser<'a> {
             if self.take("ALL") {
                 return Ok(StatementKind::ShowCreate(None, None));
             }
-            let has_kind = ["STREAM", "TABLE", "VIEW", "FUNCTION"].iter().any(|word| self.is_at(word));
+            let words = ["STREAM", "TABLE", "VIEW", "MATERIALIZED VIEW", "FUNCTION"];
+            let has_kind = words.iter().any(|word| self.is_at(word));
             let kind = if has_kind { Some(self.object_kind()?) } else { None };
             return Ok(StatementKind::ShowCreate(kind, Some(self.object_name()?)));
         }
@@ -519,6 +536,7 @@ impl<'a> Parser<'a> {
             ("STREAMS", ShowKind::Streams),
             ("TABLES", ShowKind::Tables),
             ("VIEWS", ShowKind::Views),
+            ("MATERIALIZED VIEWS", ShowKind::MaterializedViews),
             ("TOPICS", ShowKind::Topics),
             ("QUERIES", ShowKind::Queries),
             ("FUNCTIONS", ShowKind::Functions),
@@ -528,8 +546,9 @@ impl<'a> Parser<'a> {
 
     fn explain(&mut self) -> Result<StatementKind, SqlError> {
         self.advance();
-        if !self.is_at_query() && !self.is_at("LIVE") && !self.is_at("CREATE") && !self.is_at("INSERT") {
-            return Err(self.none_of(&["SELECT", "CREATE", "INSERT"]));
+        if !self.is_at_query() && !["LIVE", "CREATE", "INSERT", "UPDATE", "DELETE"].iter().any(|word| self.is_at(word))
+        {
+            return Err(self.none_of(&["SELECT", "CREATE", "INSERT", "UPDATE", "DELETE"]));
         }
         Ok(StatementKind::Explain(self.statement()?.into()))
     }

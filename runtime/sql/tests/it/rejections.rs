@@ -42,7 +42,6 @@ SELECT «total», COUNT(*) FROM orders GROUP BY customer => total differs within
 SELECT «o.total» FROM orders o JOIN customers c ON customer = c.id GROUP BY city => o.total differs
 SELECT «*», COUNT(*) FROM quakes => no single row
 SELECT SUM(«MAX»(total)) FROM orders => cannot stand in another one
-SELECT «energy(COUNT(*))» FROM orders => cannot follow the aggregation
 SELECT TRANSFORM(tags, t => «energy»(t)) FROM orders => outside the lambda
 SELECT «scale»(1) FROM orders => expected scale(DOUBLE, INT)
 SELECT * FROM orders WINDOW «SESSION (1 DAY)» => a window needs an aggregate
@@ -133,8 +132,16 @@ INSERT INTO orders SELECT «mag» AS totl FROM quakes => did you mean total?
 INSERT INTO orders SELECT id, b AS total FROM lines PARTITION BY «b» => the key of orders is id
 INSERT INTO orders «SELECT * FROM quakes» => name them instead of *
 DELETE FROM «orders» WHERE id = 1 => is a stream
-DELETE FROM stock WHERE «shop = 's'» => write = or IN for shop, item
-DELETE FROM customers WHERE «id = 'a' AND name = 'b'» => the whole key and nothing else
+UPDATE «orders» SET total = 1 => is a stream
+UPDATE «hourly» SET n = 1 => has windows
+UPDATE stock SET «shop» = 's' => it is the key
+UPDATE stock SET «ROWTIME» = 1 => it describes the record
+UPDATE stock SET «cont» = 1 => did you mean count?
+UPDATE stock SET count = 1, «COUNT» = 2 => a second value
+UPDATE stock SET count = «1 / 0» => division by zero
+UPDATE stock SET count = «shop» => write CAST
+UPDATE stock SET count = «EXPLODE(ARRAY[1, 2])» => SET takes one
+UPDATE stock SET count = 1 + «MAX(count)» => SET reads one
 DROP STREAM «stock» => write DROP TABLE
 DROP STREAM «quakes» => a topic without a declaration
 SELECT id, «id» FROM orders => two columns are named id: rename one with AS

@@ -116,7 +116,12 @@ fn an_error_names_its_place_and_a_remedy() {
         ("SET 'cache.max.bytes'='0'", "'cache.max.bytes'", "the only one is 'auto.offset.reset'"),
         ("SET 'auto.offset.reset'='first'", "'first'", "'earliest' or 'latest'"),
         ("SHOW TOPICS SHOW TABLES", "SHOW", "expected ;"),
-        ("EXPLAIN EXPLAIN SELECT", "EXPLAIN", "expected SELECT, CREATE or INSERT"),
+        ("EXPLAIN EXPLAIN SELECT", "EXPLAIN", "expected SELECT, CREATE, INSERT, UPDATE or DELETE"),
+        ("UPDATE t SET a = 1 FROM u", "FROM", "write EXISTS"),
+        ("UPDATE t SET a = 1 WHERE b RETURNING a", "RETURNING", "add a SELECT"),
+        ("DELETE FROM t WHERE b LIMIT 1", "LIMIT", "write WHERE key IN"),
+        ("UPDATE t SET a = DEFAULT", "DEFAULT", "write the value"),
+        ("DELETE FROM t old", "old", "expected WHERE"),
         ("SELECT * FROM (a JOIN b ON c)", "(", "only a query can stand in parentheses"),
         ("SELECT f(SELECT 1)", "SELECT", "needs its own parentheses"),
         ("SELECT a FROM t LIMIT 1 UNION SELECT 1", "UNION", "put the first query in parentheses"),
@@ -134,7 +139,7 @@ fn an_error_names_its_place_and_a_remedy() {
         ("SELECT * FROM t CROSS APPLY (SELECT 1)", "CROSS", "APPLY is not"),
         ("SELECT * FROM t MATCH_RECOGNIZE (ORDER BY a)", "MATCH_RECOGNIZE", "LAG"),
         ("SELECT * FROM TABLE(CUMULATE(TABLE t))", "TABLE", "CUMULATE is not"),
-        ("CREATE MATERIALIZED VIEW v AS SELECT 1", "CREATE", "write CREATE TABLE or CREATE STREAM"),
+        ("REFRESH MATERIALIZED VIEW v", "REFRESH", "keeps itself up to date"),
         ("SELECT * FROM t WHERE a = $1", "$1", "write ? for each value"),
         ("DESCRIBE t EXTENDED", "EXTENDED", "SHOW QUERIES"),
         ("TERMINATE ALL", "TERMINATE", "name each query"),
@@ -271,7 +276,8 @@ fn each_kind_of_nesting_ends_at_the_limit_on_a_small_stack() {
         ("TRIM('a' FROM ", ")"),
         ("CASE WHEN a THEN ", " END"),
     ];
-    let test = std::thread::Builder::new().stack_size(512 << 10).spawn(move || {
+    // Half of the usual stack. Without optimisation, a level of calls takes 11 KiB.
+    let test = std::thread::Builder::new().stack_size(1 << 20).spawn(move || {
         for (before, after) in forms {
             let [deepest, deeper, huge] =
                 [SQL_DEPTH_MAX - 1, SQL_DEPTH_MAX, 1000].map(|count| before.repeat(count) + "a" + &after.repeat(count));

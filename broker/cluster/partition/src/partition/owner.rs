@@ -127,7 +127,7 @@ impl Partition {
             // Maintenance may hold the log for as long as a sync takes. A request's thread does not wait for that.
             let Some(mut log) = self.log.try_lock() else { break };
             let mut queue = self.queue.lock();
-            if log.as_ref().is_some_and(|log| self.may_sync(log, &queue)) {
+            if log.as_ref().is_some_and(|log| self.may_sync(log, &queue)) || queue.has_search() {
                 break;
             }
             let Some(group) = self.take_from(&mut queue) else { return };
@@ -278,7 +278,15 @@ impl Partition {
     /// Stages the batches of an append. After the first that is rejected all others are rejected too.
     fn stage(&self, log: &mut PartitionLog, append: NewAppend, now: TimeRange, staged: &mut Staged) -> AppendResults {
         staged.has_transaction |= append.is_transactional();
-        let NewAppend { batches, check, mut expected_offset, keyless, .. } = append;
+        let NewAppend { batches, check, mut expected_offset, conflicts, keyless, .. } = append;
+        // After a conflict the offset stays, so the log rejects the append, unless it is a repeat of one that is
+        // stored.
+        if !conflicts.is_all()
+            && let (Some(from), Some(first)) = (expected_offset, batches.first())
+            && self.lacks_keys_of(first, conflicts, from, &staged.batches)
+        {
+            expected_offset = None;
+        }
         // The request was checked against the settings of that time. The present ones are known here alone: they change only
         // while the log is held.
         let is_keyless = keyless && self.keyed_only.load(Ordering::Acquire);

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::conflicts::Conflicts;
 use crate::{FenceError, PartitionError};
 
 /// Batches to append, one after another, to one partition.
@@ -17,8 +18,10 @@ pub struct NewAppend {
     pub batches: Vec<BatchBuf>,
     /// How to judge the sequences of those that have a producer id.
     pub check: SequenceCheck,
-    /// Store the first only if this is the next offset.
+    /// Store the first only if this is the next offset, or no record from there on is one of the `conflicts`.
     pub expected_offset: Option<Offset>,
+    /// Without an `expected_offset`, it has no effect.
+    pub conflicts: Conflicts,
     /// Whether one of the records has no key, so that a compacted log cannot store it.
     pub keyless: bool,
     /// When the results are sent.
@@ -49,6 +52,7 @@ impl NewAppend {
             batches,
             check,
             expected_offset: None,
+            conflicts: Conflicts::All,
             keyless: false,
             acks: Acks::All,
             leader_epoch: None,
@@ -153,6 +157,7 @@ pub(crate) struct Queue {
     size_bytes: usize,
     offsets: u64,
     has_transaction: bool,
+    has_search: bool,
     /// Whether a thread stores the appends, or is scheduled to.
     pub(crate) has_owner: bool,
     /// Why no more appends are accepted.
@@ -196,6 +201,7 @@ impl Queue {
         self.size_bytes += pending.size_bytes;
         self.offsets += pending.offsets;
         self.has_transaction |= pending.append.is_transactional();
+        self.has_search |= !pending.append.conflicts.is_all();
         self.waiting.push_back(pending);
         Ok(())
     }
@@ -226,6 +232,11 @@ impl Queue {
         self.has_transaction
     }
 
+    /// Whether a waiting append searches the log for its keys.
+    pub(crate) fn has_search(&self) -> bool {
+        self.has_search
+    }
+
     /// Removes all waiting appends. If there are none, the queue has no owner from now on.
     pub(crate) fn take_group(&mut self) -> Option<VecDeque<Pending>> {
         if self.waiting.is_empty() {
@@ -233,6 +244,7 @@ impl Queue {
             return None;
         }
         (self.size_bytes, self.offsets, self.has_transaction) = (0, 0, false);
+        self.has_search = false;
         Some(std::mem::take(&mut self.waiting))
     }
 

@@ -21,6 +21,7 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
     let mut problem = match error.cause {
         QueryCause::Sql(error) => Problem::new(code(error.kind), error.detail),
         QueryCause::Field { field, reason } => invalid_value(field, reason, fields),
+        QueryCause::EndedEarly { rows, cause } => ended_early(rows, self::problem((*cause).into(), fields)),
         QueryCause::Busy(reason) => Problem::new(ErrorCode::Overloaded, reason),
         cause @ QueryCause::LiveResultTooLarge => Problem::new(ErrorCode::SqlTooLarge, cause.to_string()),
         cause @ QueryCause::NamesChanged => Problem::new(ErrorCode::QueryChanged, cause.to_string()),
@@ -67,6 +68,15 @@ pub(crate) fn of_files(ApplyError { error, pointer }: ApplyError) -> Problem {
         Some(pointer) => Problem { errors: Vec::new(), ..problem }.at(pointer, detail),
         None => problem,
     }
+}
+
+/// The problem that has ended a statement after so many rows.
+fn ended_early(rows: u64, cause: Problem) -> Problem {
+    let count = if cause.effect == Effect::None { rows.to_string() } else { format!("at least {rows}") };
+    let detail = format!("the statement has ended early, and has changed {count} of its rows: {}", cause.detail);
+    let effect = if rows > 0 { Effect::Partial } else { cause.effect };
+    // The same request would change these rows a second time.
+    Problem { detail, effect, retryable: cause.retryable && effect == Effect::None, ..cause }
 }
 
 fn code(kind: SqlErrorKind) -> ErrorCode {

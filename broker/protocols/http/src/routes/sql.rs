@@ -14,10 +14,12 @@ use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
 use levada_api::media::{CSV, EVENT_STREAM, JSON, NDJSON, SQL};
 use levada_api::{ErrorCode, NamedQuery, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
+use levada_engine::Idempotence;
 use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
 use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_threads::{CpuWork, run_for};
+use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
 use csv::Completeness;
@@ -31,6 +33,7 @@ use crate::request::{
     BodyBytes, Params, accepts, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
 };
 use crate::response::ProblemResponse;
+use crate::routes::produce::options;
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenBackend};
 
@@ -94,7 +97,10 @@ enum Form {
 ///
 /// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and `interval_ms`.
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
-    params(CsvParams),
+    params(
+        CsvParams,
+        ("Idempotency-Key" = Option<String>, Header, description = "Only for `UPDATE`: change the row once, also if the request is sent again. The key is refused if the statement selects several rows, or the request has another change", min_length = 1, max_length = 255),
+    ),
     request_body(content((SqlRequest = "application/json"), (String = "application/sql"))),
     responses(
         (status = 200, description = "The lines", content(
@@ -146,7 +152,10 @@ async fn run_sql(
     };
     let fields = if is_text { FieldsIn::Url } else { FieldsIn::Json };
     let lines = match form {
-        Form::Lines(_) => backend.queries.run(&who, request).await,
+        Form::Lines(_) => {
+            let once = read_idempotence(&headers, &request)?;
+            backend.queries.run_once(&who, request, once).await
+        }
         Form::Csv(_) => backend.queries.query(&who, request).await,
     };
     let lines = QueryLines::Own(lines.map_err(|error| problem(error, fields))?.into());
@@ -238,6 +247,13 @@ async fn respond(
         Form::Lines(framing) => response::stream(output, framing, state.heartbeat()),
         Form::Csv(completeness) => csv::respond(output, who, completeness).await?,
     }))
+}
+
+/// A retry has the same text and values. It may wait for another time.
+fn read_idempotence(headers: &HeaderMap, request: &SqlRequest) -> Result<Idempotence, Problem> {
+    let Some(key) = options::key(headers)? else { return Ok(Idempotence::No) };
+    let body = serde_json::to_vec(&(&request.sql, &request.params)).expect("plain data has a JSON form");
+    Ok(Idempotence::Key { key: key.to_owned(), body_digest: Sha256::digest(body).into() })
 }
 
 /// Reads the form that the client prefers, and rejects the parameters that are left.

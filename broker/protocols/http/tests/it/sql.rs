@@ -53,6 +53,7 @@ async fn statements_run_in_each_form_of_request_and_errors_have_their_places() {
     errors_name_their_place(&harness).await;
     a_get_changes_nothing(&harness).await;
     keys_are_looked_up(&harness).await;
+    an_update_counts_once_and_says_how_far_it_came(&harness).await;
 }
 
 async fn each_form_gives_the_same_rows(harness: &Harness) {
@@ -135,6 +136,22 @@ async fn a_get_changes_nothing(harness: &Harness) {
     }
     harness.get("/v1/topics/new").await.expect(404);
     assert_eq!(rows(run(harness, "SELECT COUNT(*) AS n FROM s").await), json!([{ "n": 3 }]));
+}
+
+async fn an_update_counts_once_and_says_how_far_it_came(harness: &Harness) {
+    lines(run(harness, "CREATE TABLE votes WITH (PARTITIONS=2)").await);
+    let records =
+        json!([{ "key": "a", "partition": 0, "value": { "n": 0 } }, { "key": "b", "partition": 1, "value": 7 }]);
+    produce(harness, "votes", records).await;
+    for (more, status) in [(1, 200), (1, 200), (2, 422)] {
+        let body = json!({ "sql": "UPDATE votes SET n = n + ? WHERE ROWKEY = 'a'", "params": [more] });
+        let request = harness.request(Method::POST, "/v1/sql").header("idempotency-key", "k").json(&body);
+        harness.send(request).await.expect(status);
+    }
+    assert_eq!(rows(run(harness, "SELECT n FROM votes WHERE ROWKEY = 'a'").await), json!([{ "n": 1 }]));
+    let problem = run(harness, "UPDATE votes SET n = 0").await.expect(422).json();
+    assert_eq!(problem["effect"], "partial");
+    assert!(problem["detail"].as_str().expect("a text").contains("has changed 1 of its rows"), "{problem}");
 }
 
 async fn keys_are_looked_up(harness: &Harness) {

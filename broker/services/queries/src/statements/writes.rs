@@ -1,15 +1,34 @@
-//! `INSERT` with values, and `DELETE`. They store records as a produce does, with its permissions, checks and quotas.
-
-mod tombstones;
+//! `INSERT` with values, and `DELETE` by key. They store records as a produce does, with its permissions, checks and
+//! quotas. Not here: the statements that read their rows first (`changes`).
 
 use levada_api::SqlDone;
 use levada_engine::{Encoding, ProduceError, ProduceRecord, ProduceRequest};
-use levada_model::{Operation, Record, Resource, Timestamp, TopicName};
-use levada_processors::StatementChange;
+use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName};
+use levada_processors::{StatementChange, make_local};
+use levada_sql::Span;
 use levada_sql::plan::{NewRecord, WrittenSchemas};
+use levada_threads::boxed;
 
 use super::{Answer, Attempt, Attempted, checked_name, done};
+use crate::catalog::{Planned, stored_declaration};
 use crate::error::QueryCause;
+use crate::service::QueryService;
+use crate::tombstones::{Search, pass_millisecond};
+
+impl QueryService {
+    /// The warnings about the target of a statement that [`run`](super::run) does not take.
+    pub(crate) async fn target_warnings(
+        &self,
+        who: &Principal,
+        planned: &Planned,
+        text: &str,
+        span: Span,
+    ) -> Vec<String> {
+        let image = planned.image.clone();
+        let attempt = Attempt { service: self, who, image, used_names: planned.used_names.clone(), text, span };
+        attempt.warnings(&planned.plan).await
+    }
+}
 
 impl Attempt<'_> {
     pub(super) async fn write(
@@ -54,6 +73,43 @@ impl Attempt<'_> {
             self.produce(&topic, request).await?;
         }
         Ok(Some(Answer::Done(SqlDone { rows, ..done })))
+    }
+
+    /// `request` has one tombstone for each key, without a partition.
+    #[boxed]
+    async fn delete(&self, name: &str, topic: &TopicName, request: ProduceRequest) -> Result<(), QueryCause> {
+        let engine = &self.service.engine;
+        let topic =
+            engine.open_topic(self.image.topics[topic].id).await.ok_or(ProduceError::NotFound(topic.clone()))?;
+        let state = topic.state_full();
+        let row =
+            TopicName::new(name).ok().and_then(|name| stored_declaration(&self.image, &name)).map(|table| table.row);
+        let Some(search) = Search::new(engine, &topic, row.as_ref()) else {
+            return self.produce(topic.name(), request).await;
+        };
+        let wanted = request.records.iter().map(|new| new.record.clone()).collect();
+        let encoding = request.encoding.clone().unwrap_or_default();
+        let (wanted, faults) =
+            engine.schemas().encode(self.who, topic.name(), &state.config, &encoding, wanted).await?;
+        if !faults.is_empty() {
+            // It fails, with the error of any produce.
+            return self.produce(topic.name(), request).await;
+        }
+        let mut records = search.run(self.service, self.who, &topic, wanted).await?.into_tombstones();
+        let has_one_partition = state.partitions().count() == 1;
+        if !has_one_partition {
+            records.iter_mut().for_each(|tombstone| make_local(&mut tombstone.record));
+        }
+        if has_one_partition || records.len() == 1 {
+            self.produce(topic.name(), ProduceRequest { records, is_erasure: true, ..ProduceRequest::default() })
+                .await?;
+        } else {
+            engine.erase_in_transaction(self.who, topic.name(), records).await?;
+        }
+        if !has_one_partition {
+            pass_millisecond().await;
+        }
+        Ok(())
     }
 
     async fn produce(&self, topic: &TopicName, request: ProduceRequest) -> Result<(), QueryCause> {

@@ -27,7 +27,7 @@ async fn look_up_warnings(node: &Node, key: &str) -> String {
 }
 
 /// The partition and the key of each record of `t` that is left when its tombstones have expired.
-async fn remains(node: &Node, partitions: u32) -> Vec<(u32, String)> {
+pub(crate) async fn remains(node: &Node, partitions: u32) -> Vec<(u32, String)> {
     for _ in 0..2 {
         node.compact("t").await;
         pass(Duration::from_secs(2)).await;
@@ -41,7 +41,7 @@ async fn remains(node: &Node, partitions: u32) -> Vec<(u32, String)> {
     remains
 }
 
-async fn alter(node: &Node, partitions: Option<u32>, settings: &[(&str, Value)]) {
+pub(crate) async fn alter(node: &Node, partitions: Option<u32>, settings: &[(&str, Value)]) {
     let config = settings.iter().map(|(setting, value)| ((*setting).to_owned(), Some(value.clone()))).collect();
     let change = AlterTopic { partitions, config, ..AlterTopic::default() };
     node.alter_topic(&me(), &name("t"), change).await.expect("the change is valid");

@@ -17,13 +17,13 @@ use levada_reads::{FetchRequest, Fetched, PartitionReader, fetch};
 use levada_running_coordinators::Transactions;
 use levada_schema_registry::Schemas;
 use levada_threads::boxed;
-use levada_topic_catalog::{PartitionHandle, Topic};
+use levada_topic_catalog::{PartitionHandle, Topic, Turn};
 
 use super::EngineHandle;
 use crate::background::compaction::may_be_compacted;
 use crate::write::dead_letters::{DeadLetterError, RecordLocation};
 use crate::write::execute::{ExecuteRecord, ExecuteRequest};
-use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_lasting_key};
+use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_key, has_lasting_key};
 
 /// Reading.
 impl EngineHandle {
@@ -193,6 +193,28 @@ impl EngineHandle {
             Err(TransactionError::Produce { error, .. }) => Err(*error),
             Err(error) => Err(ProduceError::Transaction(Box::new(error))),
         }
+    }
+
+    /// Waits until the earlier statements of all nodes that change one of these keys have ended their turns. Each key
+    /// is a hash that all nodes compute alike. It needs `Feature::Updates`.
+    #[boxed]
+    pub async fn take_turn(&self, topic: &Topic, keys: Vec<u64>) -> Turn {
+        let leader = topic.state().partitions().find_map(|partition| partition.leader());
+        let keeper = leader.filter(|leader| *leader != self.node());
+        self.context.catalog.routes().turns.take(topic.id(), keys, keeper).await
+    }
+
+    /// Whether a partition of the topic has committed one record of this principal with this `Idempotency-Key` and
+    /// digest.
+    #[boxed]
+    pub async fn has_idempotency_key(
+        &self,
+        who: &Principal,
+        topic: &Topic,
+        key: &str,
+        digest: [u8; 32],
+    ) -> Result<bool, ClusterError> {
+        has_key(who, topic, key, digest).await
     }
 
     /// Whether a partition of the topic has committed records with this [lasting key](crate::Idempotence::lasting_key).

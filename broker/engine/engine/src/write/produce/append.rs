@@ -223,7 +223,7 @@ pub(super) fn append(
 ) -> AppendedRequest {
     let transactional = matches!(request.once, Idempotence::Transaction { .. });
     let acks = acks_for(request.acks, transactional);
-    let ProduceRequest { expected_offset, waits_for_next, .. } = request;
+    let ProduceRequest { expected_offset, conflicts, waits_for_next, .. } = request;
     let new = NewBatch { compression: state.config.compression, producer, transactional, ..NewBatch::default() };
     let is_placed_by_broker =
         check == SequenceCheck::Key && request.records.iter().any(|record| record.partition.is_none());
@@ -235,9 +235,16 @@ pub(super) fn append(
             return PartitionAppend { partition, indexes, is_known: true, append };
         }
         let keyless = indexes.iter().any(|index| request.records[*index].record.key.is_none());
-        let options = NewAppend { acks, expected_offset, keyless, waits_for_next, ..NewAppend::new(Vec::new(), check) };
+        let options = NewAppend {
+            acks,
+            expected_offset,
+            conflicts,
+            keyless,
+            waits_for_next,
+            ..NewAppend::new(Vec::new(), check)
+        };
         // With other `acks`, a failover may lose the records anyway.
-        let append = if request.is_erasure && index.0 >= state.active_count {
+        let append = if request.replaces_stored() && index.0 >= state.active_count {
             let batches = vec![batch(new, &request.records, &indexes, now)];
             partition.push_also_if_retiring(NewAppend { batches, ..options })
         } else if producer.is_none() && acks == Acks::All && !request.fails_in_doubt {

@@ -71,7 +71,7 @@ pub(super) fn check_records(state: &TopicState, request: &ProduceRequest, now: T
     let checked = request.records.iter().map(|record| {
         let accepted = record.timestamp.filter(|time| request.accepted_until.is_some_and(|until| *time <= until));
         match check_in_topic(state, record, accepted.map_or(now, |time| time.max(now))) {
-            Err(RecordFault::Retiring(_)) if request.is_erasure => Ok(()),
+            Err(RecordFault::Retiring(_)) if request.replaces_stored() => Ok(()),
             checked => checked,
         }
     });

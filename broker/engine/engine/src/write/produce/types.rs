@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use levada_coordinator::TransactionHandle;
 use levada_engine_errors::StoreError;
 use levada_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
+use levada_partition::Conflicts;
 use levada_schema_registry::Encoding;
 
 pub use levada_partition::Acks;
@@ -76,6 +77,8 @@ pub struct ProduceRequest {
     pub once: Idempotence,
     /// Store the records only if this is the partition's next offset; all records go to one partition.
     pub expected_offset: Option<Offset>,
+    /// The records from that offset on that count. Another value than the default needs `Feature::Updates`.
+    pub conflicts: Conflicts,
     /// The partition for records with neither key nor partition: the one of the client's previous records. Ignored if
     /// the topic has no such partition, or a module as partitioner.
     pub keyless_to: Option<PartitionIndex>,
@@ -91,8 +94,16 @@ pub struct ProduceRequest {
     /// Whether the records are tombstones for stored values. Their keys are not encoded again, and their partitions may
     /// be retiring.
     pub is_erasure: bool,
-    /// The records are copies, and their source has accepted timestamps up to this one. These are never too far in the future.
+    /// The records are copies, and their source has accepted timestamps up to this one. These are never too far in the
+    /// future.
     pub accepted_until: Option<Timestamp>,
+}
+
+impl ProduceRequest {
+    /// Whether its records must go where earlier records of their keys are, also into a partition that retires.
+    pub(super) fn replaces_stored(&self) -> bool {
+        self.is_erasure || !self.conflicts.is_all()
+    }
 }
 
 /// Batches to store as they are, in one partition.

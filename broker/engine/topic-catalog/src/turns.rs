@@ -1,0 +1,172 @@
+//! Turns, in which the statements of all nodes change the same key one after another. One node keeps the queue of a
+//! topic.
+//!
+//! A turn only saves retries: the condition of each append is what prevents a lost change. So a turn may end early, and
+//! a statement continues without one if that node does not answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_model::{NodeId, TopicId};
+use levada_peers::{PeerCall, PeerClient};
+use levada_threads::{WatchedValue, boxed, random_id, spawn_task};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
+
+/// After this time the turn of another node ends, because that node may have died.
+const LENT_TURN: Duration = Duration::from_secs(3);
+/// How long a statement waits for its turn at another node.
+const CALL_WAIT: Duration = Duration::from_secs(10);
+
+/// The turns of a node.
+pub struct Turns {
+    peers: Arc<PeerClient>,
+    runtime: Handle,
+    /// The statements of this node queue here first. So a node that dies leaves at most one place for a key at another
+    /// node.
+    own: Arc<WatchedValue<Queue>>,
+    /// Of the topics whose queue this node keeps.
+    common: Arc<WatchedValue<Queue>>,
+    /// The places of other nodes in `common`.
+    lent: Mutex<BTreeMap<Uuid, Place>>,
+}
+
+/// A turn, which ends when it is dropped.
+pub struct Turn {
+    turns: Arc<Turns>,
+    places: Vec<Place>,
+    borrowed: Option<(NodeId, Uuid)>,
+}
+
+/// Takes or ends a turn at the node that keeps its queue. It needs `Feature::Updates`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TurnCall {
+    /// Answered when the turn begins.
+    Take(Uuid, TopicId, Vec<u64>),
+    /// Also leaves the queue, if the turn has not begun.
+    End(Uuid),
+}
+
+impl PeerCall for TurnCall {
+    const NAME: &'static str = "key-turn";
+    type Response = ();
+}
+
+#[derive(Default)]
+struct Queue {
+    /// A key with the number of each place that wants it.
+    waiting: BTreeSet<(TopicId, u64, u64)>,
+    last_number: u64,
+}
+
+/// A place in a queue, until it is dropped. It waits only for earlier places, so none waits in a cycle.
+struct Place {
+    queue: Arc<WatchedValue<Queue>>,
+    topic: TopicId,
+    keys: Arc<[u64]>,
+    number: u64,
+}
+
+impl Turns {
+    pub(crate) fn new(peers: Arc<PeerClient>) -> Arc<Self> {
+        let runtime = Handle::current();
+        Arc::new(Self { peers, runtime, own: Arc::default(), common: Arc::default(), lent: Mutex::default() })
+    }
+
+    /// Waits for the turn of all these hashes of keys. `keeper` is the node with the topic's queue, unless that is this
+    /// node.
+    #[boxed]
+    pub async fn take(self: &Arc<Self>, topic: TopicId, keys: Vec<u64>, keeper: Option<NodeId>) -> Turn {
+        let own = Place::new(&self.own, topic, &keys);
+        own.until_first().await;
+        let mut turn = Turn { turns: self.clone(), places: vec![own], borrowed: None };
+        let Some(keeper) = keeper else {
+            let common = Place::new(&self.common, topic, &keys);
+            common.until_first().await;
+            turn.places.push(common);
+            return turn;
+        };
+        let id = random_id();
+        turn.borrowed = Some((keeper, id));
+        self.call(keeper, TurnCall::Take(id, topic, keys)).await;
+        turn
+    }
+
+    /// Answers another node.
+    #[boxed]
+    pub async fn serve(self: &Arc<Self>, call: TurnCall) {
+        match call {
+            TurnCall::Take(id, topic, keys) => {
+                let place = Place::new(&self.common, topic, &keys);
+                let begun = place.until_first();
+                let begun_for_task = place.until_first();
+                self.lent.lock().insert(id, place);
+                let turns = self.clone();
+                spawn_task(&self.runtime, async move {
+                    begun_for_task.await;
+                    sleep_until(Instant::now() + LENT_TURN).await;
+                    turns.lent.lock().remove(&id);
+                });
+                begun.await;
+            }
+            TurnCall::End(id) => drop(self.lent.lock().remove(&id)),
+        }
+    }
+
+    async fn call(&self, node: NodeId, call: TurnCall) {
+        if let Err(error) = self.peers.call(node, &call, Instant::now() + CALL_WAIT).await {
+            tracing::debug!(%node, %error, "a call about the turn of a key got no response");
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if let Some((keeper, id)) = self.borrowed {
+            let turns = self.turns.clone();
+            spawn_task(&self.turns.runtime, async move { turns.call(keeper, TurnCall::End(id)).await });
+        }
+    }
+}
+
+impl Place {
+    fn new(queue: &Arc<WatchedValue<Queue>>, topic: TopicId, keys: &[u64]) -> Self {
+        let number = queue.modify(|queue| {
+            queue.last_number += 1;
+            let number = queue.last_number;
+            queue.waiting.extend(keys.iter().map(|key| (topic, *key, number)));
+            number
+        });
+        Self { queue: queue.clone(), topic, keys: keys.into(), number }
+    }
+
+    /// Returns when no earlier place wants one of its keys.
+    fn until_first(&self) -> impl Future<Output = ()> + use<> {
+        let Self { topic, number, .. } = *self;
+        let queue = self.queue.clone();
+        let keys = self.keys.clone();
+        async move {
+            let first = queue.wait_for(|queue| {
+                let mut earlier =
+                    keys.iter().flat_map(|key| queue.waiting.range((topic, *key, 0)..(topic, *key, number)));
+                earlier.next().is_none().then_some(())
+            });
+            first.await;
+        }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.queue.modify(|queue| {
+            for key in self.keys.iter() {
+                queue.waiting.remove(&(self.topic, *key, self.number));
+            }
+        });
+    }
+}

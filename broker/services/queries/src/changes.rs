@@ -1,0 +1,241 @@
+//! `UPDATE`, and `DELETE` with any condition. A bounded query selects all rows first. Then each row gets its new record
+//! by a conditional append, which the leader rejects if the key has a later record than the one that was read. Such a
+//! row is read again.
+//!
+//! Not here: the search of the leader (`levada_partition`), and the new values (`levada_sql`).
+
+mod appends;
+mod records;
+mod selection;
+mod transactions;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_access::Quota;
+use levada_api::SqlDone;
+use levada_engine::{Idempotence, Topic, Turn};
+use levada_extension::murmur2;
+use levada_metadata::Image;
+use levada_model::{Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
+use levada_processors::ProcessorError;
+use levada_sql::SqlError;
+use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
+use levada_sql::plan::{ChangePlan, Plan, RowEdit};
+use levada_sql::syntax::Statement;
+use levada_threads::boxed;
+use tokio::time::{Instant, sleep_until};
+
+use crate::catalog::Planned;
+use crate::error::QueryCause;
+use crate::key_index::KeyForm;
+use crate::prepared::PreparedQuery;
+use crate::script::Script;
+use crate::service::QueryService;
+use crate::statements::Answer;
+use crate::tombstones::key_form;
+
+/// A row is read at most so often.
+const READS_MAX: usize = 50;
+/// One append has at most so many rows, and about so many bytes.
+const APPEND_ROWS_MAX: usize = 1_000;
+const APPEND_BYTES: usize = 1 << 20;
+/// Marks the turn of an `Idempotency-Key`, so that it is never that of a row.
+const TURN_OF_REQUEST: u64 = 1 << 32;
+
+/// One statement while it runs.
+struct Change<'a> {
+    service: &'a Arc<QueryService>,
+    who: &'a Principal,
+    script: &'a Script,
+    statement: &'a Statement,
+    plan: Arc<ChangePlan>,
+    image: Arc<Image>,
+    used_names: BTreeSet<String>,
+    topic: Arc<Topic>,
+    form: KeyForm,
+    /// For each wait for an open transaction.
+    wait: Duration,
+    once: Idempotence,
+    changed_rows: u64,
+    warnings: Vec<String>,
+}
+
+/// A row that the query has selected.
+struct Row {
+    partition: PartitionIndex,
+    offset: Offset,
+    /// In the form of the key index.
+    key: Vec<u8>,
+    /// The row of the query, with the values that it has computed.
+    values: String,
+    record_bytes: usize,
+}
+
+/// Runs a [`Plan::Change`]. Returns none, and changes nothing, if the statement must be planned again.
+#[boxed]
+pub(crate) async fn run(
+    service: &Arc<QueryService>,
+    script: &Script,
+    statement: &Statement,
+    planned: Planned,
+) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
+    let who = &script.who;
+    let warnings = service.target_warnings(who, &planned, script.text_of(statement), statement.span).await;
+    let Planned { plan: Plan::Change(plan), image, used_names, .. } = planned else {
+        unreachable!("the caller has checked the plan")
+    };
+    let name = TopicName::new(&plan.topic).map_err(|error| SqlError::invalid(statement.span, error.to_string()))?;
+    service.engine.access().authorize(who, Operation::Write, Resource::Topic(&name))?;
+    let topic = service.engine.readable_topic(who, &name).await?;
+    image.nodes.require(Feature::Updates).map_err(ProcessorError::from)?;
+    let mut change = Change {
+        service,
+        who,
+        script,
+        statement,
+        form: key_form(&service.engine, &topic, Some(&plan.row)),
+        wait: Duration::from_millis(script.request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX)),
+        once: if statement.is_update() { script.once.clone() } else { Idempotence::No },
+        plan: Arc::from(plan),
+        image,
+        used_names,
+        topic,
+        changed_rows: 0,
+        warnings,
+    };
+    let prepared = change.prepare(None).await?;
+    if prepared.is_rebuilt(&service.engine.image()) {
+        service.wait_for_publishing(&prepared.topics).await?;
+        return Ok(None);
+    }
+    change.run(&prepared).await?;
+    let done = SqlDone {
+        statement: if statement.is_update() { "UPDATE" } else { "DELETE" }.to_owned(),
+        name: Some(change.plan.name.clone()),
+        topic: Some(name.into()),
+        rows: Some(change.changed_rows),
+        ..SqlDone::default()
+    };
+    Ok(Some((Answer::Done(done), change.warnings)))
+}
+
+impl Change<'_> {
+    async fn run(&mut self, prepared: &Arc<PreparedQuery>) -> Result<(), QueryCause> {
+        let engine = &self.service.engine;
+        // Two attempts of one request could select different rows.
+        let mut _turn_of_request = None;
+        if let Idempotence::Key { key, body_digest } = &self.once {
+            let hash = TURN_OF_REQUEST | u64::from(murmur2(key.as_bytes()));
+            _turn_of_request = Some(engine.take_turn(&self.topic, vec![hash]).await);
+            if engine.has_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
+                self.changed_rows = 1;
+                return Ok(());
+            }
+        }
+        self.wait_for_earlier_writes().await?;
+        // With the turn before its query, a statement on a busy key reads the row only once.
+        let early_turn = match &self.plan.keys {
+            Some(keys) if keys.len() <= APPEND_ROWS_MAX => {
+                Some(self.take_turn(keys.iter().map(|key| &key[..]).collect()).await)
+            }
+            Some(_) | None => None,
+        };
+        let (rows, _memory) = self.select(prepared).await?;
+        let selected = rows.len();
+        if selected > 1 && self.once != Idempotence::No {
+            let detail = format!(
+                "an UPDATE with an Idempotency-Key changes one row, and this one selects {selected}: name one key in \
+                 WHERE, or leave the header out"
+            );
+            return Err(self.invalid(detail));
+        }
+        for rows in self.divide(rows) {
+            match self.change_rows(rows, early_turn.is_some()).await {
+                Ok(()) => (),
+                Err(cause) if selected == 1 && self.changed_rows == 0 => return Err(cause),
+                Err(cause) => return Err(QueryCause::EndedEarly { rows: self.changed_rows, cause: cause.into() }),
+            }
+        }
+        Ok(())
+    }
+
+    async fn change_rows(&mut self, mut rows: Vec<Row>, has_turn: bool) -> Result<(), QueryCause> {
+        if self.changed_rows > 0 {
+            self.wait_for_quota().await;
+        }
+        let _turn =
+            if has_turn { None } else { Some(self.take_turn(rows.iter().map(|row| &row.key[..]).collect()).await) };
+        for _ in 0..READS_MAX {
+            let mut outdated = BTreeSet::new();
+            for rows in self.divide(rows) {
+                outdated.extend(self.store(rows).await?);
+            }
+            if outdated.is_empty() {
+                return Ok(());
+            }
+            let prepared = self.prepare(Some(&outdated)).await?;
+            (rows, _) = self.select(&prepared).await?;
+            rows.retain(|row| outdated.contains(&row.key));
+            if rows.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(self.too_busy())
+    }
+
+    /// Into the rows of each append. They are in the order of partitions.
+    fn divide(&self, rows: Vec<Row>) -> Vec<Vec<Row>> {
+        let constant_bytes = self.plan.edit.as_ref().map_or(0, RowEdit::constant_bytes);
+        let mut parts: Vec<Vec<Row>> = Vec::new();
+        let mut part_bytes = 0;
+        for row in rows {
+            let bytes = row.record_bytes + row.values.len() + constant_bytes;
+            part_bytes += bytes;
+            match parts.last_mut() {
+                Some(part)
+                    if part[0].partition == row.partition
+                        && part.len() < APPEND_ROWS_MAX
+                        && part_bytes <= APPEND_BYTES =>
+                {
+                    part.push(row);
+                }
+                Some(_) | None => {
+                    parts.push(vec![row]);
+                    part_bytes = bytes;
+                }
+            }
+        }
+        parts
+    }
+
+    async fn take_turn(&self, keys: Vec<&[u8]>) -> Turn {
+        let hashes = keys.into_iter().map(|key| u64::from(murmur2(key))).collect();
+        self.service.engine.take_turn(&self.topic, hashes).await
+    }
+
+    /// A short text can write a whole table, so its records count as incoming bytes.
+    async fn wait_for_quota(&self) {
+        while let Err(exceeded) = self.service.engine.access().meter(self.who).check(Quota::BytesIn) {
+            sleep_until(Instant::now() + exceeded.pause()).await;
+        }
+    }
+
+    fn warn(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    fn invalid(&self, detail: String) -> QueryCause {
+        SqlError::invalid(self.statement.span, detail).into()
+    }
+
+    fn too_busy(&self) -> QueryCause {
+        let name = &self.plan.name;
+        QueryCause::Busy(format!(
+            "other writers have replaced a row of {name} after each of {READS_MAX} reads: try again"
+        ))
+    }
+}

@@ -1,0 +1,145 @@
+//! The conditional appends for some rows of one partition.
+//!
+//! The key index shows that a row is unchanged up to some offset, and the leader searches from there. So its search is
+//! short, however long ago the query has read the row.
+
+use std::collections::HashSet;
+use std::mem::take;
+
+use levada_access::Quota;
+use levada_engine::{Conflicts, Isolation, ProduceError, ProduceRecord, ProduceRequest, leader_deadline};
+use levada_model::Offset;
+use tokio::time::Instant;
+
+use super::records::Replacement;
+use super::transactions::wait_for_bound;
+use super::{Change, Row};
+use crate::error::QueryCause;
+use crate::key_index::{IndexForm, IndexedPartition, Snapshot, WantedRows};
+use crate::tombstones::pass_millisecond;
+
+/// How a conditional append has ended.
+enum Appended {
+    Stored,
+    /// One of its keys has a later record, below this offset.
+    Conflict(Offset),
+}
+
+impl Change<'_> {
+    /// Returns the keys of the rows that are not changed, because they must be read again.
+    pub(super) async fn store(&mut self, rows: Vec<Row>) -> Result<Vec<Vec<u8>>, QueryCause> {
+        let mut stored = Vec::new();
+        while stored.len() < rows.len() {
+            stored.extend(self.read_some(&rows[stored.len()..]).await?);
+        }
+        let mut outdated = Vec::new();
+        let mut present = Vec::new();
+        for (row, stored) in rows.into_iter().zip(stored) {
+            match stored {
+                Some(stored) => present.push((row, stored)),
+                None => outdated.push(row.key),
+            }
+        }
+        let mut waiting = vec![self.replacements(present).await?];
+        while let Some(mut group) = waiting.pop() {
+            let partitions = self.remove_outdated(&mut group, &mut outdated).await?;
+            if group.is_empty() || self.try_group(&mut group, &partitions).await? {
+                continue;
+            }
+            // A busy key must not stop the others, and the leader does not say which key it has found.
+            if let [only] = &mut group[..] {
+                outdated.push(take(&mut only.key));
+            } else {
+                waiting.push(group.split_off(group.len() / 2));
+                waiting.push(group);
+            }
+        }
+        Ok(outdated)
+    }
+
+    /// Moves the keys with a later record to `outdated`. Returns up to where the index has read each partition.
+    async fn remove_outdated(
+        &mut self,
+        group: &mut Vec<Replacement>,
+        outdated: &mut Vec<Vec<u8>>,
+    ) -> Result<Vec<IndexedPartition>, QueryCause> {
+        let hashes: Vec<_> = group.iter().map(|row| row.old.key).collect();
+        let form = IndexForm::of_keys(self.form.clone());
+        let found = self.service.indexes.find(self.who, &self.topic, &form, WantedRows::Keys(&hashes));
+        let Snapshot { places, partitions, .. } = found.await?;
+        let current: HashSet<_> = places.rows.iter().map(|place| (place.key, place.at())).collect();
+        let changed = group.extract_if(.., |row| !current.contains(&(row.old.key, row.old.at())));
+        outdated.extend(changed.map(|row| row.key));
+        if !places.hidden.is_empty() {
+            self.warn(format!(
+                "{} has a key in two partitions, so the change of that row is not atomic: write each key with one \
+                 partitioner",
+                self.plan.name
+            ));
+        }
+        Ok(partitions)
+    }
+
+    /// Returns whether the rows are changed. If not, the index can now see the record that was in the way.
+    async fn try_group(
+        &mut self,
+        group: &mut [Replacement],
+        partitions: &[IndexedPartition],
+    ) -> Result<bool, QueryCause> {
+        let own = partitions.iter().find(|indexed| indexed.reader.partition.index() == group[0].old.partition);
+        let Some(own) = own else { return Ok(false) };
+        let partition = &own.reader.partition;
+        let mut from = own.reader.next;
+        let end = partition.high_watermark();
+        // The index ends at an open transaction, which can be far from the end.
+        if partition.last_stable_offset() < end {
+            let keys = group.iter().map(|row| row.key.clone()).collect();
+            if self.wait_for_keys(partition, from..end, keys, Instant::now() + self.wait).await? {
+                return Ok(false);
+            }
+            from = end;
+        }
+        let records = group.iter().flat_map(|row| row.records.iter().cloned()).collect();
+        if let Appended::Conflict(end) = self.append(records, from).await? {
+            wait_for_bound(partition, Isolation::ReadUncommitted, end, leader_deadline()).await;
+            return Ok(false);
+        }
+        self.changed_rows += group.len() as u64;
+        for tombstone in group.iter_mut().flat_map(|row| take(&mut row.elsewhere)) {
+            let indexed = partitions.iter().find(|other| Some(other.reader.partition.index()) == tombstone.partition);
+            // After a conflict, that partition has a new row of the key, which stays.
+            if let Some(indexed) = indexed {
+                self.append(vec![tombstone], indexed.reader.next).await?;
+            }
+        }
+        if self.plan.edit.is_none() && partitions.len() > 1 {
+            pass_millisecond().await;
+        }
+        Ok(true)
+    }
+
+    /// Stores records in one partition, unless one of their keys has a record at `from` or after it.
+    async fn append(&self, records: Vec<ProduceRecord>, from: Offset) -> Result<Appended, QueryCause> {
+        let engine = &self.service.engine;
+        // A produce would create it again, or write to a later topic of its name.
+        if self.topic.is_deleted() {
+            return Err(ProduceError::NotFound(self.topic.name().clone()).into());
+        }
+        let bytes = records.iter().map(|new| new.record.size_bytes()).sum();
+        let request = ProduceRequest {
+            expected_offset: Some(from),
+            conflicts: if self.form.decodes() { Conflicts::SameFramedKeys } else { Conflicts::SameKeys },
+            once: self.once.clone(),
+            is_erasure: self.plan.edit.is_none(),
+            accepted_until: records.iter().filter_map(|new| new.timestamp).max(),
+            records,
+            ..ProduceRequest::default()
+        };
+        let produced = engine.produce_for_client(self.who, self.topic.name(), request).await?;
+        let Some(error) = produced.records.into_iter().find_map(Result::err) else {
+            engine.access().meter(self.who).charge(Quota::BytesIn, bytes);
+            return Ok(Appended::Stored);
+        };
+        error.next_offset().map(Appended::Conflict).ok_or(QueryCause::Store(error))
+    }
+}

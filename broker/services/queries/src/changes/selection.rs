@@ -1,0 +1,145 @@
+//! The rows that a statement selects, and their stored records. Not here: how its query runs (`query`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use levada_engine::FetchError;
+use levada_model::limits::MODULE_CALL_RECORDS_MAX;
+use levada_model::{Offset, PartitionIndex, Record, RecordPart, Timestamp, json};
+use levada_processors::ReadSize;
+use levada_sql::plan::ChangePlan;
+use levada_threads::{CpuWork, run_for};
+
+use super::{APPEND_BYTES, APPEND_ROWS_MAX, Change, READS_MAX, Row};
+use crate::error::QueryCause;
+use crate::memory::Share;
+use crate::prepared::PreparedQuery;
+use crate::query::{prepare_plan, start_inner};
+
+/// Two records that are further apart get a read each.
+const GAP_OFFSETS_MAX: u64 = 256;
+
+/// The record of a row.
+pub(super) struct StoredRow {
+    pub(super) record: Record,
+    pub(super) timestamp: Timestamp,
+}
+
+impl Change<'_> {
+    /// With `keys`, the query may leave the rows of other keys out.
+    pub(super) async fn prepare(&self, keys: Option<&BTreeSet<Vec<u8>>>) -> Result<Arc<PreparedQuery>, QueryCause> {
+        let mut plan = self.plan.query.clone();
+        if let (Some(keys), [table]) = (keys, &mut plan.sources[..]) {
+            table.keys = Some(keys.iter().cloned().collect());
+        }
+        let prepared = prepare_plan(self.service, self.script, self.statement, plan, &self.image, &self.used_names);
+        Ok(Arc::new(prepared.await?))
+    }
+
+    /// The rows in the order of their places, with their memory. Their new values are valid.
+    pub(super) async fn select(&mut self, prepared: &Arc<PreparedQuery>) -> Result<(Vec<Row>, Share), QueryCause> {
+        for _ in 0..READS_MAX {
+            let mut memory = self.service.indexes.memory.for_query(self.who);
+            let mut rows = self.run_query(prepared, &mut memory).await?;
+            if self.add_keys(&mut rows, &mut memory).await? {
+                return Ok((rows, memory));
+            }
+        }
+        Err(self.too_busy())
+    }
+
+    /// The records of the first rows, at least one. None for a record that compaction or retention has removed.
+    pub(super) async fn read_some(&self, rows: &[Row]) -> Result<Vec<Option<StoredRow>>, FetchError> {
+        let first = &rows[0];
+        let mut runs = rows[..rows.len().min(APPEND_ROWS_MAX)]
+            .chunk_by(|row, next| row.partition == next.partition && next.offset.0 - row.offset.0 <= GAP_OFFSETS_MAX);
+        let near = runs.next().expect("there is a row");
+        let end = near[near.len() - 1].offset.advance(1);
+        let Some(partition) = self.topic.state().partition(first.partition).cloned() else { return Ok(vec![None]) };
+        let size =
+            ReadSize { records: MODULE_CALL_RECORDS_MAX.min((end.0 - first.offset.0) as usize), bytes: APPEND_BYTES };
+        let processors = &self.service.processors;
+        let stored = processors.read_stored(self.who, &self.topic, &partition, first.offset..end, size).await?;
+        let count = near.partition_point(|row| row.offset < stored.next).max(1);
+        let mut records = stored.batch.records().flatten().peekable();
+        let found = near[..count].iter().map(|row| {
+            while records.next_if(|record| record.offset < row.offset).is_some() {}
+            let record = records.next_if(|record| record.offset == row.offset)?;
+            Some(StoredRow { record: record.to_record().ok()?, timestamp: record.timestamp })
+        });
+        Ok(found.collect())
+    }
+
+    async fn run_query(&mut self, prepared: &Arc<PreparedQuery>, memory: &mut Share) -> Result<Vec<Row>, QueryCause> {
+        let mut lines = start_inner(self.service, self.who, prepared.clone()).await?;
+        let mut rows = Vec::new();
+        let mut warnings = Vec::new();
+        while let Some(chunk) = lines.next().await {
+            let mut bytes = 0;
+            for (_, line) in chunk.map_err(|error| error.cause)?.iter() {
+                for (name, value) in json::members(str::from_utf8(line).expect("a line is JSON")) {
+                    match &*name {
+                        "row" => {
+                            bytes += size_of::<Row>() + value.len();
+                            rows.push(Row::new(value, ChangePlan::place_of(value).expect("each row has a record")));
+                        }
+                        "detail" => warnings.push(serde_json::from_str(value).expect("a warning is a text")),
+                        _ => (),
+                    }
+                }
+            }
+            self.count_memory(memory, bytes)?;
+        }
+        let plan = self.plan.clone();
+        let check = move || {
+            rows.sort_unstable_by_key(|row| (row.partition, row.offset));
+            if let Some(edit) = &plan.edit {
+                rows.iter().try_for_each(|row| edit.check(&row.values, &warnings))?;
+            }
+            Ok((rows, warnings))
+        };
+        let checked = run_for(self.who, CpuWork::Parse, memory.bytes(), check).await;
+        let (rows, warnings) = checked.map_err(|detail| self.invalid(detail))?;
+        warnings.into_iter().for_each(|warning| self.warn(warning));
+        Ok(rows)
+    }
+
+    /// Returns false if a record is gone. Nothing then says which row to read again.
+    async fn add_keys(&self, mut rows: &mut [Row], memory: &mut Share) -> Result<bool, QueryCause> {
+        while !rows.is_empty() {
+            let stored: Option<Vec<_>> = self.read_some(rows).await?.into_iter().collect();
+            let Some(stored) = stored else { return Ok(false) };
+            let mut form = self.form.clone();
+            let key_bytes = stored.iter().filter_map(|row| row.record.key.as_ref()).map(|key| key.len()).sum();
+            let mut read_keys = move || {
+                let keys = stored.iter().map(|StoredRow { record, .. }| {
+                    let key = form.key(record.key.as_deref().unwrap_or_default(), record.frame_header(RecordPart::Key));
+                    (key.into_owned(), record.size_bytes())
+                });
+                keys.collect::<Vec<_>>()
+            };
+            let slices = self.service.processors.slices(self.who);
+            let keys = if self.form.decodes() { slices.run(read_keys).await } else { read_keys() };
+            let (read, rest) = rows.split_at_mut(keys.len());
+            for (row, (key, record_bytes)) in read.iter_mut().zip(keys) {
+                row.key = key;
+                row.record_bytes = record_bytes;
+            }
+            self.count_memory(memory, key_bytes)?;
+            rows = rest;
+        }
+        Ok(true)
+    }
+
+    fn count_memory(&self, memory: &mut Share, more_bytes: usize) -> Result<(), QueryCause> {
+        let owner = ("the statement", "change fewer rows at once");
+        memory.set(memory.bytes() + more_bytes, owner, &|| self.service.indexes.drop_oldest())
+    }
+}
+
+impl Row {
+    /// Without what only its record has.
+    fn new(values: &str, (partition, offset): (PartitionIndex, Offset)) -> Self {
+        Self { partition, offset, key: Vec::new(), values: values.to_owned(), record_bytes: 0 }
+    }
+}

@@ -1,0 +1,312 @@
+//! `UPDATE`, and `DELETE` with any condition: what they write, and that no change is lost.
+
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use levada_api::SqlRequest;
+use levada_engine::{Conflicts, Idempotence, ProduceRequest, StartPosition, TransactionOutcome};
+use levada_harness::schemas::{AVRO_ORDER, OrderForm, Orders, framed, register};
+use levada_harness::{Calls, Effect, fetch, me, name, pass, produce, record, request, simulate};
+use levada_model::{Header, Offset, Record, SchemaType, Timestamp, TransactionalId};
+use levada_queries::{QueryCause, QueryError};
+use serde_json::{Value, json};
+
+use crate::cases::check;
+use crate::key_index::in_partition;
+use crate::support::{Cluster, Node, on_one_node, sql_request};
+use crate::tables::{alter, remains, warnings};
+
+const TABLE: &str = "CREATE TABLE t (id STRING PRIMARY KEY, n INT, m INT)";
+const VOTE: &str = "UPDATE t SET n = n + 1 WHERE id = 'a'";
+const APPENDS: &str = "partitions";
+
+async fn changed(node: &Node, sql: &str) -> Value {
+    node.sql(sql).await[0]["rows"].clone()
+}
+
+async fn row(node: &Node) -> Value {
+    node.rows("SELECT n, m FROM t WHERE id = 'a'").await.remove(0)
+}
+
+async fn last_record(node: &Node, topic: &str, partition: u32) -> (Record, Timestamp) {
+    let fetched = fetch(node, topic, partition, StartPosition::Earliest).await.expect("a read");
+    let last = fetched.records().flatten().last().expect("a record");
+    (last.record, last.timestamp)
+}
+
+/// Three nodes with these rows in a table of one partition.
+async fn start(rows: &str) -> Cluster {
+    let cluster = Cluster::start(3).await;
+    cluster.node(1).create_table("t", 1).await;
+    cluster.in_sync().await;
+    cluster.node(1).sql(&format!("{TABLE}; INSERT INTO t VALUES {rows}")).await;
+    cluster
+}
+
+#[test]
+fn statements_take_any_condition_and_count_their_rows_and_a_bad_value_changes_nothing() {
+    on_one_node(async |node| {
+        node.create_table("t", 3).await;
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 1, 0), ('b', 2, 5), ('c', 3, 2147483647)")).await;
+        for (sql, rows) in [
+            ("UPDATE t SET n = n * 10 WHERE n >= 2", 2),
+            ("UPDATE t SET n = 0 WHERE id = 'missing'", 0),
+            ("UPDATE t x SET n = m, m = n WHERE n = (SELECT MIN(n) FROM t WHERE n > 1) AND x.id <> 'c'", 1),
+        ] {
+            assert_eq!(changed(&node, sql).await, rows, "{sql}");
+        }
+        check(
+            &node,
+            r#"UPDATE t SET n = 100 / m; -- error: division by zero
+            UPDATE t SET n = CAST(m AS BIGINT) + 1; -- error: invalid INT 2147483648 for n
+            SELECT ARRAY[n, m] AS v FROM t ORDER BY id; -- rows: [[1,0],[5,20],[30,2147483647]]
+            INSERT INTO t (id, n) VALUES ('d', 4); -- warning: loses its m: write UPDATE
+            UPDATE t SET m = (SELECT COUNT(*) FROM t u WHERE u.n < t.n);
+            SELECT m AS v FROM t ORDER BY id; -- rows: [0,2,3,1]"#,
+        )
+        .await;
+        assert_eq!(changed(&node, "DELETE FROM t WHERE n = (SELECT MAX(n) FROM t) OR m = 0").await, 2);
+        assert_eq!(changed(&node, "DELETE FROM t WHERE id = 'b' AND n = 6").await, 0);
+        assert_eq!(changed(&node, "DELETE FROM t").await, 2);
+        assert_eq!(remains(&node, 3).await, []);
+    });
+}
+
+#[test]
+fn a_row_keeps_its_partition_headers_time_and_each_byte_that_is_not_set() {
+    on_one_node(async |node| {
+        node.create_table("t", 3).await;
+        node.sql(TABLE).await;
+        let later = node.now().0 + 60_000;
+        let old = r#"{ "N": 1, "price": 1.10, "big": 123456789012345678901234567890.5e3, "o": {"n": 2} }"#;
+        for partition in 0..3 {
+            let mut new = in_partition(partition, &format!("k{}", partition / 2), old, later + i64::from(partition));
+            new.record.headers.push(Header { name: "origin".to_owned(), value: Some("app".into()) });
+            produce(&node, "t", vec![new]).await;
+        }
+        // The partition of the row retires.
+        alter(&node, Some(2), &[]).await;
+        assert_eq!(warnings(&node, "UPDATE t SET n = n + 1, m = 7 WHERE id = 'k1'").await, "");
+        let (record, time) = last_record(&node, "t", 2).await;
+        assert_eq!(record.value.unwrap(), old.replacen('1', "2", 1).replace("} }", r#"} ,"m":7}"#));
+        assert_eq!((record.headers[0].name.as_str(), time.0), ("origin", later + 2));
+
+        assert!(warnings(&node, "UPDATE t SET n = 5 WHERE id = 'k0'").await.contains("is not atomic"));
+        assert_eq!(changed(&node, "DELETE FROM t WHERE n = 5").await, 1);
+        assert_eq!(node.rows("SELECT id FROM t").await, [json!({"id": "k1"})]);
+        assert_eq!(node.rows("SELECT id FROM t WHERE id = 'k0'").await.len(), 0);
+    });
+}
+
+#[test]
+fn each_format_of_values_is_changed_in_place() {
+    on_one_node(async |node| {
+        for (topic, declaration, old, set, new) in [
+            ("csv", "a DOUBLE, b STRING) WITH (VALUE_FORMAT='DELIMITED'", "1.10,x", "b = b || ','", r#"1.10,"x,""#),
+            ("text", "a STRING) WITH (VALUE_FORMAT='KAFKA'", "x", "a = UCASE(a)", "X"),
+            ("bare", "a INT) WITH (WRAP_SINGLE_VALUE=false", "1", "a = a + 1", "2"),
+            ("open", "", r#"{"a":0.10}"#, "b = a, c = ARRAY[1]", r#"{"a":0.10,"b":0.10,"c":[1]}"#),
+            ("whole", "", "1", "ROWVALUE = STRUCT(a := 1)", r#"{"a":1}"#),
+        ] {
+            node.create_table(topic, 1).await;
+            if !declaration.is_empty() {
+                node.sql(&format!("CREATE TABLE {topic} (id STRING PRIMARY KEY, {declaration})")).await;
+            }
+            node.write(topic, &[("k", old, 1)]).await;
+            node.sql(&format!("UPDATE {topic} SET {set} WHERE ROWKEY = 'k'")).await;
+            assert_eq!(last_record(&node, topic, 0).await.0.value.unwrap(), new);
+        }
+        check(&node, "UPDATE bare SET a = NULL; -- error: would delete the row").await;
+    });
+}
+
+#[test]
+fn a_row_keeps_its_schema_unless_that_lacks_the_column() {
+    on_one_node(async |node| {
+        for (topic, form) in ["avro", "proto", "header"].into_iter().zip(OrderForm::ALL) {
+            node.create_table(topic, 1).await;
+            let orders = Orders::register(&node, topic, form).await;
+            let mut new = orders.record("x", 1);
+            new.record.key = Some("a".into());
+            produce(&node, topic, vec![new]).await;
+            node.sql(&format!("UPDATE {topic} SET n = n + 1")).await;
+            assert_eq!(node.rows(&format!("SELECT k, n FROM {topic}")).await, [json!({"k": "x", "n": 2})], "{topic}");
+        }
+        let first = register(&node, "avro-value", SchemaType::Avro, AVRO_ORDER).await;
+        let wider = AVRO_ORDER.replace("]}", r#",{"name":"m","type":"long","default":0}]}"#);
+        let second = register(&node, "avro-value", SchemaType::Avro, &wider).await;
+        node.sql("UPDATE avro SET n = 3").await;
+        assert_eq!(last_record(&node, "avro", 0).await.0.value.unwrap(), framed(first, &[2, b'x', 6]));
+        node.sql("UPDATE avro SET m = n").await;
+        assert_eq!(last_record(&node, "avro", 0).await.0.value.unwrap(), framed(second, &[2, b'x', 6, 6]));
+        assert!(matches!(node.error("UPDATE avro SET k = NULL").await.cause, QueryCause::Produce(_)));
+    });
+}
+
+#[test]
+fn no_vote_and_no_edit_is_lost_at_three_nodes_beside_a_producer_also_if_no_turn_arrives() {
+    for has_turns in [true, false] {
+        simulate(1, async {
+            let cluster = start("('a', 0, 0)").await;
+            if !has_turns {
+                cluster.block(Calls::all().named("key-turn"), Effect::Unknown);
+            }
+            let statements = [VOTE, VOTE, "UPDATE t SET m = m + 1 WHERE m >= 0 AND LEN(id) = 1"];
+            let users = (0..9).map(async |user| {
+                for _ in 0..4 {
+                    assert_eq!(changed(&cluster.node(1 + user % 3), statements[user as usize / 3]).await, 1);
+                }
+            });
+            let producer = async {
+                loop {
+                    produce(&cluster.node(2), "t", vec![record("other", "{}")]).await;
+                    pass(Duration::from_millis(1)).await;
+                }
+            };
+            tokio::select! {
+                _ = join_all(users) => (),
+                () = producer => (),
+            }
+            assert_eq!(row(&cluster.node(3)).await, json!({"n": 24, "m": 12}));
+        });
+    }
+}
+
+#[test]
+fn the_leader_rejects_an_append_only_if_its_own_key_has_changed_on_the_way() {
+    for (key, expected) in [("a", json!({"n": 11, "m": 1})), ("other", json!({"n": 1, "m": 0}))] {
+        simulate(1, async {
+            let cluster = start("('a', 0, 0), ('b', 0, 0), ('c', 0, 0)").await;
+            let leader = cluster.leader("t", 0).await;
+            let other = cluster.other_than(&[leader]);
+            let node = cluster.node(other);
+            // The turn comes after the query, and before the index is asked again.
+            let update = changed(&node, "UPDATE t SET n = n + 1 WHERE n IS NOT NULL");
+            let turn = cluster.block(Calls::all().named("key-turn"), Effect::Hold);
+            let producer = async {
+                pass(Duration::from_millis(200)).await;
+                let marks = cluster.block(Calls::all().from(other).named(APPENDS), Effect::HoldResponse);
+                cluster.lift(turn);
+                pass(Duration::from_millis(200)).await;
+                let appends = cluster.block(Calls::all().from(other).named(APPENDS), Effect::Hold);
+                cluster.lift(marks);
+                pass(Duration::from_millis(200)).await;
+                produce(&cluster.node(leader), "t", vec![record(key, r#"{"n":10,"m":1}"#)]).await;
+                cluster.lift(appends);
+            };
+            assert_eq!(join(update, producer).await.0, 3);
+            assert_eq!(row(&node).await, expected);
+            assert_eq!(node.rows("SELECT n FROM t WHERE id IN ('b', 'c')").await, [json!({"n": 1}), json!({"n": 1})]);
+        });
+    }
+}
+
+#[test]
+fn the_leader_finds_a_key_from_the_expected_offset_on_in_its_files_and_among_appends_at_the_same_time() {
+    simulate(1, async {
+        let cluster = Cluster::start(1).await;
+        cluster.node(1).create_table("t", 1).await;
+        let keys = ["before", "after", "\0\0\0\0\x01framed"];
+        produce(&cluster.node(1), "t", keys.map(|key| record(key, "1")).into()).await;
+        cluster.stop(1).await;
+        cluster.restart(1).await;
+        let node = cluster.node(1);
+        let cases = [
+            ("before", Conflicts::SameKeys, true),
+            ("before", Conflicts::SameKeys, false),
+            ("after", Conflicts::SameKeys, false),
+            ("\0\0\0\0\x02framed", Conflicts::SameFramedKeys, false),
+            ("\0\0\0\0\x03framed", Conflicts::SameKeys, true),
+        ];
+        join_all(cases.map(async |(key, conflicts, is_stored)| {
+            let new = ProduceRequest { expected_offset: Some(Offset(1)), conflicts, ..request(vec![record(key, "2")]) };
+            let produced = node.produce(&me(), &name("t"), new).await.unwrap();
+            assert_eq!(produced.records[0].is_ok(), is_stored, "{key:?}");
+        }))
+        .await;
+    });
+}
+
+#[test]
+fn a_vote_whose_answer_is_lost_with_its_leader_counts_once() {
+    simulate(1, async {
+        let cluster = start("('a', 0, 0)").await;
+        let leader = cluster.leader("t", 0).await;
+        let node = cluster.node(cluster.other_than(&[leader]));
+        let partition = node.processors.engine().topic(&name("t")).unwrap().state().partitions().next().cloned();
+        let partition = partition.expect("a partition");
+        let killer = async {
+            cluster
+                .wait(&|| if partition.replica().unwrap().log_end().0 == 2 { Ok(()) } else { Err("no vote".into()) })
+                .await;
+            cluster.kill(leader);
+        };
+        assert_eq!(join(changed(&node, VOTE), killer).await.0, 1);
+        assert_eq!(changed(&node, VOTE).await, 1);
+        assert_eq!(row(&node).await["n"], 2);
+    });
+}
+
+#[test]
+fn a_statement_waits_for_an_open_transaction_only_if_that_can_hide_its_row() {
+    for (outcome, votes) in [(TransactionOutcome::Commit, 11), (TransactionOutcome::Abort, 1)] {
+        on_one_node(async |node| {
+            node.create_table("t", 1).await;
+            node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 0, 0), ('b', 0, 0), ('c', 0, 1)")).await;
+            let id = TransactionalId::new("x").unwrap();
+            let producer = node.init_transactional_producer(&me(), &id, 60_000).await.unwrap();
+            let transaction = node.begin_transaction(&me(), producer.id, producer.epoch).await.unwrap();
+            let once = Idempotence::Transaction { transaction, sequence: None };
+            let hidden = ProduceRequest { once, ..request(vec![record("a", r#"{"n":10}"#)]) };
+            node.produce(&me(), &name("t"), hidden).await.unwrap();
+
+            let before = node.now();
+            assert_eq!(changed(&node, "UPDATE t SET n = 1 WHERE id = 'b'").await, 1);
+            assert!(node.now().0 - before.0 < 1_000);
+            assert!(warnings(&node, "UPDATE t SET n = 1 WHERE m = 1").await.contains("behind an open transaction"));
+            let error = node.try_sql(&me(), SqlRequest { wait_ms: Some(10), ..sql_request(VOTE) }).await.unwrap_err();
+            assert!(matches!(&error.cause, QueryCause::Busy(text) if text.contains("open transaction")), "{error}");
+
+            let end = async {
+                pass(Duration::from_secs(1)).await;
+                node.end_transaction(&me(), transaction, outcome).await.unwrap();
+            };
+            assert_eq!(join(changed(&node, VOTE), end).await.0, 1);
+            assert_eq!(row(&node).await["n"], votes);
+        });
+    }
+}
+
+#[test]
+fn an_error_after_some_rows_says_how_many_are_changed() {
+    on_one_node(async |node| {
+        node.create_table("t", 2).await;
+        let rows = vec![in_partition(0, "a", "{}", 1), in_partition(1, "b", "7", 1)];
+        produce(&node, "t", rows).await;
+        let error = node.error("UPDATE t SET n = 1").await;
+        assert!(matches!(error.cause, QueryCause::EndedEarly { rows: 1, .. }), "{error}");
+    });
+}
+
+async fn run_with_key(node: &Node, sql: &str, key: &str) -> Result<String, QueryError> {
+    let once = Idempotence::Key { key: key.to_owned(), body_digest: [1; 32] };
+    let chunk = node.queries.run_once(&me(), sql_request(sql), once).await?.next().await.expect("a line")?;
+    let (_, line) = chunk.iter().next().expect("a line");
+    Ok(serde_json::from_slice::<Value>(line).expect("JSON")["rows"].to_string())
+}
+
+#[test]
+fn an_idempotency_key_counts_once_at_any_node_or_is_refused() {
+    simulate(1, async {
+        let cluster = start("('a', 0, 0), ('b', 0, 0)").await;
+        let claim = "UPDATE t SET n = n + 1 WHERE id = (SELECT MIN(id) FROM t WHERE n = 0)";
+        let attempts = join_all((1..=3).map(async |node| run_with_key(&cluster.node(node), claim, "k").await.unwrap()));
+        assert_eq!(attempts.await, ["1"; 3]);
+        let node = cluster.node(1);
+        for (sql, reason) in [("UPDATE t SET n = 5", "selects 2"), (&format!("{VOTE}; {VOTE}"), "the only change")] {
+            let error = run_with_key(&node, sql, "other").await.unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+        }
+        assert_eq!(node.rows("SELECT n FROM t ORDER BY id").await, [json!({"n": 1}), json!({"n": 0})]);
+    });
+}

@@ -1,0 +1,210 @@
+//! Puts the values of `SET` into the value of a record. All other bytes of a JSON object stay as they are, so the
+//! fields that the table does not declare and the digits of numbers do too. Not here: schemas, whose records arrive and
+//! leave as JSON.
+
+use std::ops::Range;
+
+use levada_api::{RowFormat, SinkSchema};
+use levada_model::json;
+
+use crate::faults::{GAVE_NULL, excerpt};
+use crate::formats::delimited::{self, Part};
+use crate::formats::{ValueLayout, encoded};
+use crate::syntax::Name;
+use crate::time_units::Doubts;
+use crate::types::Type;
+use crate::value::{Failure, Value};
+
+/// What an `UPDATE` does to each of its rows.
+#[derive(Clone, Debug)]
+pub struct RowEdit {
+    pub(super) assignments: Vec<Assignment>,
+    pub(super) format: RowFormat,
+    /// The columns of the value, if they are declared.
+    pub(super) columns: Option<Vec<(String, Type)>>,
+    /// The registered schema with which `INSERT` would write.
+    pub schema: Option<SinkSchema>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Assignment {
+    pub(super) column: Name,
+    pub(super) slot: Slot,
+    pub(super) sql_type: Type,
+    pub(super) new: NewValue,
+}
+
+/// Where a column is in a value.
+#[derive(Clone, Debug)]
+pub(super) enum Slot {
+    Member(Name),
+    /// A field of `DELIMITED`.
+    Cell(usize),
+    Whole,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum NewValue {
+    Constant(Value<'static>),
+    /// This member of the query's row has it.
+    Computed {
+        member: String,
+        sql_type: Type,
+    },
+}
+
+impl RowEdit {
+    /// About how much a record grows by the values that are not in the query's row.
+    #[must_use]
+    pub fn constant_bytes(&self) -> usize {
+        let sizes = self.assignments.iter().map(|assignment| match &assignment.new {
+            NewValue::Constant(value) => value.size_bytes(),
+            NewValue::Computed { .. } => 0,
+        });
+        sizes.sum()
+    }
+
+    /// Checks the new values in a row of the query, which has ended with these warnings.
+    ///
+    /// # Errors
+    /// If one does not fit its column, or may be NULL only because its expression has failed.
+    pub fn check(&self, row: &str, warnings: &[String]) -> Result<(), String> {
+        let failure = warnings.iter().find(|warning| warning.contains(GAVE_NULL));
+        for assignment in &self.assignments {
+            let is_null = assignment.value(row)?.is_null();
+            if let (Some(failure), NewValue::Computed { .. }) = (failure, &assignment.new)
+                && is_null
+            {
+                return Err(format!("{} would become NULL, and {failure}", assignment.column));
+            }
+        }
+        Ok(())
+    }
+
+    /// The new value of a record. With `has_schema`, both values are the JSON of a schema.
+    ///
+    /// # Errors
+    /// If the old value has no place for a column.
+    pub fn apply(&self, row: &str, old: &[u8], has_schema: bool) -> Result<Vec<u8>, String> {
+        let layout = ValueLayout::new(self.format, self.columns.as_deref()).map_err(|error| error.detail)?;
+        let values = self.assignments.iter().map(|assignment| assignment.value(row));
+        let values: Vec<_> = values.collect::<Result<_, _>>()?;
+        let first = &self.assignments[0];
+        let mut out = Vec::new();
+        match (layout, &first.slot) {
+            (ValueLayout::Delimited(delimiter), _) => {
+                let columns = self.columns.as_deref().unwrap_or_default();
+                let mut cells = Vec::new();
+                delimited::split(old, Part::Value, delimiter, columns.len(), &mut cells)?;
+                let mut cells: Vec<_> = cells.into_iter().map(|cell| cell.map_or(Value::Null, Value::String)).collect();
+                for (assignment, value) in self.assignments.iter().zip(values) {
+                    if let Slot::Cell(index) = assignment.slot {
+                        cells[index] = value;
+                    }
+                }
+                layout.write(&mut columns.iter().zip(&cells).map(|((name, ty), cell)| (&**name, ty, cell)), &mut out);
+            }
+            (ValueLayout::Kafka, _) => {
+                layout.write(&mut std::iter::once(("", &first.sql_type, &values[0])), &mut out);
+            }
+            (_, Slot::Whole) => self.write_json(None, &values[0], has_schema, &mut out),
+            _ => self.write_object(old, &values, has_schema, &mut out)?,
+        }
+        Ok(out)
+    }
+
+    fn write_object(
+        &self,
+        old: &[u8],
+        values: &[Value<'_>],
+        has_schema: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let object = json::check(old).ok().filter(|text| text.starts_with('{'));
+        let object = object.ok_or("the value of a row is no JSON object, so it has no fields: set ROWVALUE")?;
+        let members: Vec<_> = json::members(object).collect();
+        let mut replaced: Vec<(Range<usize>, &str, &Value<'_>)> = Vec::new();
+        let mut added = Vec::new();
+        for (assignment, value) in self.assignments.iter().zip(values) {
+            let Slot::Member(name) = &assignment.slot else { continue };
+            let found = name.find(members.iter().map(|(name, _)| &**name)).map_err(|error| error.detail)?;
+            let Some(found) = found else {
+                let field = self.schema.as_ref().and_then(|schema| encoded::field_of(schema, &name.text));
+                added.push((field.unwrap_or(&name.text), value));
+                continue;
+            };
+            // An object can have a name twice, and readers differ in which one they take.
+            for (name, text) in members.iter().filter(|(name, _)| *name == members[found].0) {
+                let start = text.as_ptr().addr() - object.as_ptr().addr();
+                replaced.push((start..start + text.len(), name, value));
+            }
+        }
+        replaced.sort_by_key(|(bytes, ..)| bytes.start);
+        let mut copied = 0;
+        for (bytes, name, value) in replaced {
+            if bytes.start < copied {
+                return Err(format!("the field {} of a row gets two values: remove one", excerpt(&Name::exact(name))));
+            }
+            out.extend_from_slice(&object.as_bytes()[copied..bytes.start]);
+            self.write_json(Some(name), value, has_schema, out);
+            copied = bytes.end;
+        }
+        out.extend_from_slice(&object.as_bytes()[copied..object.len() - 1]);
+        for (index, (name, value)) in added.into_iter().enumerate() {
+            if index > 0 || !members.is_empty() {
+                out.push(b',');
+            }
+            json::write_string(name, out);
+            out.push(b':');
+            self.write_json(Some(name), value, has_schema, out);
+        }
+        out.push(b'}');
+        Ok(())
+    }
+
+    /// Without a `field`, it is the whole value.
+    fn write_json(&self, field: Option<&str>, value: &Value<'_>, has_schema: bool, out: &mut Vec<u8>) {
+        if !has_schema {
+            return value.write_json(out);
+        }
+        let mut as_text = self.schema.iter().flat_map(|schema| &schema.as_text);
+        encoded::write(value, as_text.any(|name| field.is_none_or(|field| field == name)), out);
+    }
+}
+
+impl Assignment {
+    fn value<'a>(&'a self, row: &'a str) -> Result<Value<'a>, String> {
+        let Self { column, slot, sql_type: to, new } = self;
+        let value = match new {
+            NewValue::Constant(value) => value.borrowed(),
+            NewValue::Computed { member, sql_type } => {
+                let text = json::member(row, member).unwrap_or("null");
+                let read = Value::read_json(text, sql_type, &mut Doubts::Settled);
+                match read.and_then(|value| value.change_type(to, false, &mut Doubts::Settled)) {
+                    Ok(value) => value,
+                    Err(Failure::Null) => Value::Null,
+                    Err(Failure::Invalid(cause)) => {
+                        return Err(format!("invalid {to} {} for {column}: {cause}", excerpt(&text)));
+                    }
+                    Err(Failure::TooLarge) => return Err(format!("the new value of {column} is too large")),
+                }
+            }
+        };
+        if matches!(slot, Slot::Whole) && value.is_null() {
+            return Err(format!(
+                "{column} is the whole value of its record, so NULL would delete the row: write DELETE"
+            ));
+        }
+        Ok(value)
+    }
+}
+
+impl Slot {
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Member(one), Self::Member(other)) => one.text == other.text,
+            (Self::Cell(one), Self::Cell(other)) => one == other,
+            _ => true,
+        }
+    }
+}
