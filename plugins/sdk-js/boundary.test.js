@@ -9,7 +9,7 @@ import { filter, murmur2, partitioner, stateful, transform } from './levada.js';
 const declared = ({ module }) => Object.keys(module.describe().fields).sort().join(' ');
 
 function call(made, record = { value: { id: 1 } }) {
-  made.module.init('{"list":[]}');
+  made.module.init('{}');
   return made.transformJson.transformJson(JSON.stringify([record]), 0n, 0n).val;
 }
 
@@ -85,12 +85,15 @@ test('a result with one usual form in JSON passes', () => {
   assert.deepEqual(verdictOf({ emit: [{ value, timestamp: new Date(7) }] }), { emit: [{ value: expected, timestamp: 7 }] });
 });
 
-test('a filter, the config and murmur2 reject what they would misread', () => {
+test('a filter and murmur2 reject what they would misread', () => {
   for (const keep of [() => 'drop', () => ({ reject: 'no' }), () => Promise.resolve(false)]) {
     assert.throws(() => call(filter({ keep })), { val: /expected true or false/ });
   }
   assert.equal(call(filter({ keep: ({ value }) => value }), { value: 'drop' }).length, 1);
-  assert.throws(() => call(filter({ keep: (_, { list }) => list.push(1) })), { val: /the config cannot change/ });
   for (const key of [977, 977n, true, {}, ['a'], undefined]) assert.throws(() => murmur2(key), /murmur2 needs a text/);
   assert.equal(murmur2([97]), murmur2('a'));
+});
+
+test('a function may keep a cache in its config', () => {
+  assert.equal(call(filter({ keep: ({ value }, config) => (config.pattern ??= /1/).test(value.id) })).length, 1);
 });

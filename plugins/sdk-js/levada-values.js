@@ -265,12 +265,6 @@ export function unshared(value) {
   return copy;
 }
 
-// Makes parsed JSON read-only at all depths.
-export function frozen(value) {
-  if (typeof value === 'object' && value !== null) values(Object.freeze(value)).forEach(frozen);
-  return value;
-}
-
 // Whether a filter keeps its record, for a result that is truthy but not true. Data may look like a verdict, so the text of `keep` decides.
 export function isKept(result, keep) {
   const isVerdict = (result === 'drop' || result.reject !== undefined) && /\b(?:drop|reject)\b/.test(keep);

@@ -16,10 +16,7 @@ export interface Options<Config> {
   fields?: readonly Field[];
   /** A JSON Schema. The broker checks each config against it. */
   configSchema?: object;
-  /**
-   * Gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the message.
-   * Without it, the config is read-only.
-   */
+  /** Gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the message. */
   init?(config: any): Config;
 }
 

@@ -11,7 +11,7 @@
 //   'place'; and 'text' or 'bytes' for values that need not be JSON
 // - `configSchema`: a JSON Schema for the config, as an object
 // - `init`: gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the
-//   message, with its line. Without `init`, the config is read-only.
+//   message, with its line.
 //
 // `call.timeMs` and `call.seed` (a BigInt) are the clock and the random seed of a call. `Date.now()` uses that clock, and
 // `Math.random()` the seed of the record.
@@ -22,7 +22,7 @@
 
 import { findReads } from './levada-parts.js';
 import {
-  checkedAssignment, checkedPartition, eventsFromJson, fromJson, frozen, isKept, kindOf, Misfit, reactionJson, resultJson, stateFromJson,
+  checkedAssignment, checkedPartition, eventsFromJson, fromJson, isKept, kindOf, Misfit, reactionJson, resultJson, stateFromJson,
   stateJson, storedState, unshared, verdictJson, wellFormed,
 } from './levada-values.js';
 
@@ -34,11 +34,6 @@ const JSON_FIELDS = {
   offset: 'place', text: 'text', keyBytes: 'bytes', valueBytes: 'bytes',
 };
 const LAYOUT_FIELDS = { __proto__: null, ...JSON_FIELDS, text: 'value', keyBytes: 'key', valueBytes: 'value' };
-// Errors of QuickJS that a rule of the SDK may have caused.
-const ADVICE = [
-  [/convert bigint/i, 'a large integer is a BigInt, so convert with Number(x) or BigInt(x)'],
-  [/is read-only|not extensible/, 'a constant and the config cannot change'],
-];
 // The members of an aggregator's record for each field besides the value.
 const RECORD_PARTS = {
   key: ['keyBytes'], headers: ['headers'], timestamp: ['timestamp'], place: ['topic', 'partition', 'offset'],
@@ -415,7 +410,7 @@ function unlessInvalid(convert, part) {
 // Creates the interface `module`, and a function that runs the calls of the others. An exception becomes an error of the contract.
 // That function gets the name of the option that it calls, the call, and texts and bytes from which the random numbers follow.
 function createModule(options, fields) {
-  const { configSchema, stateVersion = 0, init = frozen } = options;
+  const { configSchema, stateVersion = 0, init = (config) => config } = options;
   const waiting = Object.keys(options).find((name) => options[name]?.constructor?.name === 'AsyncFunction');
   if (waiting) throw new Error(`${waiting} is async, but a module cannot wait for anything; remove the word async`);
   let state;
@@ -457,8 +452,7 @@ function createModule(options, fields) {
 // The message of an error, and the line of the module where it was thrown. Without such a line, that on which `origin` begins.
 export function failure(error, origin) {
   let text = error instanceof Error && error.name !== 'Error' ? String(error) : String(error?.message ?? shown(error));
-  const advice = error instanceof TypeError && ADVICE.find(([pattern]) => pattern.test(text));
-  if (advice) text += `; ${advice[1]}`;
+  if (/^TypeError: .*convert bigint/i.test(text)) text += '; a large integer is a BigInt, so convert with Number(x) or BigInt(x)';
   // A line of the stack is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
   const stack = `${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`;
   const frames = [...stack.matchAll(/([^\s/(]+):(\d+):(\d+)\)?$/gm)];
