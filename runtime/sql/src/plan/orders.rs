@@ -137,7 +137,7 @@ impl SortedColumn<'_> {
         for (small, large) in orders {
             parts.extend(self.limit(large, small).map(Allowed::AtLeast));
             // A live query must see the rows that the clock will let in.
-            if !reads_clock(&large.to_string()) {
+            if !depends_on_clock(large) {
                 parts.extend(self.limit(small, large).map(Allowed::AtMost));
             }
         }
@@ -251,6 +251,18 @@ fn before_lists(mut value: Expr, steps: &[ProcessorStep]) -> Option<Expr> {
 fn list_item(step: &ProcessorStep, value: &Expr) -> Option<Expr> {
     let ProcessorStep::Select(SelectStep { columns, .. }) = step else { return None };
     named_item(&parse_select_list(columns.as_deref()?).ok()?, value.as_column()?).cloned()
+}
+
+/// A page often writes its cursor as `COALESCE(?, NOW())`.
+fn depends_on_clock(value: &Expr) -> bool {
+    if let ExprKind::Call { name, arguments, .. } = &value.kind
+        && name.is("COALESCE")
+        && let Some(Ok(first)) = arguments.first().map(|first| bind(first, &mut NoColumns))
+        && first.constant().is_some_and(|constant| !constant.is_null())
+    {
+        return false;
+    }
+    reads_clock(&value.to_string())
 }
 
 fn as_text(time: Bound) -> Bound {

@@ -110,6 +110,8 @@ pub(super) struct Source {
     pub(super) order: Option<Box<SourceOrder>>,
     /// All three for the index of a stream, once the source is open. A union has one for each term.
     pub(super) indexed: Vec<Arc<RecordSelection>>,
+    /// Whether it is a stream that gets its selection from a [look-up](Sources::look_up).
+    pub(super) awaits_keys: bool,
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
     /// Only a push query has one.

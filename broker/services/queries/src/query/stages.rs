@@ -192,6 +192,8 @@ impl Stages {
                         }
                         Begin::History => None,
                     };
+                    let awaits_keys = matches!((role, &begin), (InputRole::All, Begin::Stream(..)))
+                        && plan.look_ups.iter().any(|look_up| look_up.stage == stage);
                     sources.push(Source {
                         stage,
                         role,
@@ -202,6 +204,7 @@ impl Stages {
                         times,
                         order: order.map(|order| SourceOrder::new(order, now)),
                         indexed: Vec::new(),
+                        awaits_keys,
                         reads_stored_keys,
                         subscription: plan
                             .is_push
@@ -534,8 +537,10 @@ fn begin(
     let bounds = read.and_then(|read| plan.sources.get(read.source?));
     let begin = match role {
         InputRole::Right | InputRole::Copy => return (Begin::History, RowSelection::All, None),
-        InputRole::All if plan.look_ups.iter().any(|look_up| look_up.stage == stage) => Begin::LookedUpRows,
-        InputRole::All if read.is_some_and(|read| read.is_table) => Begin::CurrentRows,
+        InputRole::All if read.is_some_and(|read| read.is_table) => {
+            let is_looked_up = plan.look_ups.iter().any(|look_up| look_up.stage == stage);
+            if is_looked_up { Begin::LookedUpRows } else { Begin::CurrentRows }
+        }
         InputRole::All | InputRole::Left => {
             Begin::Stream(source.start, bounds.and_then(|it| it.time_from.as_ref()?.at(now)))
         }

@@ -149,6 +149,7 @@ fn the_last_rows_cost_what_they_show_also_from_a_file() {
                 ("WHERE room IN (1, 0, 7) ORDER BY at LIMIT 4 OFFSET 4".to_owned(), 4, 10),
                 (format!("WHERE room = 0 AND at < {cursor} ORDER BY at DESC LIMIT 8"), 998, 11),
                 (format!("WHERE room = 0 AND (at, id) < ({cursor}, 1000) ORDER BY at DESC, id DESC LIMIT 8"), 998, 11),
+                (format!("WHERE room = 0 AND at < COALESCE({cursor}, NOW()) ORDER BY at DESC LIMIT 8"), 998, 11),
                 ("WHERE room = 0 AND author + 0 = 1 ORDER BY at DESC LIMIT 8".to_owned(), 1_996, 10 + 40),
             ] {
                 let lines = node.sql(&format!("SELECT id FROM {source} {rest}")).await;
@@ -163,9 +164,11 @@ fn the_last_rows_cost_what_they_show_also_from_a_file() {
             let sql = format!("SELECT id FROM {source} WHERE id + 0 = 3 ORDER BY {{at}} DESC LIMIT 1");
             assert!(compare(&node, &sql).await[0] < 3 * 2_000, "the last widening removes the bound: {sql}");
         }
-        let sql =
-            "SELECT id FROM messages WHERE author IN (SELECT id FROM users WHERE name = 'b') ORDER BY {at} LIMIT 8";
-        assert_eq!(compare(&node, sql).await, [10 + 1, 667 + 1]);
+        for (source, scanned) in [("messages", 667), ("posts", 2_000)] {
+            let own = "author IN (SELECT id FROM users WHERE name = 'b')";
+            let sql = format!("SELECT id FROM {source} WHERE {own} ORDER BY {{at}} LIMIT 8");
+            assert_eq!(compare(&node, &sql).await, [10 + 1, scanned + 1], "{sql}");
+        }
 
         let sql =
             "SELECT m.id FROM messages m RIGHT JOIN users u ON u.id = m.author ORDER BY {m.at} NULLS FIRST LIMIT 1";
@@ -210,6 +213,28 @@ fn a_version_of_the_last_rows_reports_what_it_has_read() {
             assert!(explained.contains("as the mean of 2 on this node: 510"), "{explained}");
         });
     }
+}
+
+#[test]
+fn the_last_posts_of_a_membership_follow_its_rooms_and_no_other() {
+    on_one_node(async |node| {
+        declare(&node, 1).await;
+        node.sql("CREATE TABLE members (room INT PRIMARY KEY, member INT); INSERT INTO members VALUES (0, 7)").await;
+        produce(&node, "posts", (0..100).map(message).collect()).await;
+        let sql = "LIVE SELECT id FROM posts WHERE room IN (SELECT room FROM members WHERE member = 7) \
+            ORDER BY at DESC LIMIT 1";
+        let mut page = Page::open(&node, sql).await;
+        let before = records_read(&node).await;
+        produce(&node, "posts", vec![message(103)]).await;
+        page.follow(2_000).await;
+        assert_eq!(records_read(&node).await, before);
+        produce(&node, "posts", vec![message(100)]).await;
+        page.follow(2_000).await;
+        assert_eq!(page.rows[0].1, json!({"id": 100}));
+        node.sql("INSERT INTO members VALUES (1, 7)").await;
+        page.follow(2_000).await;
+        assert_eq!(page.rows[0].1, json!({"id": 103}));
+    });
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use levada_engine::{FetchError, PartitionHandle, StartPosition, refresh_marks};
 use levada_model::Timestamp;
+use levada_sql::RoutingTerm;
 
 use super::{Begin, Part, PartKind, QueryKind, Source, Sources};
 use crate::error::QueryCause;
@@ -38,7 +39,9 @@ impl Sources {
         let readers = match begin {
             Begin::Stream(start, time) if !is_open => {
                 let readers = self.stream_readers(&self.sources[index], *start, *time).await?;
-                self.select_records(index, &readers).await?;
+                if !self.sources[index].awaits_keys {
+                    self.select_records(index, &readers).await?;
+                }
                 readers
             }
             Begin::CurrentRows if !is_open => {
@@ -62,8 +65,16 @@ impl Sources {
         Ok(())
     }
 
+    /// Lets an open stream give only the records with these keys, or without them all.
+    pub(super) async fn look_up_stream(&mut self, index: usize, keys: Option<RoutingTerm>) -> Result<(), QueryCause> {
+        let parts = self.parts.iter().filter(|part| part.source == index).filter_map(Part::partition);
+        let readers: Vec<_> = parts.map(|part| part.reader.clone()).collect();
+        self.sources[index].selection = keys.map_or(RowSelection::All, RowSelection::Term);
+        self.select_records(index, &readers).await
+    }
+
     /// Lets the index of a stream exclude records from these positions on.
-    pub(super) async fn select_records(&mut self, index: usize, readers: &[Reader]) -> Result<(), QueryCause> {
+    async fn select_records(&mut self, index: usize, readers: &[Reader]) -> Result<(), QueryCause> {
         let Source { topic, selection, times, order, indexed, .. } = &mut self.sources[index];
         let mut terms: Vec<_> = selection.terms().iter().map(Some).collect();
         if terms.is_empty() {
