@@ -27,7 +27,7 @@ use crate::blocking::{AnyResult, downcast, run_blocking};
 use crate::boxed;
 use crate::own_permit::OwnPermit;
 use crate::simulation::is_simulated;
-use crate::task_usage::TaskUsage;
+use crate::task_usage::{TaskUsage, thread_cpu_time};
 use crate::work_time::{WorkKind, count_work};
 
 /// About how long a time slice takes.
@@ -87,7 +87,6 @@ struct QueuedJob {
     job: Arc<Job>,
     caller: Weak<()>,
     slice_began: Option<Instant>,
-    usage: Option<Arc<TaskUsage>>,
 }
 
 impl Scheduler {
@@ -140,7 +139,6 @@ impl Scheduler {
         let permit = principal.own_permit.take_or(kept, shared).await;
         let caller = Arc::new(());
         let mut queued = self.job_of(principal, &caller);
-        queued.usage = usage;
         // Producers and consumers come before queries.
         let is_background = self.0.kind == WorkKind::Query;
         let done = run_blocking(move || {
@@ -149,14 +147,20 @@ impl Scheduler {
             if !queued.may_continue() {
                 return None;
             }
-            run_while(move || queued.may_continue(), || if is_background { in_background(work) } else { work() })
+            let counted = usage.map(|usage| (usage, thread_cpu_time()));
+            let result =
+                run_while(move || queued.may_continue(), || if is_background { in_background(work) } else { work() });
+            if let Some((usage, began)) = counted {
+                usage.add_since(began);
+            }
+            result
         });
         done.await.expect("only the work of a dropped future ends early")
     }
 
     fn job_of(&self, principal: Arc<ActivePrincipal>, caller: &Arc<()>) -> QueuedJob {
         let job = Arc::new(Job { principal, has_slice: Condvar::new() });
-        QueuedJob { cores: self.0.clone(), job, caller: Arc::downgrade(caller), slice_began: None, usage: None }
+        QueuedJob { cores: self.0.clone(), job, caller: Arc::downgrade(caller), slice_began: None }
     }
 }
 
@@ -266,9 +270,6 @@ impl QueuedJob {
     fn count_slice(&mut self) {
         if let Some(began) = self.slice_began.take() {
             count_work(&self.job.principal.who, self.cores.kind, began.elapsed());
-            if let Some(usage) = &self.usage {
-                usage.add(began.elapsed());
-            }
         }
     }
 }

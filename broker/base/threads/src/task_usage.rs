@@ -1,12 +1,13 @@
-//! The time that one task works, and the client that its time slices count for. Not here: the sums of each principal (`work_time`).
+//! The CPU time of one task, and the client that its time slices count for. Not here: the sums of each principal (`work_time`).
 
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use levada_model::Principal;
 use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 
 tokio::task_local! {
     static CURRENT: Arc<TaskUsage>;
@@ -30,7 +31,7 @@ impl TaskUsage {
         self.client.lock().clone_from(client);
     }
 
-    /// The time of the polls and of the time slices so far. On a busy machine it is more than the CPU time.
+    /// The CPU time of the polls and of the time slices so far. A busy machine does not add to it.
     #[must_use]
     pub fn time(&self) -> Duration {
         *self.time.lock()
@@ -39,9 +40,9 @@ impl TaskUsage {
     /// Runs the work of the task, and counts its time.
     pub fn count<F: Future>(self: &Arc<Self>, mut work: Pin<&mut F>) -> impl Future<Output = F::Output> {
         let timed = poll_fn(move |context| {
-            let began = Instant::now();
+            let began = thread_cpu_time();
             let poll = work.as_mut().poll(context);
-            self.add(began.elapsed());
+            self.add_since(began);
             poll
         });
         CURRENT.scope(self.clone(), timed)
@@ -65,9 +66,15 @@ impl TaskUsage {
         if *client == *who { client.clone() } else { who.clone() }
     }
 
-    pub(crate) fn add(&self, time: Duration) {
-        *self.time.lock() += time;
+    /// Adds the work of this thread since [`thread_cpu_time`] has returned `began`.
+    pub(crate) fn add_since(&self, began: Duration) {
+        *self.time.lock() += thread_cpu_time().saturating_sub(began);
     }
+}
+
+/// How long the calling thread has been on a core.
+pub(crate) fn thread_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("a CPU time is not negative")
 }
 
 #[cfg(test)]
@@ -78,17 +85,25 @@ mod tests {
     use super::*;
     use crate::{Scheduler, WorkKind};
 
+    const WORK: Duration = Duration::from_millis(5);
+    const PAUSE: Duration = Duration::from_millis(100);
+
+    #[expect(clippy::disallowed_methods, reason = "the thread must be off its core for some real time")]
+    fn work_and_pause() {
+        let began = thread_cpu_time();
+        while thread_cpu_time() < began + WORK {}
+        sleep(PAUSE);
+    }
+
     #[tokio::test]
-    #[expect(clippy::disallowed_methods, reason = "the work must take real time")]
-    async fn the_usage_has_the_polls_and_the_time_slices_of_its_task() {
+    async fn the_usage_has_the_cpu_time_of_the_polls_and_the_time_slices_of_its_task() {
         let who = Principal::named("a");
         let usage = TaskUsage::new(&who);
-        let step = Duration::from_millis(5);
         let work = async {
-            sleep(step);
-            Scheduler::new(WorkKind::Query, 1).run(&who, move || sleep(step)).await;
+            work_and_pause();
+            Scheduler::new(WorkKind::Query, 1).run(&who, work_and_pause).await;
         };
         usage.count(pin!(work)).await;
-        assert!(usage.time() >= 2 * step, "{:?}", usage.time());
+        assert!((2 * WORK..PAUSE).contains(&usage.time()), "{:?}", usage.time());
     }
 }
