@@ -113,6 +113,19 @@ impl SqlLines {
         matches!(self.viewer, Some(AnyViewer::Live(_)))
     }
 
+    /// Lets a live query give a further version, perhaps without changes, that has all writes before this call.
+    pub fn sync(&mut self) {
+        if let Some(AnyViewer::Live(viewer)) = &mut self.viewer {
+            viewer.member.sync();
+        }
+    }
+
+    /// Whether the lines so far have the whole version of the last [`sync`](Self::sync).
+    #[must_use]
+    pub fn is_synced(&self) -> bool {
+        matches!(&self.viewer, Some(AnyViewer::Live(viewer)) if viewer.is_synced())
+    }
+
     /// The topics that the query reads; none without a query.
     #[must_use]
     pub fn topics(&self) -> &[TopicName] {

@@ -5,34 +5,38 @@
 
 mod clock;
 mod definitions;
+mod members;
+mod owned;
 mod start;
 mod update;
 
 use std::future::pending;
-use std::hash::RandomState;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{FetchError, Permit};
-use levada_model::Backoff;
+use levada_engine::FetchError;
+use levada_model::{Backoff, TopicName};
 use levada_processors::{ProcessorError, WriterLag};
 use levada_sql::syntax::Statement;
-use levada_threads::is_simulated;
-use tokio::sync::OnceCell;
+use levada_threads::{TIME_SLICE, core_count, is_simulated, spawn_task};
+use tokio::runtime::Handle;
 use tokio::sync::watch::Receiver;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::error::QueryCause;
-use crate::live_run::{LiveCounts, LiveRun, Version};
+use crate::live_run::{LiveCounts, LiveRun, LiveRuns, Version};
 use crate::memory::Share;
 use crate::prepared::PreparedQuery;
-use crate::query::{ClockReading, CompiledStages, KeptAggregate, common_principal};
+use crate::query::{ClockReading, CompiledStages, Extent, KeptAggregate};
 use crate::script::Script;
 use crate::service::QueryService;
 use crate::watcher::{Alarm, Watch};
+use members::Outer;
+pub(crate) use owned::OwnedRun;
 pub(crate) use start::start;
 
-/// After some work, a run rests so many times as long. So it takes at most a fifth of a core.
+/// After some work, a run rests so many times its CPU time. So it takes at most a fifth of a core.
 const REST_FACTOR: u32 = 4;
 /// The waits after a missing leader, or after full memory.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -43,25 +47,45 @@ const RUN_BYTES: usize = 12 << 10;
 const STAGE_BYTES: usize = 6 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
 
+/// Who gets the versions of a run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    /// The clients of equal requests.
+    Viewers,
+    /// The runs of [`members`]. The plan has the values of their memberships, and never changes.
+    Members,
+    /// The topic of a materialized view.
+    Topic,
+}
+
 /// What the task of a live run works with.
 struct LiveQuery {
     service: Arc<QueryService>,
     run: Arc<LiveRun>,
+    audience: Audience,
     /// The request, with the principal that all viewers have in common.
     script: Script,
     statement: Arc<Statement>,
     prepared: Arc<PreparedQuery>,
+    /// Those that its own computations read.
+    topics: Arc<[TopicName]>,
+    /// For a plan with memberships, when it has their values.
+    outer: Option<Outer>,
     alarm: Arc<Alarm>,
-    /// One for each topic of the plan, from its first computation on.
+    /// One for each of the topics, from its first computation on.
     watches: Vec<Watch>,
     /// Changes when the writers of the topics stop, continue, or leave out records for a new cause.
     writers: Receiver<()>,
     must_check_writers: bool,
     writer_lag: Option<WriterLag>,
-    /// Only while memory is plentiful.
-    compiled: Option<(Arc<CompiledStages>, Permit)>,
+    /// For each of the [`computed_queries`], while memory is plentiful.
+    compiled: Vec<Arc<CompiledStages>>,
     /// The groups of the last computation.
     kept: Option<Box<KeptAggregate>>,
+    /// Which rows it has given, until the owner of the run takes this.
+    extent: Option<Extent>,
+    /// The warnings of that computation.
+    warnings: Vec<String>,
     /// What that computation has seen of the clock.
     clock: Arc<[ClockReading]>,
     /// When the clock may change the result.
@@ -69,39 +93,67 @@ struct LiveQuery {
     /// The end of `interval_ms` after the last computation.
     interval_end: Instant,
     version: Option<Arc<Version>>,
-    /// For the keys of the rows.
-    secret: RandomState,
     counts: LiveCounts,
     /// The memory besides that of the version.
     share: Share,
 }
 
+impl Audience {
+    /// Whether a run with this plan computes only its memberships, and takes its rows from an outer run.
+    fn confirms(self, prepared: &PreparedQuery) -> bool {
+        self == Self::Viewers && !prepared.memberships.is_empty()
+    }
+
+    fn runs(self, service: &QueryService) -> &LiveRuns {
+        if self == Self::Members { &service.outer_runs } else { &service.live_runs }
+    }
+}
+
 impl LiveQuery {
+    /// Starts the task of a new run, or ends the run with the error.
+    fn spawn(
+        service: &Arc<QueryService>,
+        run: &Arc<LiveRun>,
+        script: Script,
+        statement: &Arc<Statement>,
+        audience: Audience,
+    ) -> Result<(), QueryCause> {
+        let query = Self::new(service, run, script, statement, audience);
+        let query = query.inspect_err(|cause| audience.runs(service).fail(run, cause.repeated()))?;
+        spawn_task(&Handle::current(), query.run_while_wanted());
+        Ok(())
+    }
+
     /// Fails if the node or the principal has no memory for a further run.
     fn new(
         service: &Arc<QueryService>,
         run: &Arc<LiveRun>,
-        script: &Script,
+        script: Script,
         statement: &Arc<Statement>,
+        audience: Audience,
     ) -> Result<Box<Self>, QueryCause> {
-        let script = script.again_for(common_principal(&script.who));
         let prepared = run.prepared();
+        let topics = computed_topics(&prepared, audience);
         let mut query = Box::new(Self {
             service: service.clone(),
             run: run.clone(),
+            audience,
             statement: statement.clone(),
+            outer: None,
             alarm: Arc::default(),
             watches: Vec::new(),
-            writers: service.omission_watches.watch(&service.processors, &prepared.topics),
+            writers: service.omission_watches.watch(&service.processors, &topics),
+            topics,
             must_check_writers: false,
             writer_lag: None,
-            compiled: None,
+            compiled: Vec::new(),
             kept: None,
+            extent: None,
+            warnings: Vec::new(),
             clock: Arc::default(),
             clock_at: None,
             interval_end: Instant::now(),
             version: None,
-            secret: RandomState::new(),
             counts: LiveCounts::default(),
             share: service.indexes.memory.for_query(&script.who),
             script,
@@ -116,32 +168,34 @@ impl LiveQuery {
     async fn run_while_wanted(mut self: Box<Self>) {
         let service = self.service.clone();
         let run = self.run.clone();
+        let runs = self.audience.runs(&service);
         let cause = tokio::select! {
             biased;
-            () = service.live_runs.until_unwanted(&run) => return,
+            () = runs.until_unwanted(&run) => return,
             () = service.engine.wait_for_image(|_| false) => FetchError::Closing.into(),
             cause = self.run_updates() => cause,
         };
         // Its memory is free before a viewer sees the end.
         drop(self);
-        service.live_runs.fail(&run, cause);
+        runs.fail(&run, cause);
     }
 
     /// Returns only with an error that ends the query.
     async fn run_updates(&mut self) -> QueryCause {
         let usage = self.run.usage.clone();
         let mut backoff = RETRY_BACKOFF;
+        let mut turn = None;
         loop {
             let time_before = usage.time();
             // The future of an update is large, and most runs wait most of the time.
-            let updated = usage.count(Box::pin(self.update()).as_mut()).await;
+            let updated = usage.count(Box::pin(self.update_in_turn(turn.take())).as_mut()).await;
             // A simulation must repeat, so its work takes no time.
             let work = if is_simulated() { Duration::ZERO } else { usage.time().saturating_sub(time_before) };
             let mut rest_end = Instant::now() + work * REST_FACTOR;
             match updated {
                 Ok(()) => {
                     backoff = RETRY_BACKOFF;
-                    self.wait_for_work().await;
+                    turn = self.wait_for_work().await;
                 }
                 // Without a version the client has nothing to lose, and can try another node.
                 Err(cause) if self.version.is_some() && is_temporary(&cause) => {
@@ -152,29 +206,52 @@ impl LiveQuery {
             }
             self.run.note_due();
             if Instant::now() < rest_end {
+                turn = None;
                 sleep_until(rest_end).await;
             }
         }
     }
 
-    /// Waits for a new viewer, or until the result may have changed and `interval_ms` has passed.
-    async fn wait_for_work(&mut self) {
+    /// A slow update gives its turn up, so that it does not delay the other runs.
+    async fn update_in_turn(&mut self, turn: Option<OwnedSemaphorePermit>) -> Result<(), QueryCause> {
+        let mut update = std::pin::pin!(self.update());
+        if let Some(_turn) = turn
+            && let Ok(updated) = timeout(TIME_SLICE, &mut update).await
+        {
+            return updated;
+        }
+        update.await
+    }
+
+    /// Waits for an arrival, or until the result may have changed and `interval_ms` has passed.
+    async fn wait_for_work(&mut self) -> Option<OwnedSemaphorePermit> {
+        let turn = self.until_due().await;
+        if Instant::now() >= self.interval_end {
+            return turn;
+        }
+        drop(turn);
+        let _ = timeout_at(self.interval_end, self.run.until_arrival()).await;
+        None
+    }
+
+    /// Returns after an arrival, or when the result may have changed. It has a [`clock_turn`] if only the clock has woken it.
+    async fn until_due(&mut self) -> Option<OwnedSemaphorePermit> {
         let is_writer_behind = self.writer_lag.as_ref().is_some_and(|lag| !lag.is_stopped);
         let writer_at = is_writer_behind.then(|| Instant::now() + WRITER_INTERVAL);
+        let due_at = self.clock_at.into_iter().chain(writer_at).min();
         tokio::select! {
             biased;
-            () = self.run.until_arrival() => return,
+            () = self.run.until_arrival() => {}
             Ok(()) = self.writers.changed() => {
                 self.must_check_writers = true;
                 self.alarm.set();
             }
             () = self.alarm.until_set() => {}
+            () = until_outer_news(self.outer.as_ref()) => {}
             () = self.service.engine.wait_for_image(|image| definitions::have_changed(&self.prepared, image)) => {}
-            () = sleep_until_some(self.clock_at.into_iter().chain(writer_at).min()) => {}
+            turn = clock_turn(&self.service, &self.run, due_at) => return Some(turn),
         }
-        if Instant::now() < self.interval_end {
-            let _ = timeout_at(self.interval_end, self.run.until_arrival()).await;
-        }
+        None
     }
 
     fn count_memory(&mut self) -> Result<(), QueryCause> {
@@ -187,31 +264,43 @@ impl LiveQuery {
         let of_plan = self.prepared.plan.stages.len() * STAGE_BYTES + request_bytes * BYTES_PER_REQUEST_BYTE;
         let of_watches: usize = self.watches.iter().map(Watch::memory_bytes).sum();
         let owner = ("the query", "let fewer rows pass WHERE");
-        // A compiled plan is about as large as the plan itself.
-        let of_compiled = if self.compiled.is_some() { of_plan } else { 0 };
         let needed = RUN_BYTES + of_plan + of_watches;
-        // These only save work, so they take no memory that others need.
-        let optional = of_compiled + self.kept.as_ref().map_or(0, |kept| kept.memory_bytes());
-        if optional > 0
-            && self.share.set(needed + optional, owner, &|| false).is_ok()
-            && self.service.indexes.memory.is_half_free()
-        {
-            return Ok(());
+        // What only saves work takes no memory that others need. The groups save more, so they go last.
+        while !self.compiled.is_empty() || self.kept.is_some() {
+            // Each run pays its part of a document that it shares.
+            let documents = self.compiled.iter().flat_map(|stages| stages.iter());
+            let per_stage = of_plan / self.prepared.plan.stages.len();
+            let of_compiled: usize = documents.map(|document| per_stage / Arc::strong_count(document)).sum();
+            let optional = of_compiled + self.kept.as_ref().map_or(0, |kept| kept.memory_bytes());
+            if self.share.set(needed + optional, owner, &|| self.service.indexes.drop_copies()).is_ok()
+                && self.service.indexes.memory.is_half_free()
+            {
+                return Ok(());
+            }
+            if self.compiled.is_empty() {
+                self.kept = None;
+            }
+            self.compiled.clear();
         }
-        self.kept = None;
-        self.compiled = None;
         self.share.set(needed, owner, &|| self.service.indexes.drop_oldest())
     }
 
-    /// Many runs compute only once, so a run keeps its compiled stages from its second computation on.
-    fn compiled_stages(&mut self) -> Arc<CompiledStages> {
-        if self.compiled.is_none()
-            && self.version.is_some()
-            && let Ok(permit) = self.service.compiled_permits.try_take(&self.script.who)
-        {
-            self.compiled = Some((self.prepared.specs.iter().map(|_| OnceCell::new()).collect(), permit));
+    /// For one of the [`computed_queries`]. The runs of a principal share each equal document, which one of them compiles.
+    fn compiled_stages(&mut self, index: usize) -> Arc<CompiledStages> {
+        let Self { service, script, prepared, audience, compiled, .. } = self;
+        for query in &computed_queries(prepared, *audience)[compiled.len()..] {
+            let documents = query.specs.iter().map(|spec| {
+                let text = serde_json::to_vec(&(script.who.as_str(), spec)).expect("plain data has a JSON form");
+                // A document with a module keeps its user, who has the subject of a ticket.
+                if query.modules.is_empty() {
+                    service.compiled.get(service.indexes.hasher.hash(&text))
+                } else {
+                    Arc::default()
+                }
+            });
+            compiled.push(documents.collect());
         }
-        self.compiled.as_ref().map(|(stages, _)| stages.clone()).unwrap_or_default()
+        compiled[index].clone()
     }
 
     /// For a computation or a version.
@@ -233,9 +322,29 @@ fn is_temporary(cause: &QueryCause) -> bool {
         )
 }
 
-async fn sleep_until_some(end: Option<Instant>) {
-    match end {
-        Some(end) => sleep_until(end).await,
+/// The queries that a run with this plan computes by itself.
+fn computed_queries(prepared: &Arc<PreparedQuery>, audience: Audience) -> &[Arc<PreparedQuery>] {
+    if audience.confirms(prepared) { &prepared.memberships } else { std::slice::from_ref(prepared) }
+}
+
+fn computed_topics(prepared: &Arc<PreparedQuery>, audience: Audience) -> Arc<[TopicName]> {
+    let specs = computed_queries(prepared, audience).iter().flat_map(|query| &query.specs);
+    let sources = specs.flat_map(|spec| &spec.sources);
+    prepared.topics.iter().filter(|topic| sources.clone().any(|source| source.topic == **topic)).cloned().collect()
+}
+
+async fn until_outer_news(outer: Option<&Outer>) {
+    match outer {
+        Some(outer) => outer.member.until_news(outer.confirmed.as_deref()).await,
         None => pending().await,
     }
+}
+
+/// The clock wakes many runs at each whole second. Only a few of them compute at a time, so a write never waits behind all of them.
+async fn clock_turn(service: &QueryService, run: &LiveRun, due_at: Option<Instant>) -> OwnedSemaphorePermit {
+    let Some(due_at) = due_at else { return pending().await };
+    sleep_until(due_at).await;
+    run.note_due();
+    let turns = service.clock_turns.get_or_insert_with(run.principal.to_string(), || Semaphore::new(core_count()));
+    Box::pin(turns.acquire_owned()).await.expect("it is never closed")
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::error::QueryCause;
 use crate::key_index::KeyHash;
 use crate::prepared::PreparedQuery;
-use crate::waiting::wait_for;
+use crate::waiting::{wait_for, wait_until};
 pub(crate) use version::{Change, Changes, Rows, RowsWriter, Version};
 
 /// The live runs of a node, by the hashes of their requests.
@@ -39,8 +39,14 @@ pub(crate) struct LiveRun {
 /// A viewer in a live run. Dropping it leaves the run.
 pub(crate) struct LiveMember {
     pub(crate) run: Arc<LiveRun>,
-    number: u64,
+    first: Arrival,
+    /// Its last sync, or else the same as `first`.
+    last: Arrival,
 }
+
+/// Numbers the new viewers and the syncs of a run. Each needs a version with all earlier writes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Arrival(u64);
 
 /// What a run has done so far.
 #[derive(Clone, Copy, Default)]
@@ -49,6 +55,10 @@ pub(crate) struct LiveCounts {
     pub(crate) versions: u64,
     pub(crate) read: u64,
     pub(crate) memory_bytes: usize,
+    /// Whether the last computation has left its groups to the next one.
+    pub(crate) has_groups: bool,
+    /// Its part of the CPU time of the runs that it shares with other members.
+    pub(crate) outer_time: Duration,
 }
 
 /// The present version of a run.
@@ -61,18 +71,21 @@ pub(crate) struct Present {
 
 struct State {
     /// The work counts for the first one.
-    viewers: BTreeMap<u64, Principal>,
-    /// The number of the last viewer that has come.
-    arrived: u64,
-    /// The present version has all that was stored when the viewers up to this number came.
-    admitted: u64,
+    viewers: BTreeMap<Arrival, Principal>,
+    arrived: Arrival,
+    /// The present version has all that was stored at the arrivals up to this one.
+    admitted: Arrival,
     has_had_several_subjects: bool,
     /// The plan of the present version.
     prepared: Arc<PreparedQuery>,
     present: Option<Present>,
     /// Since when the next version is due.
     due_since: Option<Instant>,
+    /// The run whose versions this one passes on.
+    outer: Option<Arc<LiveRun>>,
     counts: LiveCounts,
+    /// The counts and the CPU time that members have added to their own.
+    charged: (LiveCounts, Duration),
     failure: Option<QueryCause>,
 }
 
@@ -88,16 +101,15 @@ impl LiveRuns {
         let mut runs = self.0.lock();
         let run = runs.entry(hash).or_insert_with(|| Arc::new(LiveRun::new(hash, who, prepared, now)));
         let mut state = run.state.lock();
-        state.arrived += 1;
-        let number = state.arrived;
+        let arrival = state.arrive();
         if state.viewers.is_empty() {
             run.usage.attribute_to(who);
         }
-        state.viewers.insert(number, who.clone());
+        state.viewers.insert(arrival, who.clone());
         state.has_had_several_subjects |= who.subject() != run.principal.subject();
         drop(state);
         run.for_task.notify_waiters();
-        LiveMember { run: run.clone(), number }
+        LiveMember { run: run.clone(), first: arrival, last: arrival }
     }
 
     /// Returns when the last viewer has left the run, which then takes no new one.
@@ -127,13 +139,15 @@ impl LiveRun {
     fn new(hash: KeyHash, who: &Principal, prepared: &Arc<PreparedQuery>, since: Timestamp) -> Self {
         let state = State {
             viewers: BTreeMap::new(),
-            arrived: 0,
-            admitted: 0,
+            arrived: Arrival::default(),
+            admitted: Arrival::default(),
             has_had_several_subjects: false,
             prepared: prepared.clone(),
             present: None,
             due_since: None,
+            outer: None,
             counts: LiveCounts::default(),
+            charged: Default::default(),
             failure: None,
         };
         Self {
@@ -147,8 +161,8 @@ impl LiveRun {
         }
     }
 
-    /// The number of the last new viewer, if any waits for its first version.
-    pub(crate) fn arrived(&self) -> Option<u64> {
+    /// The last arrival, if any waits for its version.
+    pub(crate) fn arrived(&self) -> Option<Arrival> {
         let state = self.state.lock();
         (state.arrived > state.admitted).then_some(state.arrived)
     }
@@ -162,12 +176,12 @@ impl LiveRun {
         self.state.lock().due_since.get_or_insert_with(Instant::now);
     }
 
-    /// Sets the present version, which may be the same as before. The new viewers up to `arrived` get it too.
+    /// Sets the present version, which may be the same as before. The arrivals up to `arrived` get it too.
     pub(crate) fn publish(
         &self,
         present: Present,
         prepared: &Arc<PreparedQuery>,
-        arrived: Option<u64>,
+        arrived: Option<Arrival>,
         counts: LiveCounts,
     ) {
         let mut state = self.state.lock();
@@ -181,6 +195,11 @@ impl LiveRun {
         if is_news {
             self.for_viewers.notify_waiters();
         }
+    }
+
+    /// From now on, the present version is at least as old as that of this run.
+    pub(crate) fn follow(&self, outer: Option<Arc<LiveRun>>) {
+        self.state.lock().outer = outer;
     }
 
     /// Whether a viewer has joined whose ticket has another subject than that of the first one.
@@ -210,7 +229,9 @@ impl LiveRun {
 
     /// For how long the next version has been due.
     pub(crate) fn age(&self) -> Duration {
-        self.state.lock().due_since.map(|since| since.elapsed()).unwrap_or_default()
+        let state = self.state.lock();
+        let own = state.due_since.map(|since| since.elapsed());
+        own.max(state.outer.as_ref().map(|outer| outer.age())).unwrap_or_default()
     }
 
     /// Returns when the run has failed.
@@ -221,10 +242,43 @@ impl LiveRun {
 
 impl LiveMember {
     pub(crate) fn is_first(&self) -> bool {
-        self.number == 1
+        self.first == Arrival(1)
     }
 
-    /// Waits until the present version is another one than `known`, and has all that was stored when the viewer came.
+    pub(crate) fn arrival(&self) -> Arrival {
+        self.last
+    }
+
+    /// Its next version must have all that is stored now.
+    pub(crate) fn sync(&mut self) {
+        self.last = self.run.state.lock().arrive();
+        self.run.for_task.notify_waiters();
+    }
+
+    /// Returns when the run has failed, or has another version than `known`.
+    pub(crate) async fn until_news(&self, known: Option<&Version>) {
+        wait_until(&self.run.for_viewers, || {
+            let state = self.run.state.lock();
+            state.failure.is_some() || known.is_none_or(|known| known.number != state.counts.versions)
+        })
+        .await;
+    }
+
+    /// Adds the work of the run that no other member has added yet, and this member's part of the memory.
+    pub(crate) fn charge(&self, counts: &mut LiveCounts) {
+        let time = self.run.usage.time();
+        let mut state = self.run.state.lock();
+        let of_run = state.counts;
+        let (charged, charged_time) = state.charged;
+        state.charged = (of_run, time.max(charged_time));
+        counts.computations += of_run.computations - charged.computations;
+        counts.read += of_run.read - charged.read;
+        counts.outer_time += time.saturating_sub(charged_time);
+        counts.memory_bytes += of_run.memory_bytes / state.viewers.len();
+        counts.has_groups = of_run.has_groups;
+    }
+
+    /// Waits until the present version is another one than `known`, and has all that was stored at the last arrival.
     pub(crate) async fn next_version(&self, known: Option<&Version>) -> Result<Present, QueryCause> {
         wait_for(&self.run.for_viewers, || {
             let mut state = self.run.state.lock();
@@ -233,7 +287,7 @@ impl LiveMember {
             }
             let present = state.present.as_ref()?;
             let is_new = known.is_none_or(|known| known.number != present.version.number);
-            (is_new && state.admitted >= self.number).then(|| Ok(present.clone()))
+            (is_new && state.admitted >= self.last).then(|| Ok(present.clone()))
         })
         .await
     }
@@ -242,7 +296,7 @@ impl LiveMember {
 impl Drop for LiveMember {
     fn drop(&mut self) {
         let mut state = self.run.state.lock();
-        state.viewers.remove(&self.number);
+        state.viewers.remove(&self.first);
         match state.viewers.values().next() {
             Some(first) => self.run.usage.attribute_to(first),
             None => self.run.for_task.notify_waiters(),
@@ -251,6 +305,11 @@ impl Drop for LiveMember {
 }
 
 impl State {
+    fn arrive(&mut self) -> Arrival {
+        self.arrived.0 += 1;
+        self.arrived
+    }
+
     /// The error of the run, for one viewer.
     fn failure(&mut self) -> Option<QueryCause> {
         let copy = self.failure.as_ref()?.repeated();

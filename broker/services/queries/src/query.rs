@@ -36,17 +36,17 @@ use crate::prepared::PreparedQuery;
 use crate::run::{Run, RunProperties, STREAM_LAG_MAX};
 use crate::service::QueryService;
 pub(crate) use columns::describe;
-pub(crate) use computation::{ClockReading, Computation, Earlier, compute};
+pub(crate) use computation::{ClockReading, Computation, Earlier, Extent, compute};
 pub(crate) use costs::explain;
 pub(crate) use cursor::{Cursor, StreamPosition};
 pub(crate) use members::Memberships;
 use names::PlannedNames;
-pub(crate) use preparation::{prepare, prepare_once, request_hash};
+pub(crate) use preparation::{outer_hash, prepare, prepare_once, prepare_plan, request_hash};
 use results::Results;
 pub(crate) use sources::SECOND_MS;
 use stages::Stages;
 pub(crate) use stages::{CompiledStages, KeptAggregate};
-pub(crate) use start::{check, common_principal, distinct_warnings, permissions, start};
+pub(crate) use start::{check, common_principal, distinct_warnings, permissions, start, start_inner};
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;
@@ -79,17 +79,18 @@ impl Query {
     /// A stream that begins at its end has all records that are stored after this returns. It may wait for the writers of the sources.
     async fn open(
         service: &Arc<QueryService>,
-        prepared: &PreparedQuery,
+        prepared: &Arc<PreparedQuery>,
         run: &Arc<Run>,
         permissions: Arc<Permissions>,
         cursor: Option<&str>,
     ) -> Result<Box<Self>, QueryCause> {
-        let PreparedQuery { plan, properties, interval_ms, .. } = prepared;
+        let PreparedQuery { plan, properties, interval_ms, .. } = &**prepared;
         let who = &permissions.who;
         let needs_permit = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
         let mut permit = if needs_permit { Some(service.take_permit(who).await?) } else { None };
         let mut share = service.indexes.memory.for_query(who);
-        let mut stages = Stages::new(service, &permissions, prepared, &[], plan.now, share.bytes_max()).await?;
+        let mut stages =
+            Stages::new(service, &permissions, prepared, &Arc::default(), plan.now, share.bytes_max()).await?;
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if permit.is_none() && cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {

@@ -1,25 +1,25 @@
 //! The parts of this crate as a whole. Not here: the calls of clients (`calls`).
 
 use std::fmt::Display;
+use std::hash::RandomState;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{EngineHandle, Permit, PermitPool};
 use levada_model::{Principal, TopicName};
-use levada_processors::ProcessorService;
+use levada_processors::{CompiledDocument, ProcessorService};
 use levada_sql::limits::{SQL_LIVE_COMPUTATIONS_MAX, SQL_QUERIES_MAX, SQL_VIEWERS_MAX, SQL_WAIT_MS};
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
 use crate::error::QueryCause;
 use crate::feed::Feeds;
-use crate::key_index::KeyIndexes;
+use crate::key_index::{KeyHash, KeyIndexes};
 use crate::live_run::LiveRuns;
 use crate::omission_watches::OmissionWatches;
 use crate::runs::Runs;
 use crate::watcher::Watchers;
-
-/// So many live runs may keep their compiled stages.
-const COMPILED_RUNS_MAX: usize = 10_000;
+use crate::weak_map::WeakMap;
 
 /// The statements, queries and key indexes of a node. Its queries end when the engine closes.
 pub struct QueryService {
@@ -31,10 +31,16 @@ pub struct QueryService {
     pub(crate) runs: Runs,
     pub(crate) watchers: Watchers,
     pub(crate) live_runs: LiveRuns,
+    /// Their viewers are the live runs of tickets with memberships.
+    pub(crate) outer_runs: LiveRuns,
+    /// By the hash of a principal's name and a document, while a live run keeps it.
+    pub(crate) compiled: WeakMap<KeyHash, OnceCell<CompiledDocument>>,
+    /// By the name of a principal: the turns of its live runs that only the clock has woken.
+    pub(crate) clock_turns: WeakMap<String, Semaphore>,
+    /// For the keys of the rows of all live runs, so that a row keeps its key when a member changes to another run.
+    pub(crate) row_secret: RandomState,
     /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no other query.
     pub(crate) live_permits: PermitPool,
-    /// One for each live run that keeps its compiled stages.
-    pub(crate) compiled_permits: PermitPool,
     /// One for each run that scans, or keeps a state over all rows.
     permits: PermitPool,
     /// One for each viewer. Most viewers need none of `permits`.
@@ -65,7 +71,7 @@ impl QueryService {
     #[must_use]
     pub fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Arc<Self> {
         let indexes = Arc::new(KeyIndexes::new(processors.clone(), memory_bytes));
-        Arc::new(Self {
+        let service = Arc::new(Self {
             engine: processors.engine().clone(),
             watchers: Watchers::new(processors.clone(), indexes.clone()),
             indexes,
@@ -73,12 +79,17 @@ impl QueryService {
             omission_watches: OmissionWatches::default(),
             runs: Runs::default(),
             live_runs: LiveRuns::default(),
+            outer_runs: LiveRuns::default(),
+            compiled: WeakMap::default(),
+            clock_turns: WeakMap::default(),
+            row_secret: RandomState::new(),
             live_permits: PermitPool::new(SQL_LIVE_COMPUTATIONS_MAX, "computations of live queries of this node"),
-            compiled_permits: PermitPool::new(COMPILED_RUNS_MAX, "compiled live queries of this node"),
             processors,
             permits: PermitPool::new(SQL_QUERIES_MAX, "queries of this node"),
             viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
-        })
+        });
+        service.processors.set_view_queries(Arc::<Self>::downgrade(&service));
+        service
     }
 
     /// The feeds of this node's topics, which event streams and subscriptions share with push queries.

@@ -40,7 +40,7 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
 }
 
 /// The names of all members of all frames.
-const NAMES: [&str; 38] = [
+const NAMES: [&str; 39] = [
     "assignor",
     "assignor_config",
     "session_timeout_ms",
@@ -71,6 +71,7 @@ const NAMES: [&str; 38] = [
     "wait_ms",
     "interval_ms",
     "versions",
+    "number",
     "queue",
     "lock_ms",
     "accept",
@@ -80,7 +81,7 @@ const NAMES: [&str; 38] = [
     "reject",
     "reason",
 ];
-const TYPES: &str = "subscribe, credit, commit, acknowledge, unsubscribe, produce, ping, authenticate";
+const TYPES: &str = "subscribe, credit, commit, acknowledge, unsubscribe, produce, ping, authenticate, sync";
 
 /// The names of the members that configure a group's member, except its topics.
 const JOIN_NAMES: [&str; 7] = [
@@ -136,6 +137,12 @@ impl<'f> Members<'f> {
             "acknowledge" => {
                 self.kind = "queue's acknowledge";
                 self.acknowledge()?
+            }
+            "sync" => {
+                self.kind = "sync";
+                let id = self.need("id")?;
+                let Whole(number) = self.need("number")?;
+                ClientFrame::Sync { id, number }
             }
             "unsubscribe" => {
                 self.kind = "unsubscribe";

@@ -98,6 +98,13 @@ pub enum ServerFrame {
     },
     /// Offsets were skipped.
     Gap(StreamGap),
+    /// The last version of a live query has all writes that were acknowledged before a `sync`.
+    Synced {
+        /// The subscription.
+        id: FrameId,
+        /// The number of that `sync`.
+        number: u64,
+    },
     /// A subscription has ended as requested.
     Unsubscribed {
         /// The subscription.

@@ -1,6 +1,7 @@
 //! The groups of a query's `GROUP BY` without a window. Nothing is undone or stored, so their accumulators need no encoding, and
 //! a record costs one look-up in a hash table. Not here: the order of the rows (`group_queues`).
 
+mod changes;
 mod kept;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -13,6 +14,8 @@ use levada_model::{Offset, Timestamp, limits};
 use levada_sql::{Faults, GroupState, SqlAggregator, Value};
 use levada_streams::{GroupKey, Outcome, Row};
 
+use crate::steps::counts::Counts;
+use changes::ChangedGroups;
 use kept::Expiry;
 pub use kept::KeptGroups;
 
@@ -31,6 +34,10 @@ pub(super) struct Groups {
     /// The memory outside the two tables.
     bytes: usize,
     expiry: Expiry,
+    /// Those of the run when the groups had all its records.
+    counts: Option<Box<Counts>>,
+    /// Only while the run gives no row for an earlier group without new records.
+    changed: Option<Box<ChangedGroups>>,
 }
 
 /// A row with the key of its group.
@@ -60,10 +67,11 @@ impl Groups {
             + self.groups.capacity() * size_of::<Group>()
             + self.bytes
             + self.expiry.memory_bytes()
+            + self.changed.as_ref().map_or(0, |changed| changed.bytes)
     }
 
     pub(super) fn has_rows(&self) -> bool {
-        self.finished < self.groups.len()
+        self.finished < self.groups.len() || self.changed.as_ref().is_some_and(|changed| !changed.waiting.is_empty())
     }
 
     /// The rows get consecutive offsets, from `offset` on. Returns the offsets of those that failed.
@@ -135,8 +143,9 @@ impl Groups {
     ) -> Option<Result<Row, ModuleCallError>> {
         loop {
             levada_model::cancellation_point();
-            let group = self.groups.get_mut(self.finished)?;
-            self.finished += 1;
+            let changed = self.changed.as_mut().and_then(|changed| changed.waiting.pop());
+            let group = self.groups.get_mut(changed.unwrap_or(self.finished))?;
+            self.finished += usize::from(changed.is_none());
             if let Some(row) = group.next_result(sql, faults).transpose() {
                 return Some(row);
             }
@@ -154,6 +163,9 @@ impl Groups {
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
         let group = &mut self.groups[place];
+        if let Some(changed) = &mut self.changed {
+            changed.note(place, group, sql);
+        }
         let added = row.add_to(&mut group.state, sql, offset, scratch, faults);
         let state_bytes = group.state.memory_bytes() - size_of::<GroupState>();
         self.bytes = self.bytes + state_bytes - group.state_bytes;

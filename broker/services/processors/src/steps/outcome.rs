@@ -144,6 +144,12 @@ pub(crate) enum StepError {
 }
 
 impl BatchOutcome {
+    /// The records that count for a warning, in no order, and perhaps more than once.
+    pub(crate) fn flawed_offsets(&self) -> impl Iterator<Item = Offset> {
+        let of_flaws = self.flaws.values().chain(&self.faults).flat_map(|flaw| &flaw.offsets);
+        of_flaws.chain(self.rejected.keys()).copied()
+    }
+
     /// The result of so many steps for no records.
     pub(crate) fn new(steps: usize) -> Self {
         Self { passed: vec![Vec::new(); steps], ..Self::default() }

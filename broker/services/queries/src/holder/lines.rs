@@ -1,11 +1,11 @@
-//! The only way from the lines of a named query to the holder of the ticket. Only rows and deletions pass. Each other line is written
-//! again as a [`HolderLine`], or dropped.
+//! The only way from the lines of a named query to the holder of the ticket. Only rows, deletions and the ends of versions without
+//! warnings pass. Each other line is written again as a [`HolderLine`], or dropped.
 
 use std::sync::Arc;
 
 use levada_access::QuerySecret;
 use levada_api::{HolderLine, SqlChunk, SqlLine, SqlLineType};
-use levada_model::{Principal, TicketQuery, TopicName};
+use levada_model::{Principal, TicketQuery, TopicName, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::cursor::HolderCursors;
@@ -92,6 +92,17 @@ impl HolderLines {
         self.lines.is_live()
     }
 
+    /// As [`SqlLines::sync`].
+    pub fn sync(&mut self) {
+        self.lines.sync();
+    }
+
+    /// As [`SqlLines::is_synced`].
+    #[must_use]
+    pub fn is_synced(&self) -> bool {
+        self.lines.is_synced()
+    }
+
     /// The topics that the query reads.
     #[must_use]
     pub fn topics(&self) -> &[TopicName] {
@@ -102,7 +113,9 @@ impl HolderLines {
         let mut hasher = None;
         for (line_type, line) in chunk.iter() {
             self.is_ahead_of_cursor |= line_type == SqlLineType::Row && self.cursors.position.is_some();
-            if !matches!(line_type, SqlLineType::Row | SqlLineType::Delete) {
+            if line_type == SqlLineType::CaughtUp && has_no_warnings(line) {
+                shown.push_copy(line_type, line);
+            } else if !matches!(line_type, SqlLineType::Row | SqlLineType::Delete) {
                 self.rewrite_other(serde_json::from_slice(line).expect("a chunk has only valid lines"), shown);
             } else if self.shows_keys {
                 shown.push_copy(line_type, line);
@@ -148,4 +161,10 @@ impl HolderLines {
         HolderLine::Progress { cursor: self.cursors.seal(&self.secret).as_deref() }.write(shown);
         self.progress_at = Instant::now() + SILENCE_MAX;
     }
+}
+
+/// Whether this is the end of a version that has only its time and the keys of the rows. It does not read that long list.
+fn has_no_warnings(line: &[u8]) -> bool {
+    json::members(str::from_utf8(line).expect("a line is JSON"))
+        .any(|(name, value)| name == "warnings" && value == "[]")
 }

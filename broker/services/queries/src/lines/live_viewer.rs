@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use levada_api::{SqlChunk, SqlColumn, SqlColumns, SqlKind, SqlLine, SqlVersion};
+use levada_api::{SqlChunk, SqlColumn, SqlColumns, SqlKind, SqlLine};
 use levada_engine::Permit;
 use tokio::time::{Instant, timeout_at};
 
 use super::Permissions;
 use super::sender::{SILENCE_MAX, start_of_step};
 use crate::error::QueryCause;
-use crate::live_run::{Change, Changes, LiveMember, Present, Version};
+use crate::live_run::{Arrival, Change, Changes, LiveMember, Present, Version};
 
 /// A client in a live run.
 pub(crate) struct LiveViewer {
@@ -19,6 +19,8 @@ pub(crate) struct LiveViewer {
     columns: Vec<SqlColumn>,
     /// The last version that it has completely. None while it gets the next one.
     known: Option<Arc<Version>>,
+    /// The last arrival whose version it has completely.
+    served: Option<Arrival>,
     delivery: Option<Delivery>,
     progress_at: Instant,
     _permit: Permit,
@@ -28,6 +30,8 @@ pub(crate) struct LiveViewer {
 struct Delivery {
     present: Present,
     changes: Arc<Changes>,
+    /// The version has all writes before it.
+    arrival: Arrival,
     /// The number of changes that the client has.
     sent: usize,
 }
@@ -40,7 +44,7 @@ impl LiveViewer {
         permit: Permit,
     ) -> Self {
         let progress_at = start_of_step(&permissions) + SILENCE_MAX;
-        Self { permissions, member, columns, known: None, delivery: None, progress_at, _permit: permit }
+        Self { permissions, member, columns, known: None, served: None, delivery: None, progress_at, _permit: permit }
     }
 
     pub(super) fn columns_line(&self) -> SqlLine {
@@ -48,18 +52,23 @@ impl LiveViewer {
         SqlLine::Columns(SqlColumns { kind: SqlKind::Table, columns, push: true, resumed: false, live: true })
     }
 
+    pub(super) fn is_synced(&self) -> bool {
+        self.served == Some(self.member.arrival())
+    }
+
     /// The next lines, at least one. If the future is dropped, no line is lost.
     pub(super) async fn next(&mut self) -> Result<SqlChunk, QueryCause> {
         let mut chunk = SqlChunk::default();
+        // A sync gets its version even if the viewer has the same one.
+        let unwanted = if self.is_synced() { self.known.as_deref() } else { None };
         if let Some(delivery) = self.delivery.take() {
             self.write(delivery, &mut chunk);
-        } else if let Ok(present) = timeout_at(self.progress_at, self.member.next_version(self.known.as_deref())).await
-        {
+        } else if let Ok(present) = timeout_at(self.progress_at, self.member.next_version(unwanted)).await {
             let present = present?;
             // Most viewers wait most of the time, and need no room for this future.
-            let changes = Box::pin(self.changes_to(&present.version)).await;
+            let changes = Box::pin(present.version.changes_from(self.known.as_deref(), &self.permissions.who)).await;
             self.follow_plan();
-            self.write(Delivery { present, changes, sent: 0 }, &mut chunk);
+            self.write(Delivery { present, changes, arrival: self.member.arrival(), sent: 0 }, &mut chunk);
         } else {
             self.follow_plan();
             // Milliseconds would show the holder of a ticket when the run works.
@@ -67,14 +76,6 @@ impl LiveViewer {
         }
         self.progress_at = start_of_step(&self.permissions) + SILENCE_MAX;
         Ok(chunk)
-    }
-
-    async fn changes_to(&self, version: &Version) -> Arc<Changes> {
-        if self.known.as_ref().map_or(0, |known| known.number) + 1 == version.number {
-            return version.changes.clone();
-        }
-        let known = self.known.as_ref().filter(|known| known.columns == version.columns);
-        Arc::new(version.rows.changes_from(known.map(|known| known.rows.clone()), &self.permissions.who).await)
     }
 
     /// A replaced view can read other topics and modules.
@@ -115,8 +116,8 @@ impl LiveViewer {
             }
             delivery.sent += 1;
         }
-        let order = delivery.changes.has_new_order.then(|| version.rows.keys().map(|key| key.to_string()).collect());
-        chunk.push(&SqlLine::Version(SqlVersion { as_of: as_of.0, warnings: version.warnings.clone(), order }));
+        version.write_end(&delivery.changes, *as_of, chunk);
+        self.served = Some(delivery.arrival);
         self.known = Some(delivery.present.version);
     }
 }

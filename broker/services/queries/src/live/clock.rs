@@ -1,27 +1,46 @@
 //! Until when the clock cannot change a version. Not here: how a query uses the clock (`levada_sql::plan::ClockUse`).
 
-use levada_model::Timestamp;
+use std::iter::once;
+use std::sync::Arc;
 
+use levada_model::Timestamp;
+use levada_sql::plan::GroupEffect;
+
+use crate::prepared::PreparedQuery;
 use crate::query::{ClockReading, SECOND_MS};
 
 /// A run tests so many seconds ahead, and then again. So it also notices a jump of the clock.
 const SECONDS_AHEAD: i64 = 30;
 
-/// `NOW()` of a live query at this time.
-pub(super) fn whole_second(time: Timestamp) -> Timestamp {
-    Timestamp(time.0 - time.0.rem_euclid(SECOND_MS))
+/// `NOW()` of these queries at this time. Kept groups lose their rows in whole seconds, so a query with such groups rounds it down.
+pub(super) fn now_of(queries: &[Arc<PreparedQuery>], time: Timestamp) -> Timestamp {
+    let mut uses = queries.iter().filter(|query| query.keeps_groups).flat_map(|query| &query.plan.live.clock_uses);
+    if uses.any(|clock_use| matches!(clock_use.effect, GroupEffect::Expires { .. })) {
+        whole_second(time)
+    } else {
+        time
+    }
 }
 
-/// A computation with these readings is right from the whole second `now` until before the result. So it is outdated if that is `now`.
+/// The first whole second at which a computation with these readings may be wrong, or `now` if it is outdated already.
 pub(super) fn valid_until(readings: &[ClockReading], now: Timestamp) -> Timestamp {
-    let end = Timestamp(now.0 + SECONDS_AHEAD * SECOND_MS);
-    let mut seconds = (now.0..end.0).step_by(SECOND_MS as usize).map(Timestamp);
-    seconds.find(|second| !readings.iter().all(|reading| holds_at(reading, *second))).unwrap_or(end)
+    let last = Timestamp(whole_second(now).0 + SECONDS_AHEAD * SECOND_MS);
+    readings.iter().fold(last, |end, reading| first_change(reading, now, end).unwrap_or(end))
 }
 
 /// An index has left out the records before the value, so a value that falls always counts as a change.
-fn holds_at(ClockReading { clock_use, as_of, next_ms }: &ClockReading, now: Timestamp) -> bool {
-    let without_rows = clock_use.time_ms(*as_of).zip(*next_ms).map(|(value, next)| value..next);
-    without_rows.zip(clock_use.time_ms(now)).is_some_and(|(range, value)| range.contains(&value))
-        || !clock_use.differs(*as_of, now)
+fn first_change(reading: &ClockReading, now: Timestamp, end: Timestamp) -> Option<Timestamp> {
+    let ClockReading { clock_use, as_of, next_ms } = reading;
+    let without_rows = next_ms.and_then(|next| Some(clock_use.time_ms(*as_of)?..next));
+    let seconds = (whole_second(now).0 + SECOND_MS..end.0).step_by(SECOND_MS as usize).map(Timestamp);
+    once(now).chain(seconds).find(|time| {
+        let is_quiet = without_rows
+            .as_ref()
+            .is_some_and(|range| clock_use.time_ms(*time).is_some_and(|value| range.contains(&value)));
+        !is_quiet && clock_use.differs(*as_of, *time)
+    })
+}
+
+fn whole_second(time: Timestamp) -> Timestamp {
+    Timestamp(time.0 - time.0.rem_euclid(SECOND_MS))
 }

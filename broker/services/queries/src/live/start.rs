@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use levada_sql::syntax::Statement;
-use levada_threads::{boxed, spawn_task};
-use tokio::runtime::Handle;
+use levada_threads::boxed;
 
-use super::LiveQuery;
+use super::{Audience, LiveQuery};
 use crate::error::QueryCause;
 use crate::lines::{LiveViewer, SqlLines};
-use crate::query::{describe, permissions, prepare_once, request_hash};
+use crate::query::{common_principal, describe, permissions, prepare_once, request_hash};
 use crate::script::Script;
 use crate::service::QueryService;
 
@@ -33,9 +32,8 @@ pub(crate) async fn start(
     let (columns, _) = prepared.description.get_or_try_init(|| describe(service, &script.who, &prepared.plan)).await?;
     let member = service.live_runs.join(hash, &script.who, &prepared, service.engine.now());
     if member.is_first() {
-        let query = LiveQuery::new(service, &member.run, script, statement);
-        let query = query.inspect_err(|cause| service.live_runs.fail(&member.run, cause.repeated()))?;
-        spawn_task(&Handle::current(), query.run_while_wanted());
+        let script = script.again_for(common_principal(&script.who));
+        LiveQuery::spawn(service, &member.run, script, statement, Audience::Viewers)?;
     }
     let viewer = LiveViewer::new(permissions, member, columns.clone(), permit);
     Ok(SqlLines::of_live_query(std::mem::take(&mut script.lines), viewer))

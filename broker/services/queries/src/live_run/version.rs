@@ -4,19 +4,21 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use levada_api::SqlColumn;
-use levada_model::{Principal, Record};
+use levada_api::{SqlChunk, SqlColumn, SqlLine, SqlLineType, SqlVersion};
+use levada_model::{Principal, Record, Timestamp};
 use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
-use levada_sql::plan::QueryPlan;
 use levada_threads::{CpuWork, run_for};
 
 use crate::error::QueryCause;
 use crate::memory::Share;
+use crate::prepared::PreparedQuery;
 
 /// A key has 12 hexadecimal digits.
 const KEY_BITS: u32 = 48;
+/// The size of a key in the list `order`.
+const ORDER_KEY_BYTES: usize = 15;
 
 /// The result of a live query at one time.
 pub(crate) struct Version {
@@ -28,7 +30,7 @@ pub(crate) struct Version {
     /// From the version before it, which most viewers have.
     pub(crate) changes: Arc<Changes>,
     /// Its memory counts for as long as a slow viewer keeps it.
-    pub(crate) share: Share,
+    pub(crate) share: Arc<Share>,
 }
 
 /// The rows of a result, in their order.
@@ -40,7 +42,7 @@ pub(crate) struct Rows {
     is_sorted: bool,
 }
 
-/// Tells a row from the others of its version. It is a hash with a secret of the run, so it reveals no hidden column.
+/// Tells a row from the others of its version. It is a hash of what the row shows, so it reveals no hidden column.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RowKey(u64);
 
@@ -53,14 +55,19 @@ pub(crate) struct RowsWriter {
     /// For each key in use, how many further rows have had that hash.
     repeats: HashMap<RowKey, u32>,
     limit: u64,
+    /// False if only the memory of a query limits the rows.
+    has_size_limits: bool,
 }
 
 /// What turns some rows into others.
+#[derive(Default)]
 pub(crate) struct Changes {
     /// The deletions come first.
     pub(crate) list: Box<[Change]>,
     /// Whether the viewer needs the order of all keys.
-    pub(crate) has_new_order: bool,
+    has_new_order: bool,
+    /// The line `caught_up` with that order and without warnings, for one `as_of`. It is most of what the viewers of a top get.
+    end_line: OnceLock<(Timestamp, Box<[u8]>)>,
 }
 
 #[derive(Clone, Copy)]
@@ -68,6 +75,35 @@ pub(crate) enum Change {
     Delete(RowKey),
     /// The row with this index is new, or has changed.
     Row(usize),
+}
+
+impl Version {
+    /// For a viewer that has this version of the same run, or none yet.
+    pub(crate) async fn changes_from(&self, known: Option<&Self>, who: &Principal) -> Arc<Changes> {
+        if known.map_or(0, |known| known.number) + 1 == self.number {
+            return self.changes.clone();
+        }
+        let known = known.filter(|known| known.columns == self.columns);
+        Arc::new(self.rows.changes_from(known.map(|known| known.rows.clone()), who).await)
+    }
+
+    /// Adds the line `caught_up` for a viewer that has got these changes.
+    pub(crate) fn write_end(&self, changes: &Changes, as_of: Timestamp, chunk: &mut SqlChunk) {
+        if changes.has_new_order && self.warnings.is_empty() {
+            let (time, line) = changes.end_line.get_or_init(|| {
+                (as_of, serde_json::to_vec(&self.end_line(changes, as_of)).expect("a line is plain data").into())
+            });
+            if *time == as_of {
+                return chunk.push_copy(SqlLineType::CaughtUp, line);
+            }
+        }
+        chunk.push(&self.end_line(changes, as_of));
+    }
+
+    fn end_line(&self, changes: &Changes, as_of: Timestamp) -> SqlLine {
+        let order = changes.has_new_order.then(|| self.rows.keys().map(|key| key.to_string()).collect());
+        SqlLine::Version(SqlVersion { as_of: as_of.0, warnings: self.warnings.clone(), order })
+    }
 }
 
 impl Rows {
@@ -87,6 +123,9 @@ impl Rows {
 
     /// For a viewer that has the `old` rows, or no version yet.
     pub(crate) async fn changes_from(self: &Arc<Self>, old: Option<Arc<Self>>, who: &Principal) -> Changes {
+        if old.as_ref().is_some_and(|old| Arc::ptr_eq(old, self)) {
+            return Changes::default();
+        }
         let bytes = self.memory_bytes() + old.as_deref().map_or(0, Self::memory_bytes);
         let new = self.clone();
         run_for(who, CpuWork::Parse, bytes, move || new.compare(old.as_deref())).await
@@ -100,6 +139,7 @@ impl Rows {
         Changes {
             list: deleted.map(Change::Delete).chain(changed).collect(),
             has_new_order: self.is_sorted && old.is_none_or(|old| !old.is_sorted || old.keys().ne(self.keys())),
+            end_line: OnceLock::new(),
         }
     }
 
@@ -109,6 +149,11 @@ impl Rows {
 }
 
 impl Changes {
+    /// `rows` are the new ones.
+    pub(crate) fn memory_bytes(&self, rows: &Rows) -> usize {
+        size_of_val(&*self.list) + if self.has_new_order { rows.ends.len() * ORDER_KEY_BYTES } else { 0 }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty() && !self.has_new_order
     }
@@ -116,13 +161,15 @@ impl Changes {
 
 impl RowsWriter {
     /// All versions of a run need the same secret.
-    pub(crate) fn new(plan: &QueryPlan, secret: &RandomState) -> Self {
+    pub(crate) fn new(prepared: &PreparedQuery, secret: &RandomState) -> Self {
+        let plan = &prepared.plan;
         Self {
             rows: Rows { is_sorted: plan.is_sorted, ..Rows::default() },
             secret: secret.clone(),
             shows_key: plan.is_table && plan.columns.iter().any(|column| column.is_key),
             repeats: HashMap::new(),
             limit: plan.limit.unwrap_or(u64::MAX),
+            has_size_limits: !prepared.is_materialized,
         }
     }
 
@@ -136,7 +183,9 @@ impl RowsWriter {
         if self.is_complete() {
             return Ok(());
         }
-        if self.rows.ends.len() == SQL_LIVE_ROWS_MAX || self.rows.text.len() + row.len() > SQL_LIVE_BYTES_MAX {
+        let is_full =
+            self.rows.ends.len() == SQL_LIVE_ROWS_MAX || self.rows.text.len() + row.len() > SQL_LIVE_BYTES_MAX;
+        if is_full && self.has_size_limits {
             return Err(QueryCause::LiveResultTooLarge);
         }
         let key = self.unused_key(match &record.key {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_model::Timestamp;
-use levada_sql::plan::{ClockUse, GroupEffect};
+use levada_sql::plan::{ClockUse, GroupEffect, QueryPlan};
 use levada_threads::{CpuWork, run_for};
 
 use super::stages::{CompiledStages, KeptAggregate, Stages};
@@ -25,6 +26,16 @@ pub(crate) struct Computation {
     pub(crate) clock: Vec<ClockReading>,
     /// For the next computation of the same plan.
     pub(crate) kept: Option<Box<KeptAggregate>>,
+    pub(crate) extent: Extent,
+}
+
+/// Which rows of the result a computation has.
+#[derive(Default)]
+pub(crate) enum Extent {
+    #[default]
+    All,
+    /// Those of the groups that have got records, which replace these rows. Only a materialized view gets that.
+    ChangedGroups(Vec<Bytes>),
 }
 
 /// What a computation takes over from the last one of its plan.
@@ -47,7 +58,7 @@ pub(crate) struct ClockReading {
 pub(crate) async fn compute(
     service: &Arc<QueryService>,
     permissions: &Arc<Permissions>,
-    prepared: &PreparedQuery,
+    prepared: &Arc<PreparedQuery>,
     now: Timestamp,
     earlier: Earlier,
     mut rows: RowsWriter,
@@ -68,7 +79,9 @@ pub(crate) async fn compute(
     {
         records.iter().try_for_each(|(.., record)| rows.add(record))?;
         let bytes = stages.memory_bytes() + rows.memory_bytes();
-        share.set(bytes, ("the query", stages.memory_remedy()), &|| service.indexes.drop_oldest())?;
+        // Finding the remedy measures all stages again.
+        let remedy = if bytes > share.bytes_max() { stages.memory_remedy() } else { "" };
+        share.set(bytes, ("the query", remedy), &|| service.indexes.drop_oldest())?;
     }
     let mut causes = Vec::new();
     let mut warnings = Vec::new();
@@ -78,7 +91,17 @@ pub(crate) async fn compute(
             warnings.push(warning);
         }
     }
-    let kept = log_starts.and_then(|log_starts| stages.take_groups(log_starts, now));
+    let replaced = if is_continued { stages.aggregate().take_replaced_rows() } else { None };
+    let extent = replaced.map_or(Extent::All, Extent::ChangedGroups);
+    let mut kept = log_starts.and_then(|log_starts| stages.take_groups(log_starts, now));
+    // A warning may be about the row of any group.
+    if let Some(kept) = &mut kept
+        && prepared.is_materialized
+        && warnings.is_empty()
+        && has_rows_of_groups(&prepared.plan)
+    {
+        kept.groups.give_only_changes();
+    }
     let mut clock = Vec::new();
     for (index, clock_use) in clock_uses.iter().enumerate() {
         let next_ms = match (&kept, clock_use.effect) {
@@ -90,8 +113,15 @@ pub(crate) async fn compute(
         clock.push(ClockReading { clock_use: clock_use.clone(), as_of: now, next_ms });
     }
     let sources = stages.sources.take_reads();
-    let read = stages.sources.read;
+    let read = stages.sources.really_read();
     // A large state takes long to free.
     run_for(&permissions.who, CpuWork::Parse, share.bytes(), move || drop(stages)).await;
-    Ok(Computation { rows: Arc::new(rows.finish()), warnings, sources, read, clock, kept })
+    Ok(Computation { rows: Arc::new(rows.finish()), warnings, sources, read, clock, kept, extent })
+}
+
+/// Whether each row of the result is that of one group, and changes only with the records of that group.
+fn has_rows_of_groups(plan: &QueryPlan) -> bool {
+    let [only] = &plan.stages[..] else { return false };
+    let is_unchanged = only.document.after.is_none() && only.document.sink.row.is_none() && plan.limit.is_none();
+    is_unchanged && !only.has_one_row && plan.live.clock_uses.is_empty()
 }

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::lines::Permissions;
 use crate::omission_watches::OmissionWatches;
+use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
 
 /// For each of a query's topics, the term that selects the rows of a ticket's holder.
@@ -23,11 +24,12 @@ type Selectors = Box<[Option<RoutingTerm>]>;
 pub(super) struct Omissions {
     processors: Arc<ProcessorService>,
     permissions: Arc<Permissions>,
+    /// Empty if the query does not report the omissions of writers.
     selectors: Selectors,
     /// The topics that it reads as tables.
     tables: Box<[TopicName]>,
     /// The topics whose stored records it adds up.
-    added_streams: Box<[TopicName]>,
+    added_streams: Arc<[TopicName]>,
     /// The first sentence about each cause.
     pub(super) found: Vec<Omission>,
     /// Changes when there may be a new cause. None for a bounded query.
@@ -42,19 +44,14 @@ pub(super) struct Omissions {
 }
 
 impl Omissions {
-    pub(super) fn new(
-        service: &QueryService,
-        permissions: Arc<Permissions>,
-        plan: &QueryPlan,
-        specs: &[ProcessorSpec],
-        terms: &[Vec<Option<RoutingTerm>>],
-    ) -> Self {
+    pub(super) fn new(service: &QueryService, permissions: Arc<Permissions>, prepared: &PreparedQuery) -> Self {
+        let PreparedQuery { plan, specs, terms, .. } = prepared;
         let processors = service.processors.clone();
         let causes = plan.is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
         let tables = plan.sources.iter().filter(|source| source.is_table);
         Self {
-            added_streams: added_streams(plan, specs),
-            selectors: selectors(&permissions, specs, terms),
+            added_streams: prepared.added_streams.get_or_init(|| added_streams(plan, specs)).clone(),
+            selectors: if prepared.is_materialized { Box::default() } else { selectors(&permissions, specs, terms) },
             tables: tables.filter_map(|table| TopicName::new(&table.topic).ok()).collect(),
             processors,
             permissions,
@@ -132,9 +129,9 @@ impl Omissions {
 }
 
 /// The streams of which an aggregate reads records that are stored already.
-fn added_streams(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Box<[TopicName]> {
+fn added_streams(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Arc<[TopicName]> {
     if !specs.iter().any(adds_records) {
-        return Box::default();
+        return Arc::default();
     }
     let sources = specs.iter().flat_map(|spec| &spec.sources).filter(|source| source.start != StartPosition::Latest);
     let topics = sources.map(|source| &source.topic);

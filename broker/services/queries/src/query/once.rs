@@ -56,6 +56,11 @@ impl OnceStage {
         })
     }
 
+    /// None while a slice has it.
+    pub(super) fn run(&self) -> Option<&OnceRun> {
+        self.run.as_deref()
+    }
+
     pub(super) fn warnings(&self) -> Vec<(String, String)> {
         self.run.as_ref().map(|run| run.warnings()).unwrap_or_default()
     }

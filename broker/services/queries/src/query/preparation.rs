@@ -1,7 +1,7 @@
 //! Plans a `SELECT`, and computes the hashes by which equal requests and equal plans find each other. Not here: its run (`start`).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use levada_metadata::Image;
@@ -76,7 +76,7 @@ async fn prepare_now(
     Ok(PreparedQuery { slips, is_sampled: planned.is_sampled, ..prepared })
 }
 
-async fn prepare_plan(
+pub(crate) async fn prepare_plan(
     service: &QueryService,
     script: &Script,
     statement: &Statement,
@@ -106,6 +106,8 @@ async fn prepare_plan(
         used_names: used_names.clone(),
         is_sampled: false,
         is_live: statement.is_live,
+        is_materialized: false,
+        added_streams: OnceLock::new(),
         keeps_groups,
         planned_at: Instant::now(),
         plan,
@@ -131,6 +133,12 @@ fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {
 pub(crate) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
     let request = serde_json::to_string(&*script.request).expect("plain data has a JSON form");
     service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&script.who), script.page_params).as_bytes())
+}
+
+/// Equal for the holders of tickets whose plans differ only in their memberships, and not in the values that these have given.
+pub(crate) fn outer_hash(service: &QueryService, who: &Principal, prepared: &PreparedQuery) -> KeyHash {
+    let rest = json!([scope(who), &*prepared.sql, prepared.used_names, prepared.wait, prepared.interval_ms]);
+    service.indexes.hasher.hash(format!("{rest}{}", prepared.plan_text()).as_bytes())
 }
 
 /// The documents have the parameters, and all that the query uses of declarations. So a replaced declaration gives another hash, as

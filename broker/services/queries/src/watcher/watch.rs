@@ -20,8 +20,8 @@ pub(crate) struct SourceRead {
     pub(crate) selection: Selection,
     /// The keys of a table that it has asked for or read, unless the selection is [`Selection::All`].
     pub(crate) keys: Vec<KeyHash>,
-    /// The first term of the source's `WHERE`. In the query of a ticket, it selects the holder's rows.
-    pub(crate) selector: Option<RoutingTerm>,
+    /// The first term of the source's `WHERE`, or the branches of its `OR`. In the query of a ticket, it selects the holder's rows.
+    pub(crate) selector: Vec<RoutingTerm>,
     /// Whether it has read only the current rows of a table, which compaction keeps.
     pub(crate) is_current_rows: bool,
 }
@@ -29,7 +29,8 @@ pub(crate) struct SourceRead {
 /// Which new records can change the result, besides those with one of the [keys](SourceRead::keys).
 pub(crate) enum Selection {
     All,
-    Term(RoutingTerm),
+    /// Those that meet one of them.
+    Terms(Vec<RoutingTerm>),
     OnlyKeys,
 }
 
@@ -87,11 +88,14 @@ impl Watch {
             match &read.selection {
                 Selection::All => tags.push(Tag::RECORD),
                 Selection::OnlyKeys => (),
-                Selection::Term(term) => {
-                    self.add_column(&term.column, who);
-                    tags.extend(self.tags_of_values(term));
-                    let without_route = self.since(&term.column).and_then(|column| Tag::of_route(column, Route::All));
-                    tags.push(without_route.unwrap_or(Tag::RECORD));
+                Selection::Terms(terms) => {
+                    for term in terms {
+                        self.add_column(&term.column, who);
+                        tags.extend(self.tags_of_values(term));
+                        let without_route =
+                            self.since(&term.column).and_then(|column| Tag::of_route(column, Route::All));
+                        tags.push(without_route.unwrap_or(Tag::RECORD));
+                    }
                 }
             }
             tags.extend(read.keys.iter().copied().map(Tag::of_key));

@@ -36,12 +36,24 @@ impl Page {
 
     async fn open_as(node: &Node, who: &Principal, request: SqlRequest) -> Self {
         let mut page = Self { lines: node.subscribe(who, request).await, rows: Vec::new(), warnings: Value::Null };
+        page.take_version().await;
+        page
+    }
+
+    async fn take_version(&mut self) {
         loop {
-            let line = page.lines.line().await;
-            page.apply(&line);
+            let line = self.lines.line().await;
+            self.apply(&line);
             if line["type"] == "caught_up" {
-                return page;
+                return;
             }
+        }
+    }
+
+    async fn sync(&mut self) {
+        self.lines.lines.sync();
+        while !self.lines.lines.is_synced() {
+            self.take_version().await;
         }
     }
 
@@ -60,7 +72,6 @@ impl Page {
             ("row", None) => self.rows.push((line["key"].clone(), line["row"].clone())),
             ("delete", Some(index)) => drop(self.rows.remove(index)),
             ("caught_up", _) => {
-                assert_eq!(line["as_of"].as_i64().map(|ms| ms % 1_000), Some(0), "{line}");
                 self.warnings = line["warnings"].clone();
                 if let Some(order) = line["order"].as_array() {
                     assert_eq!(order.len(), self.rows.len(), "{line}");
@@ -170,7 +181,7 @@ fn a_table_that_a_stream_looks_up_has_the_same_clock_as_the_rest_of_the_query() 
         pass(Duration::from_millis(1_500 - now_ms(&node) as u64 % 1_000)).await;
         let sql =
             "LIVE SELECT x.at FROM s JOIN (SELECT a.id, NOW() AS at FROM t a JOIN t b ON a.id = b.id) x ON s.id = x.id";
-        assert_eq!(Page::open(&node, sql).await.column("at"), json!([now_ms(&node) / 1_000 * 1_000]));
+        assert_eq!(Page::open(&node, sql).await.column("at"), json!([now_ms(&node)]));
     });
 }
 
@@ -189,6 +200,44 @@ fn an_interval_and_a_slow_viewer_skip_versions() {
             assert_eq!(page.follow(3_000).await, "row caught_up");
             assert_eq!(page.column("n"), json!([3]));
         }
+    });
+}
+
+/// The viewer's node has no replica, and the interval would hold each version back.
+#[test]
+fn a_sync_gives_a_version_with_the_writes_at_another_node_and_computes_only_after_one() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        cluster.node(1).sql(&format!("{TABLE} WITH (PARTITIONS=1, REPLICAS=1)")).await;
+        let leader = cluster.leader("t", 0).await;
+        let node = cluster.node(cluster.other_than(&[leader]));
+        let request = SqlRequest { interval_ms: Some(60_000), ..sql_request("LIVE SELECT n FROM t WHERE shop = 7") };
+        let mut page = Page::open_as(&node, &me(), request).await;
+        let began = Instant::now();
+        for n in 1..=5 {
+            cluster.node(leader).sql(&format!("INSERT INTO t VALUES ('a', 7, {n})")).await;
+            page.sync().await;
+            assert_eq!(page.column("n"), json!([n]));
+        }
+        let computations = costs(&node).await.computations;
+        page.sync().await;
+        assert_eq!((page.column("n"), costs(&node).await.computations), (json!([5]), computations));
+        assert!(began.elapsed() < Duration::from_secs(5));
+    });
+}
+
+#[test]
+fn now_is_never_before_an_earlier_write() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (at TIMESTAMP)").await;
+        pass(Duration::from_millis(1_300 - now_ms(&node) as u64 % 1_000)).await;
+        node.sql("INSERT INTO s VALUES (NOW())").await;
+        let mut page = Page::open(&node, "LIVE SELECT COUNT(*) AS n FROM s WHERE at <= NOW()").await;
+        assert_eq!(page.column("n"), json!([1]));
+        pass(Duration::from_millis(100)).await;
+        node.sql("INSERT INTO s VALUES (NOW())").await;
+        page.follow(100).await;
+        assert_eq!(page.column("n"), json!([2]));
     });
 }
 
@@ -303,7 +352,6 @@ fn a_request_that_cannot_be_live_gets_an_error_with_the_remedy() {
             ("LIVE SHOW TOPICS", "expected SELECT or WITH"),
             ("SELECT n FROM s ORDER BY n EMIT CHANGES", "LIVE"),
             ("SELECT n, SUM(COUNT(*)) OVER (ORDER BY n) FROM s GROUP BY n EMIT CHANGES", "LIVE"),
-            ("CREATE MATERIALIZED VIEW v AS SELECT n FROM s", "CREATE VIEW and read it with LIVE"),
         ] {
             let error = node.error(sql).await.to_string();
             assert!(error.contains(remedy), "{sql}: {error}");

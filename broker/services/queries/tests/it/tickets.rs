@@ -3,6 +3,7 @@
 mod live;
 mod neighbours;
 mod selectors;
+mod teams;
 
 use std::sync::Arc;
 use std::time::Duration;

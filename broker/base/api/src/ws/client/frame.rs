@@ -45,6 +45,13 @@ pub enum ClientFrame {
         /// The cursor.
         cursor: String,
     },
+    /// Requests a version of a live query that has all earlier writes.
+    Sync {
+        /// The subscription.
+        id: FrameId,
+        /// Returned with `synced`.
+        number: u64,
+    },
     /// Ends a subscription.
     Unsubscribe {
         /// The subscription.

@@ -42,6 +42,7 @@ fn every_frame_is_read_whatever_the_order_of_its_members() {
         (r#"{"type":"ping"}"#, ClientFrame::Ping { id: None }),
         (r#"{"id":7,"type":"ping"}"#, ClientFrame::Ping { id: Some(FrameId::Number(7)) }),
         (r#"{"id":"a","t\u0079pe":"unsubscribe"}"#, ClientFrame::Unsubscribe { id: id.clone() }),
+        (r#"{"number":3,"type":"sync","id":"a"}"#, ClientFrame::Sync { id: id.clone(), number: 3 }),
         (r#"{"cursor":"x","type":"commit","id":"a"}"#, ClientFrame::Commit { id: id.clone(), cursor: "x".into() }),
         (
             r#" {"type":"credit","id":"a","records":0,"bytes":9007199254740991} "#,

@@ -54,6 +54,26 @@ impl QueryOutput {
         }
     }
 
+    pub(in crate::routes) fn is_live(&self) -> bool {
+        self.lines.is_live()
+    }
+
+    /// See [`SqlLines::sync`].
+    pub(in crate::routes) fn sync(&mut self) {
+        match &mut self.lines {
+            QueryLines::Own(lines) => lines.sync(),
+            QueryLines::Named(lines) => lines.sync(),
+        }
+    }
+
+    /// See [`SqlLines::is_synced`].
+    pub(in crate::routes) fn is_synced(&self) -> bool {
+        match &self.lines {
+            QueryLines::Own(lines) => lines.is_synced(),
+            QueryLines::Named(lines) => lines.is_synced(),
+        }
+    }
+
     pub(super) fn is_named(&self) -> bool {
         matches!(self.lines, QueryLines::Named(_))
     }

@@ -29,6 +29,8 @@ pub(super) enum Command {
     Commit(String),
     /// Acknowledge records of a queue.
     Acknowledge(Box<Acknowledge>),
+    /// Send a version with all earlier writes, and then `synced` with this number.
+    Sync(u64),
     /// Unsubscribe.
     End,
 }
@@ -84,6 +86,11 @@ impl Channels {
 /// The error for an `acknowledge` to any other subscription than that of a queue.
 pub(super) fn no_queue() -> Problem {
     invalid_field("/id", "the subscription has no queue, so it cannot acknowledge")
+}
+
+/// The error for a `sync` to any other subscription than that of a live query.
+pub(super) fn not_live() -> Problem {
+    invalid_field("/id", "the subscription has no LIVE query, so it cannot sync")
 }
 
 /// What subscriptions of topics and members of groups need.

@@ -22,7 +22,7 @@ use levada_model::{Denied, GroupName, MemberId, Offset, PartitionIndex, Principa
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use super::backlog::{ClientPositions, Read};
-use super::channels::{Channels, Command, SubscriptionContext, no_queue};
+use super::channels::{Channels, Command, SubscriptionContext, no_queue, not_live};
 use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
 use crate::problems::groups::member_problem;
@@ -187,6 +187,7 @@ impl Member {
                         }
                     }
                     Some(Command::Acknowledge(_)) => self.out.push_error(no_queue()),
+                    Some(Command::Sync(_)) => self.out.push_error(not_live()),
                     Some(Command::End) => return End::Unsubscribed,
                     None => return End::Gone,
                 },

@@ -4,7 +4,7 @@ use levada_api::{FrameId, Problem, ReaderKind, ServerFrame, SqlChunk, SqlLineTyp
 use levada_model::Principal;
 use tokio::sync::watch;
 
-use super::channels::{Channels, Command, no_queue};
+use super::channels::{Channels, Command, no_queue, not_live};
 use super::credit::CreditBalance;
 use super::frame_queue::error_frame;
 use super::socket::Outgoing;
@@ -13,6 +13,7 @@ use crate::problems::access::quota_exceeded;
 use crate::problems::invalid_field;
 use crate::problems::sql::FieldsIn;
 use crate::routes::sql::{QueryLines, QueryOutput, QueryRequest};
+use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
 
 /// A client that applies each line at once would show half of a version.
@@ -28,6 +29,17 @@ struct LineQueue {
     next: usize,
     /// Errors about commands.
     errors: Vec<Outgoing>,
+    syncs: Syncs,
+}
+
+/// The numbers of the `sync` frames that have no response yet.
+#[derive(Default)]
+struct Syncs {
+    /// The last one that has not begun. Its response also answers those that it has replaced.
+    waiting: Option<u64>,
+    running: Option<u64>,
+    /// The chunk ends the version of this one.
+    done: Option<u64>,
 }
 
 /// Serves a query until it ends.
@@ -86,12 +98,13 @@ async fn run(
                 return Some(queue.fail(problem));
             },
             next = next_chunk(&mut output, queue.is_empty()) => match next {
-                Ok(chunk) => (queue.chunk, queue.next) = (chunk, 0),
+                Ok(chunk) => queue.fill(chunk, output.is_synced()),
                 Err(problem) => return Some(queue.fail(problem)),
             },
             command = channels.commands.recv() => if let Some(last) = queue.on_command(*command?) {
                 return Some(last);
             },
+            () = admit(&channels.throttle), if queue.may_begin_sync() => queue.begin_sync(&mut output),
             permit = channels.outbox.reserve(), if queue.has_frame() => {
                 let mut delivery = channels.delivery(queue.take());
                 let has_ended = queue.has_ended();
@@ -115,9 +128,46 @@ async fn next_chunk(output: &mut QueryOutput, is_needed: bool) -> Result<SqlChun
     }
 }
 
+/// A `sync` counts as a request, and waits for that quota.
+async fn admit(throttle: &Throttle) {
+    while let Err(exceeded) = throttle.admit_request() {
+        pause(exceeded).await;
+    }
+}
+
 impl LineQueue {
     fn new(id: FrameId) -> Self {
-        Self { id, credit: CreditBalance::default(), chunk: SqlChunk::default(), next: 0, errors: Vec::new() }
+        Self {
+            id,
+            credit: CreditBalance::default(),
+            chunk: SqlChunk::default(),
+            next: 0,
+            errors: Vec::new(),
+            syncs: Syncs::default(),
+        }
+    }
+
+    fn fill(&mut self, chunk: SqlChunk, is_synced: bool) {
+        self.chunk = chunk;
+        self.next = 0;
+        if is_synced {
+            self.syncs.done = self.syncs.running.take();
+        }
+    }
+
+    /// One runs at a time. Otherwise a client that syncs often could postpone each response.
+    fn may_begin_sync(&self) -> bool {
+        self.syncs.waiting.is_some() && self.syncs.running.is_none()
+    }
+
+    fn begin_sync(&mut self, output: &mut QueryOutput) {
+        let number = self.syncs.waiting.take();
+        if output.is_live() {
+            output.sync();
+            self.syncs.running = number;
+        } else {
+            self.errors = vec![error_frame(self.id.clone(), not_live())];
+        }
     }
 
     /// Returns the last frames if the command ends the subscription.
@@ -129,6 +179,7 @@ impl LineQueue {
                 self.errors = vec![error_frame(self.id.clone(), invalid_field("/id", "a query cannot commit"))];
             }
             Command::Acknowledge(_) => self.errors = vec![error_frame(self.id.clone(), no_queue())],
+            Command::Sync(number) => self.syncs.waiting = Some(number),
             Command::End => return Some(vec![ServerFrame::Unsubscribed { id: self.id.clone() }.to_json().into()]),
         }
         None
@@ -164,6 +215,11 @@ impl LineQueue {
         let mut frames = std::mem::take(&mut self.errors);
         if self.has_line() {
             frames.push(self.take_lines().into());
+        }
+        if self.is_empty()
+            && let Some(number) = self.syncs.done.take()
+        {
+            frames.push(ServerFrame::Synced { id: self.id.clone(), number }.to_json().into());
         }
         frames
     }

@@ -380,6 +380,7 @@ impl Session {
             },
             ClientFrame::Credit(id, credit) => return self.command(id, Command::Credit(credit)),
             ClientFrame::Commit { id, cursor } => return self.command(id, Command::Commit(cursor)),
+            ClientFrame::Sync { id, number } => return self.command(id, Command::Sync(number)),
             ClientFrame::Unsubscribe { id } => return self.command(id, Command::End),
         }
         Ok(())

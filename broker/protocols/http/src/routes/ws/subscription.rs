@@ -16,7 +16,7 @@ use levada_model::{Denied, ModuleRef, Offset, PartitionIndex, TopicName};
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::{ClientPositions, Read, value_form};
-use super::channels::{Channels, Command, SubscriptionContext, no_queue};
+use super::channels::{Channels, Command, SubscriptionContext, no_queue, not_live};
 use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
 use super::start;
@@ -170,6 +170,7 @@ impl Subscription {
                         self.out.push_error(invalid_field("/id", detail));
                     }
                     Command::Acknowledge(_) => self.out.push_error(no_queue()),
+                    Command::Sync(_) => self.out.push_error(not_live()),
                     Command::End => {
                         let last = ServerFrame::Unsubscribed { id: self.out.id().clone() };
                         return Some(self.out.end(&last));

@@ -16,7 +16,7 @@ use levada_model::{Denied, GroupName, LockId, Operation, Principal, Resource, To
 use tokio::time::sleep;
 
 use super::backlog::value_form;
-use super::channels::{COMMANDS_MAX, Channels, Command};
+use super::channels::{COMMANDS_MAX, Channels, Command, not_live};
 use super::credit::CreditBalance;
 use super::frame_queue::error_frame;
 use super::socket::Outgoing;
@@ -126,6 +126,7 @@ impl Worker {
                         let problem = invalid_field("/id", "a queue has no cursor to commit: send acknowledge");
                         self.ready.push(error_frame(self.id.clone(), problem));
                     }
+                    Command::Sync(_) => self.ready.push(error_frame(self.id.clone(), not_live())),
                     Command::End => return Some(ServerFrame::Unsubscribed { id: self.id.clone() }.to_json().into()),
                 },
                 Some(response) = self.acknowledging.next() => self.ready.push(response),

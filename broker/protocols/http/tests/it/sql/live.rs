@@ -115,6 +115,25 @@ async fn a_live_query_needs_a_client_that_knows_versions(node: &Secured) {
     client.send(json!({ "type": "subscribe", "id": "s", "sql": sql, "versions": true })).await;
     client.credit(2).await;
     assert_eq!(types(&frames_until(&mut client, "caught_up").await), ["columns", "row", "row", "caught_up"]);
+
+    client.send(json!({ "type": "sync", "id": "s", "number": 7 })).await;
+    assert_eq!(types(&frames_until(&mut client, "caught_up").await), ["caught_up"]);
+    assert_eq!(client.expect("synced").await["number"], 7);
+
+    // The response waits for the credit of its version.
+    let total = "LIVE SELECT COUNT(*) AS n FROM t";
+    client.send(json!({ "type": "subscribe", "id": "total", "sql": total, "versions": true })).await;
+    client.send(json!({ "type": "sync", "id": "total", "number": 1 })).await;
+    assert_eq!(types(&frames_until(&mut client, "columns").await), ["columns"]);
+    client.is_quiet().await;
+    client.send(json!({ "type": "credit", "id": "total", "records": 1 })).await;
+    assert_eq!(types(&frames_until(&mut client, "caught_up").await), ["row", "caught_up"]);
+    assert_eq!(client.until("synced").await["id"], "total");
+
+    client.send(json!({ "type": "subscribe", "id": "push", "sql": PUSH })).await;
+    client.send(json!({ "type": "sync", "id": "push", "number": 1 })).await;
+    let refusal = client.until("error").await.to_string();
+    assert!(refusal.contains("no LIVE query"), "{refusal}");
 }
 
 async fn a_ticket_only_queries_its_topics(node: &Secured) {

@@ -1,6 +1,8 @@
 //! The groups that a live query keeps from one bounded run to the next, so that the next run needs only the new records.
 //!
 //! Rows can leave with the clock. Then each row has an *end*, and a group also has one partial state for each end, to subtract later.
+//!
+//! The groups also keep the counts of their records, so that a warning about one record does not make each run read all of them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +11,9 @@ use levada_model::{Offset, Timestamp};
 use levada_sql::{Faults, GroupState, SqlAggregator};
 
 use super::{Group, Groups, KeyedRow};
-use crate::in_memory::tally::Place;
+use crate::in_memory::MemoryRun;
+use crate::in_memory::tally::{Place, Tally};
+use crate::steps::findings::WarningRule;
 
 /// The groups of a bounded run, for the next run of the same document.
 pub struct KeptGroups(pub(in crate::in_memory) Box<Groups>);
@@ -32,6 +36,8 @@ pub(super) struct Partials {
     ends: BTreeMap<usize, Vec<(Offset, i64)>>,
     bytes: usize,
     bytes_max: usize,
+    /// The least end of a record that has a warning. A record without a time has no end.
+    warning_end: Option<i64>,
 }
 
 /// The rows of one group with one end.
@@ -39,6 +45,41 @@ struct Partial {
     end: i64,
     state: GroupState,
     time: Timestamp,
+}
+
+/// The groups of a bounded aggregate without a window, from one run to the next.
+impl MemoryRun {
+    /// Lets the run begin with these groups. Call it before the first record.
+    ///
+    /// # Panics
+    /// If the document has no such aggregate.
+    pub fn continue_groups(&mut self, KeptGroups(mut groups): KeptGroups) {
+        let mut tally = self.tally.lock();
+        tally.counts = groups.counts.take().map(|counts| *counts).unwrap_or_default();
+        tally.flawed = groups.is_expiring().then(Vec::new);
+        drop(tally);
+        let replaced = self.operator.as_ref().and_then(|operator| operator.state.lock().groups.replace(groups));
+        assert!(replaced.is_some(), "the document has groups");
+    }
+
+    /// Says when the next records of an input leave [expiring](KeptGroups::expiring) groups, in the order of their offsets.
+    pub fn note_ends(&mut self, input: usize, ends: Vec<(Offset, i64)>) {
+        if !ends.is_empty()
+            && let Some(operator) = &self.operator
+            && let Some(groups) = &mut operator.state.lock().groups
+            && let Expiry::Tracked(partials) = &mut groups.expiry
+        {
+            partials.note_flawed(&mut self.tally.lock());
+            // The earlier records of the input are in their groups by now.
+            partials.ends.insert(input, ends);
+        }
+    }
+
+    /// Ends the run. None unless its groups have all records, and can be continued.
+    pub fn take_groups(&mut self) -> Option<KeptGroups> {
+        let mut state = self.operator.as_ref()?.state.lock();
+        if state.clock.is_history() { None } else { state.groups.take()?.into_kept(&mut self.tally.lock()) }
+    }
 }
 
 impl KeptGroups {
@@ -51,15 +92,23 @@ impl KeptGroups {
     /// No groups yet. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may have so many bytes.
     #[must_use]
     pub fn expiring(bytes_max: usize) -> Self {
-        let partials = Partials { of_groups: Vec::new(), ends: BTreeMap::new(), bytes: 0, bytes_max };
+        let partials =
+            Partials { of_groups: Vec::new(), ends: BTreeMap::new(), bytes: 0, bytes_max, warning_end: None };
         Self(Box::new(Groups { expiry: Expiry::Tracked(Box::new(partials)), ..Groups::default() }))
     }
 
-    /// The least end of a row.
+    /// The least end of a row, or of a record with a warning.
     #[must_use]
     pub fn first_end(&self) -> Option<i64> {
         let Expiry::Tracked(partials) = &self.0.expiry else { return None };
-        partials.of_groups.iter().filter_map(|of_group| Some(of_group.front()?.end)).min()
+        partials.of_groups.iter().filter_map(|of_group| Some(of_group.front()?.end)).chain(partials.warning_end).min()
+    }
+
+    /// The least end of a record with a warning. From then on the groups are useless, because a warning cannot be subtracted.
+    #[must_use]
+    pub fn warning_end(&self) -> Option<i64> {
+        let Expiry::Tracked(partials) = &self.0.expiry else { return None };
+        partials.warning_end
     }
 
     /// Subtracts the rows with ends up to this one, and removes the groups without rows.
@@ -97,10 +146,14 @@ impl Groups {
         matches!(self.expiry, Expiry::Tracked(_))
     }
 
-    /// Replaces the ends of the input's earlier records, which are in their groups by now.
-    pub(in crate::in_memory) fn note_ends(&mut self, input: usize, ends: Vec<(Offset, i64)>) {
+    /// Call it when the groups have all records, and before they give rows. Each run counts the faults of its results again.
+    pub(in crate::in_memory) fn keep_counts(&mut self, tally: &mut Tally) {
+        if self.counts.is_some() {
+            return;
+        }
+        self.counts = Some(Box::new(tally.counts.clone()));
         if let Expiry::Tracked(partials) = &mut self.expiry {
-            partials.ends.insert(input, ends);
+            partials.note_flawed(tally);
         }
     }
 
@@ -132,10 +185,22 @@ impl Groups {
     }
 
     /// None if they are right for this run only.
-    pub(in crate::in_memory) fn into_kept(mut self: Box<Self>) -> Option<KeptGroups> {
+    fn into_kept(mut self: Box<Self>, tally: &mut Tally) -> Option<KeptGroups> {
+        self.keep_counts(tally);
         match &mut self.expiry {
             Expiry::Never => (),
-            Expiry::Tracked(partials) => partials.ends.clear(),
+            Expiry::Tracked(partials) => {
+                partials.ends.clear();
+                let rules: Vec<_> = self.counts.as_ref()?.warnings(Timestamp(0)).map(|warning| warning.rule).collect();
+                // The other rules need the number of all records, which falls when some leave.
+                if rules.iter().any(|rule| *rule != WarningRule::Recent) {
+                    return None;
+                }
+                if rules.is_empty() {
+                    self.counts = None;
+                    partials.warning_end = None;
+                }
+            }
             Expiry::Unknown => return None,
         }
         self.finished = 0;
@@ -172,10 +237,20 @@ impl Expiry {
 }
 
 impl Partials {
+    fn end_of(&self, record: Place) -> Option<i64> {
+        let ends = self.ends.get(&record.input)?;
+        Some(ends[ends.binary_search_by_key(&record.offset, |(offset, _)| *offset).ok()?].1)
+    }
+
+    /// Takes the flawed records out of the tally, while their ends are known.
+    fn note_flawed(&mut self, tally: &mut Tally) {
+        let flawed = tally.flawed.iter_mut().flat_map(|records| records.drain(..));
+        self.warning_end = flawed.filter_map(|record| self.end_of(record)).chain(self.warning_end).min();
+    }
+
     /// For a row of the group at this place. None if its record has no end, or the memory is short.
     fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: Place) -> Option<&mut Partial> {
-        let ends = self.ends.get(&record.input)?;
-        let (_, end) = ends[ends.binary_search_by_key(&record.offset, |(offset, _)| *offset).ok()?];
+        let end = self.end_of(record)?;
         if place == self.of_groups.len() {
             self.of_groups.push(VecDeque::with_capacity(1));
         }

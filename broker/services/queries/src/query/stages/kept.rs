@@ -54,13 +54,13 @@ impl Stages {
         log_starts
     }
 
-    /// None if the next computation must read all records. That is so after a warning, which it must count again.
+    /// None if the next computation must read all records. That is so after lost records, which it must count again.
     pub(in crate::query) fn take_groups(
         &mut self,
         log_starts: Vec<Offset>,
         now: Timestamp,
     ) -> Option<Box<KeptAggregate>> {
-        if self.sources.warnings().next().is_some() || !self.aggregate().warnings().is_empty() {
+        if self.sources.warnings().next().is_some() {
             return None;
         }
         let readers = self.sources.readers_mut().map(|reader| reader.clone()).collect();
@@ -68,7 +68,7 @@ impl Stages {
     }
 
     /// The stage that reads the only source.
-    fn aggregate(&mut self) -> &mut MemoryRun {
+    pub(in crate::query) fn aggregate(&mut self) -> &mut MemoryRun {
         match &mut self.stages[self.sources.source_of(0).stage].run {
             Run::Document(run) => run,
             Run::Once(_) => unreachable!("only a document reads a topic"),
@@ -93,7 +93,10 @@ impl KeptAggregate {
             GroupEffect::Discards => !clock_use.differs(self.as_of, now),
             GroupEffect::Expires { .. } => {
                 let starts = clock_use.time_ms(self.as_of).zip(clock_use.time_ms(now));
-                starts.and_then(|(old, new)| new.checked_sub(old)).is_some_and(|ms| ms >= 0 && ms % SECOND_MS == 0)
+                starts.is_some_and(|(old, new)| {
+                    new.checked_sub(old).is_some_and(|ms| ms >= 0 && ms % SECOND_MS == 0)
+                        && self.groups.warning_end().is_none_or(|end| new < end)
+                })
             }
         })
     }

@@ -8,7 +8,7 @@ use levada_model::Offset;
 use serde_json::json;
 
 use super::{Page, TABLE, costs, now_ms};
-use crate::support::{Cluster, Node, on_one_node, record_at};
+use crate::support::{Cluster, Node, on_one_node, record_at, warnings_of};
 
 const STREAM: &str = "CREATE STREAM s (g JSON, n DOUBLE, ts TIMESTAMP) WITH (PARTITIONS=1)";
 
@@ -138,11 +138,53 @@ fn a_row_that_leaves_kept_groups_leaves_no_trace() {
             assert_eq!((page.column("g"), page.column("n")), (json!([7]), json!([0.1])), "{operator}");
             assert_eq!(records_read(&node).await, 3);
 
-            // The warning ends the kept groups, and their rows still leave in time.
+            // Rows still leave in time beside a warning.
             node.write("s", &[("", &json!({"g": 9, "n": "text", "ts": ts + 60_000}).to_string(), ts)]).await;
             page.follow(5_000).await;
             assert_eq!(page.column("g"), json!([9]));
             assert!(page.warnings.to_string().contains("text"), "{}", page.warnings);
+        });
+    }
+}
+
+#[test]
+fn an_undeclared_topic_keeps_its_groups_over_writes_and_new_viewers() {
+    on_one_node(async |node| {
+        node.create_stream("raw", 1).await;
+        let ts = now_ms(&node);
+        produce(&node, "raw", (0..100).map(|_| record_at("", r#"{"price":1}"#, ts)).collect()).await;
+        let sql = "LIVE SELECT SUM(price) AS n FROM raw WHERE ROWTIME >= CURRENT_DATE";
+        let mut page = Page::open(&node, sql).await;
+        for _ in 0..3 {
+            node.write("raw", &[("", r#"{"price":1}"#, ts)]).await;
+            page.follow(100).await;
+            Page::open(&node, sql).await;
+        }
+        assert_eq!((page.column("n")[0].as_f64(), records_read(&node).await), (Some(103.0), 103));
+    });
+}
+
+#[test]
+fn kept_groups_have_the_warnings_of_the_query_run_once() {
+    for condition in ["", "WHERE ts > NOW() - INTERVAL '10' SECOND"] {
+        on_one_node(async |node| {
+            node.sql(STREAM).await;
+            let ts = middle_of_second(&node).await;
+            let later = ts + 60_000;
+            let sql = format!("SELECT SUM(n) AS n, 1 / (COUNT(*) - 4) AS ratio FROM s {condition}");
+            node.write("s", &[("", &json!({"n": "text", "ts": ts}).to_string(), ts)]).await;
+            let mut page = Page::open(&node, &format!("LIVE {sql}")).await;
+            // The second has no time, so it never leaves. With one of them, the division fails in only that version.
+            let rows = [("text", json!(later)), ("1", json!("never")), ("1", json!(later)), ("1", json!(later))];
+            for (count, (n, time)) in (2..).zip(rows.iter().chain(&rows[3..])) {
+                node.write("s", &[("", &json!({"n": n, "ts": time}).to_string(), ts)]).await;
+                page.follow(100).await;
+                assert_eq!(page.warnings, json!(warnings_of(&node.sql(&sql).await)), "{sql}: {count}");
+                assert_eq!(records_read(&node).await, count, "{sql}");
+            }
+            page.follow(15_000).await;
+            assert_eq!(page.warnings, json!(warnings_of(&node.sql(&sql).await)), "{sql}");
+            assert!(costs(&node).await.keeps_groups, "{sql}");
         });
     }
 }
