@@ -6,17 +6,25 @@ import { query } from './dist/levada.js';
 const TICKET_CHANGES_MAX = 20;
 
 /** @type {typeof import('./react.js').useQuery} */
-export function useQuery({ ticket, ...options }) {
+export function useQuery({ ticket, keepRows = false, params = [], ...options }) {
   useStableTicket(ticket);
+  const paramsText = JSON.stringify(params);
   // A query without `onRows` runs only while it has a listener, so a render that React discards leaves nothing behind.
   const store = useMemo(
-    () => query({ ...options, ticket, onRows: undefined }),
-    [JSON.stringify(options), ticket],
+    () => query({ ...options, params, ticket, onRows: undefined }),
+    [JSON.stringify(options), keepRows || paramsText, ticket],
   );
-  return useSyncExternalStore(
+  useEffect(() => store.setParams(params), [store, paramsText]);
+  const state = useSyncExternalStore(
     store.subscribe,
     () => store.state,
     () => store.state,
+  );
+  // The render before that effect must not show the rows as those of the new parameters.
+  const isBehind = JSON.stringify(store.params) !== paramsText;
+  return useMemo(
+    () => ({ ...state, ...(isBehind && { isOld: !state.isLoading, isFresh: false }), query: store }),
+    [state, isBehind, store],
   );
 }
 

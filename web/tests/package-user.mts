@@ -1,5 +1,5 @@
 // A user of the npm package. .ci/web compiles and runs this file in an empty project that has installed the tarball.
-import { produce, query, subscribe, type Row } from 'levada';
+import { produce, query, subscribe, sync, type Row } from 'levada';
 import { chart } from 'levada/chart';
 import { useQuery } from 'levada/react';
 
@@ -12,6 +12,11 @@ export const orders: readonly Order[] = store.state.rows;
 
 export function useFirstId(): number {
   return useQuery<Order>({ name: 'orders' }).rows[0].id;
+}
+
+export function useSave(search: string): (write: Promise<Response>) => Promise<void> {
+  const found = useQuery<Order>({ name: 'orders', params: [search], keepRows: true });
+  return (write) => sync(write, found.query, store);
 }
 
 export function show(element: Element, ticket: () => Promise<string>) {

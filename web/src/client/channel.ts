@@ -2,7 +2,6 @@
 
 import { addressOf, backoffMs, callPage, noBroker } from './broker';
 import { Socket, type Frame, type Member } from './socket';
-import { Tickets } from './tickets';
 import type { ConnectionOptions, Problem } from './types/levada';
 
 /** What differs between topics and queries. */
@@ -12,6 +11,8 @@ export interface Reader {
   handle(frame: Frame): void;
   /** Whether a new `request` can avoid a problem that a retry cannot. */
   canStartAgain?(problem: Problem): boolean;
+  /** Handles a problem that is about one of its own frames, and leaves the subscription alive. False for all others. */
+  handleRejection?(problem: Problem): boolean;
 }
 
 export class Channel implements Member {
@@ -39,19 +40,28 @@ export class Channel implements Member {
       queueMicrotask(() => this.end(noBroker(String(options.url))));
       return;
     }
-    const tickets = Tickets.acquire(options, 'reader');
+    this.#socket = Socket.join(this, address, options);
+    const { tickets } = this.#socket;
     this.#hasOlderTicket = tickets.isRenewable && tickets.current !== undefined;
-    this.#socket = Socket.join(this, address, tickets);
     queueMicrotask(() => this.subscribe());
   }
 
-  close(): void {
+  /** Whether the broker has accepted the subscription, and still has it. */
+  get hasBegun(): boolean {
+    return this.#hasBegun;
+  }
+
+  close(cause: 'closed' | 'error' = 'closed'): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    if (this.id !== undefined) this.#socket?.send({ type: 'unsubscribe', id: this.id });
+    if (this.id !== undefined) this.send({ type: 'unsubscribe' });
     this.forget();
-    this.#socket?.leave(this);
-    this.#socket?.tickets.release('reader');
+    this.#socket?.leave(this, cause);
+  }
+
+  /** Sends a frame about the subscription. */
+  send(frame: object): void {
+    this.#socket?.send({ ...frame, id: this.id });
   }
 
   /** The broker no longer has the subscription. */
@@ -113,17 +123,17 @@ export class Channel implements Member {
 
   end(problem: Problem): void {
     if (this.#isClosed) return;
-    this.close();
+    this.close('error');
     callPage(() => (this.#options.onError ?? throwProblem)(problem));
   }
 
   #grant(records: number) {
-    if (this.#hasBegun && records > 0) this.#socket?.send({ type: 'credit', id: this.id, records });
+    if (this.#hasBegun && records > 0) this.send({ type: 'credit', records });
   }
 
   #fail(problem: Problem, socket: Socket) {
-    // A `credit` has crossed the end of the subscription, whose last frames are still to come.
-    if (problem.code === 'unknown-subscription') return;
+    // A `credit` or a `sync` has crossed the end of the subscription, whose last frames are still to come.
+    if (problem.code === 'unknown-subscription' || this.#reader.handleRejection?.(problem)) return;
     this.forget();
     // A renewed ticket ends a query whose parameters have changed. If the cause is a lost permission, the 403 comes again.
     if (problem.status === 403 && this.#requested.renewals !== socket.renewals) {

@@ -47,6 +47,10 @@ export class Chart implements Api.Chart {
     this.#draw();
   }
 
+  setParams(params: unknown[]): void {
+    this.#query.setParams(params);
+  }
+
   close(): void {
     this.#query.close();
     this.#systemIsDark.onchange = null;
@@ -81,12 +85,13 @@ export class Chart implements Api.Chart {
 
   /** Why the rows may be out of date. */
   #describeTrouble(): string | undefined {
-    const { error, ageMs } = this.#query.state;
+    const { error, isOld, ageMs } = this.#query.state;
     if (error) return `The query has failed: ${error.detail}`;
     if (this.#isDisconnected) {
       const orTicket = typeof this.#options.ticket === 'function' ? ', or the page has got no ticket' : '';
       return `There is no connection to the broker${orTicket}. Trying again.`;
     }
+    if (isOld) return 'Loading. This chart still shows the earlier selection.';
     return ageMs > 0 ? `The broker is busy, so this chart is ${formatSpan(ageMs)} behind.` : undefined;
   }
 

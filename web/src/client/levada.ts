@@ -2,6 +2,6 @@
 // are in types/levada.d.ts.
 
 export { produce, Producer } from './producer';
-export { query, Query } from './query';
+export { query, Query, sync } from './query';
 export { subscribe, Subscription } from './subscription';
 export type { QueryOptions, Row } from './types/levada';

@@ -3,32 +3,81 @@
 import { callPage } from './broker';
 import { Channel, throwProblem } from './channel';
 import { Rows } from './rows';
-import type { SqlLine } from './socket';
+import type { Frame, SqlLine } from './socket';
+import { CLOSED, NOT_LIVE, OLDER_BROKER, syncError, Syncs } from './syncs';
 import type * as Api from './types/levada';
 import type { Change, Header, Problem, QueryOptions, QueryState, Row } from './types/levada';
 
 const WARNINGS_MAX = 20;
 /** The problems of a query whose source is missing. */
 const MISSING_NAME = ['invalid-sql', 'topic-not-found'];
+/** So long the queries of one `sync` wait for each other. Then one without a connection no longer freezes the others. */
+const HOLD_MS_MAX = 5000;
+
+/** The method of `Query` that only this module may call. */
+const SYNC_TOGETHER = Symbol();
 
 export function query<R = Row>(options: QueryOptions<R>): Query<R> {
   return new Query(options);
 }
 
+export async function sync(...items: (Api.Query<unknown> | PromiseLike<unknown>)[]): Promise<void> {
+  const queries = items.filter((item) => item instanceof Query);
+  const writes = items.filter((item) => !(item instanceof Query));
+  if (!writes.every((write) => 'then' in Object(write)))
+    throw new TypeError(
+      'sync takes queries and promises; of the result of useQuery, pass the member `query`',
+    );
+  await Query[SYNC_TOGETHER](queries, Promise.all(writes));
+}
+
 export class Query<R = Row> implements Api.Query<R> {
-  readonly #options: QueryOptions<R>;
   readonly #rows: Rows<R>;
   readonly #listeners = new Set<{ notify: (state: QueryState<R>) => void }>();
-  #state: QueryState<R> = { rows: [], warnings: [], isLoading: true, isFresh: false, ageMs: 0 };
+  readonly #syncs = new Syncs();
+  /** While it has any, the page sees no change. Each is a call of the function `sync`. */
+  readonly #holds = new Set<symbol>();
+  #options: QueryOptions<R>;
+  #state: QueryState<R> = { rows: [], warnings: [], isLoading: true, isFresh: false, isOld: false, ageMs: 0 };
   #published = this.#state;
+  /** The state that the listeners have. */
+  #notified = this.#state;
+  /** The changes for the next call of `onRows`, if one is due. */
+  #unseen?: Change<R>[];
   #channel?: Channel;
-  #isClosed = false;
+  /** Why it does not run. Only `closed` also lasts with other parameters. */
+  #end?: 'closed' | 'failed' | 'complete';
   /** The last line `columns`. The page may still have the rows of an earlier one. */
   #columns?: SqlLine;
   #header?: Header;
   #cursor?: string;
-  /** Whether a name of the query has changed, and the query has not begun again. */
-  #awaitsNames = false;
+  /** How far the present subscription has come. */
+  #progress: 'requested' | 'planned' | 'has-rows' = 'requested';
+
+  static async [SYNC_TOGETHER](queries: Query<unknown>[], written: Promise<unknown>): Promise<void> {
+    const hold = Symbol();
+    for (const query of queries) query.#holds.add(hold);
+    const timer = setTimeout(() => Query.#release(queries, hold), HOLD_MS_MAX);
+    try {
+      await written;
+      await Promise.all(queries.map((query) => query.#untilSynced()));
+    } finally {
+      clearTimeout(timer);
+      Query.#release(queries, hold);
+    }
+  }
+
+  /** Each function of the page finds the new state in all the queries. */
+  static #release(queries: Query<unknown>[], hold?: symbol) {
+    for (const query of queries) {
+      if (hold) query.#holds.delete(hold);
+      query.#published = query.#state;
+    }
+    for (const query of queries) {
+      query.#notify();
+      callPage(() => query.#callOnRows());
+    }
+  }
 
   constructor(options: QueryOptions<R>) {
     this.#options = options;
@@ -48,20 +97,66 @@ export class Query<R = Row> implements Api.Query<R> {
     return this.#published;
   }
 
+  get params(): readonly unknown[] {
+    return this.#options.params ?? [];
+  }
+
   readonly subscribe = (notify: (state: QueryState<R>) => void): (() => void) => {
     notify(this.#published);
     const listener = { notify };
     this.#listeners.add(listener);
-    if (!this.#channel && !this.#isClosed) this.#start();
+    this.#runIfWanted();
     return () => {
       this.#listeners.delete(listener);
-      if (this.#listeners.size === 0 && !this.#options.onRows) this.#stop();
+      this.#runIfWanted();
     };
   };
 
+  async sync(): Promise<void> {
+    await this.#untilSynced();
+    if (this.#holds.size > 0) Query.#release([this as Query<unknown>]);
+  }
+
+  setParams(params: unknown[]): void {
+    if (this.#end === 'closed' || JSON.stringify(params) === JSON.stringify(this.params)) return;
+    this.#options = { ...this.#options, params: [...params] };
+    this.#channel?.close();
+    this.#channel = this.#end = this.#columns = this.#cursor = undefined;
+    const isOld = this.#header !== undefined;
+    this.#set({ isOld, isLoading: !isOld, isFresh: false, ageMs: 0, error: undefined });
+    this.#runIfWanted();
+    this.#publish();
+  }
+
   close(): void {
-    this.#isClosed = true;
+    this.#end = 'closed';
+    this.#unseen = undefined;
+    this.#syncs.reject(CLOSED);
     this.#stop();
+  }
+
+  async #untilSynced() {
+    if (this.#end) throw syncError(this.#state.error ?? (this.#end === 'complete' ? NOT_LIVE : CLOSED));
+    const synced = this.#syncs.add();
+    this.#runIfWanted();
+    this.#sendSync();
+    try {
+      await synced;
+    } finally {
+      this.#runIfWanted();
+    }
+  }
+
+  #sendSync() {
+    if (!this.#channel?.hasBegun) return;
+    if (!this.#columns?.live) return this.#syncs.reject(NOT_LIVE);
+    const number = this.#syncs.takeNumber();
+    if (number !== undefined) this.#channel.send({ type: 'sync', number });
+  }
+
+  #runIfWanted() {
+    if (this.#listeners.size === 0 && !this.#options.onRows && !this.#syncs.isWaiting) this.#stop();
+    else if (!this.#channel && !this.#end) this.#start();
   }
 
   #start() {
@@ -75,7 +170,8 @@ export class Query<R = Row> implements Api.Query<R> {
     };
     const channel: Channel = new Channel(options, {
       request: (id, knowsVersions) => this.#request(id, knowsVersions),
-      handle: (frame) => frame.type === 'sql' && this.#handle(frame.lines, channel),
+      handle: (frame) => this.#receive(frame, channel),
+      handleRejection: (problem) => this.#handleRejection(problem),
       canStartAgain: (problem) => this.#canStartAgain(problem),
     });
     this.#channel = channel;
@@ -89,15 +185,20 @@ export class Query<R = Row> implements Api.Query<R> {
   }
 
   #fail(error: Problem) {
-    const isHeard = this.#listeners.size > 0;
+    const isHeard = this.#listeners.size > 0 || this.#syncs.isWaiting;
     this.#set({ error, isLoading: false });
-    this.close();
+    this.#end = 'failed';
+    this.#holds.clear();
+    this.#syncs.reject(error);
+    this.#stop();
     if (this.#options.onError) this.#options.onError(error);
     else if (!isHeard) throwProblem(error);
   }
 
   #request(id: number, knowsVersions: boolean): string {
     const { sql, name, params, from, intervalMs, idleMs } = this.#options;
+    this.#progress = 'requested';
+    this.#syncs.restart();
     return JSON.stringify({
       type: 'subscribe',
       id,
@@ -114,12 +215,16 @@ export class Query<R = Row> implements Api.Query<R> {
   /** The cursor of a named query does not fit a ticket with other parameters. The new result then replaces the rows. */
   #canStartAgain({ code, detail }: Problem): boolean {
     if (code === 'query-changed') {
-      this.#awaitsNames = true;
       this.#cursor = undefined;
       return true;
     }
-    // A deployment can drop a name some time before it creates it again.
-    if (this.#awaitsNames && MISSING_NAME.includes(code)) {
+    // A deployment can drop a name some time before it creates it again. A live query ends with the error of its new
+    // plan. An error between a plan and its first rows has another cause, which waiting does not remove.
+    const mayLackName =
+      this.#progress === 'requested'
+        ? this.#columns?.push
+        : this.#columns?.live && this.#progress === 'has-rows';
+    if (mayLackName && MISSING_NAME.includes(code)) {
       if (!this.#state.warnings.includes(detail)) this.#warn(detail);
       this.#setWarnings([detail]);
       return true;
@@ -127,6 +232,19 @@ export class Query<R = Row> implements Api.Query<R> {
     if (code !== 'invalid-cursor' || this.#options.name === undefined || !this.#cursor) return false;
     this.#cursor = undefined;
     return true;
+  }
+
+  /** A node of an earlier release knows neither the frame `sync` nor its field. */
+  #handleRejection({ detail }: Problem): boolean {
+    if (!/^\/(number|type): unknown/.test(detail)) return false;
+    this.#syncs.reject(OLDER_BROKER);
+    return true;
+  }
+
+  #receive(frame: Frame, channel: Channel) {
+    if (frame.type === 'sql') this.#handle(frame.lines, channel);
+    else if (frame.type === 'synced') this.#syncs.noteSynced(frame.number);
+    this.#sendSync();
   }
 
   #handle(lines: SqlLine[], channel: Channel) {
@@ -140,11 +258,14 @@ export class Query<R = Row> implements Api.Query<R> {
       if (this.#rows.hasPending || this.#rows.isReplacing || line.order)
         applied.push(this.#rows.apply(line.order ?? undefined));
       this.#header = this.#columns;
-      this.#set({ isLoading: false, isFresh: true, ageMs: 0, asOf: line.as_of ?? undefined });
+      this.#progress = 'has-rows';
+      if (this.#columns?.live) this.#syncs.noteVersion();
+      this.#set({ isLoading: false, isFresh: true, isOld: false, ageMs: 0, asOf: line.as_of ?? undefined });
     }
     this.#rows.limitPending();
     if (applied.length > 0) {
       this.#set({ rows: this.#rows.list() });
+      this.#unseen = [...(this.#unseen ?? []), ...applied.flat()];
       channel.resetBackoff();
     }
     const hasEnded = lines.at(-1)?.type === 'end';
@@ -152,16 +273,20 @@ export class Query<R = Row> implements Api.Query<R> {
       channel.forget();
       channel.close();
       this.#channel = undefined;
-      this.#isClosed = true;
+      this.#end = 'complete';
+      this.#holds.clear();
+      this.#syncs.reject(NOT_LIVE);
     }
     this.#publish();
-    const { onRows, onEnd } = this.#options;
+    void channel.deliver(lines.filter(isChange).length, () => this.#holds.size === 0 && this.#callOnRows());
+    if (hasEnded) this.#options.onEnd?.();
+  }
+
+  #callOnRows(): unknown {
+    const changes = this.#unseen;
+    this.#unseen = undefined;
     // `onRows` gets an array of its own, which it may sort.
-    void channel.deliver(
-      lines.filter(isChange).length,
-      () => applied.length > 0 && onRows?.([...this.#state.rows], applied.flat()),
-    );
-    if (hasEnded) onEnd?.();
+    return changes && this.#options.onRows?.([...this.#state.rows], changes);
   }
 
   #read(line: SqlLine) {
@@ -169,7 +294,7 @@ export class Query<R = Row> implements Api.Query<R> {
       this.#rows.add({ key: line.key, row: (line.row ?? null) as R | null });
     } else if (line.type === 'columns') {
       this.#columns = line;
-      this.#awaitsNames = false;
+      this.#progress = 'planned';
       this.#rows.begin(line, line.resumed ?? false);
       if (!line.resumed && !line.live) this.#setWarnings([]);
     } else if (line.type === 'progress') {
@@ -218,8 +343,14 @@ export class Query<R = Row> implements Api.Query<R> {
   }
 
   #publish() {
-    if (this.#published === this.#state) return;
+    if (this.#holds.size > 0) return;
     this.#published = this.#state;
+    this.#notify();
+  }
+
+  #notify() {
+    if (this.#notified === this.#published) return;
+    this.#notified = this.#published;
     for (const listener of [...this.#listeners]) {
       if (this.#listeners.has(listener)) callPage(() => listener.notify(this.#published));
     }

@@ -3,8 +3,8 @@
 
 import type { components } from '../api/schema';
 import { backoffMs, noBroker, RETRY_MS_MAX } from './broker';
-import { LOGGED_OUT, REJECTIONS_MAX, type Tickets } from './tickets';
-import type { Problem } from './types/levada';
+import { LOGGED_OUT, REJECTIONS_MAX, Tickets } from './tickets';
+import type { BrokerOptions, Problem } from './types/levada';
 
 type Schemas = components['schemas'];
 
@@ -17,6 +17,7 @@ export type Frame = { id?: number | null } & (
   | { type: 'records'; cursor: string; lag: number; dropped?: number; records: ReadRecord[] }
   | ({ type: 'gap' } & Schemas['GroupGap'])
   | { type: 'sql'; lines: SqlLine[] }
+  | { type: 'synced'; number: number }
   | { type: 'error'; problem: Schemas['Problem'] }
   | { type: 'welcome' | 'goaway' | 'pong' | 'expiring' | 'authenticated' | 'unsubscribed' }
 );
@@ -41,6 +42,8 @@ const REFUSED =
   'the server responds, but no WebSocket opens. A proxy must pass the headers Upgrade and Connection, and Host with its ' +
   "port; if it changes Host, set --public-url. See 'Behind a proxy' in the manual's page on security";
 const PING_MS = 20_000;
+/** A page that replaces its only query keeps the socket and the ticket. After a longer time, it may have another login. */
+const LINGER_MS = 1000;
 
 export class Socket {
   static readonly #inUse = new Set<Socket>();
@@ -54,6 +57,7 @@ export class Socket {
   #isOpen = false;
   #ticket?: string;
   #timer?: ReturnType<typeof setTimeout>;
+  #linger?: ReturnType<typeof setTimeout>;
   /** Counts the closed connections, so that a response is ignored if its connection was closed meanwhile. */
   #closes = 0;
   #nextId = 0;
@@ -62,20 +66,25 @@ export class Socket {
   #refusals = 0;
   #rejections = 0;
 
-  static join(member: Member, address: string, tickets: Tickets): Socket {
-    const socket =
-      [...Socket.#inUse].find((it) => it.tickets === tickets && it.#members.size < MEMBERS_MAX) ??
-      new Socket(address, tickets);
-    Socket.#inUse.add(socket);
+  static join(member: Member, address: string, options: BrokerOptions): Socket {
+    const tickets = Tickets.acquire(options, 'reader');
+    const known = [...Socket.#inUse].find(
+      (socket) => socket.tickets === tickets && socket.#members.size < MEMBERS_MAX,
+    );
+    if (known) tickets.release('reader');
+    const socket = known ?? new Socket(address, tickets);
+    clearTimeout(socket.#linger);
     socket.#members.add(member);
     return socket;
   }
 
+  /** It releases the tickets at its end. */
   private constructor(address: string, tickets: Tickets) {
     this.#address = address;
     this.tickets = tickets;
-    // React's StrictMode closes each subscription at once, and begins it again. That must cost no ticket.
-    queueMicrotask(() => this.#members.size > 0 && void this.#connect());
+    Socket.#inUse.add(this);
+    // A subscription that the page closes at once must cost no ticket.
+    queueMicrotask(() => void this.#connect());
   }
 
   get isOpen(): boolean {
@@ -96,11 +105,13 @@ export class Socket {
     if (this.#isOpen) this.#socket?.send(typeof frame === 'string' ? frame : JSON.stringify(frame));
   }
 
-  leave(member: Member): void {
+  /** After an error, the page's next subscription gets a new ticket. */
+  leave(member: Member, cause: 'closed' | 'error'): void {
     this.#members.delete(member);
     if (this.#members.size > 0) return;
-    Socket.#inUse.delete(this);
-    this.#close();
+    if (cause === 'closed' && Socket.#inUse.has(this))
+      this.#linger = setTimeout(() => this.#retire(), LINGER_MS);
+    else this.#retire();
   }
 
   /** A subscription works, so the next backoff is the shortest. */
@@ -121,11 +132,13 @@ export class Socket {
   }
 
   async #connect() {
+    if (this.#members.size === 0) return this.#retire();
     if (!this.tickets.isNeeded) return this.#open(false);
     const closes = this.#closes;
     const isTicketNew = !this.tickets.current;
     const ticket = await this.tickets.get();
     if (closes !== this.#closes) return;
+    if (this.#members.size === 0) return this.#retire();
     if (ticket === null) return this.#end(LOGGED_OUT);
     if (ticket === undefined) return this.#reconnect();
     this.#ticket = ticket;
@@ -206,9 +219,14 @@ export class Socket {
 
   #end(problem: Problem) {
     // A subscription that the page begins in `onError` gets a new socket.
-    Socket.#inUse.delete(this);
-    this.#close();
+    this.#retire();
     for (const member of [...this.#members]) member.end(problem);
+  }
+
+  #retire() {
+    clearTimeout(this.#linger);
+    this.#close();
+    if (Socket.#inUse.delete(this)) this.tickets.release('reader');
   }
 
   #close() {

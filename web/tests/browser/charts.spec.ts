@@ -87,7 +87,7 @@ test('the copied lines show the chart on a page of another origin', async ({ pag
   await expect(page.getByRole('figure')).toContainText('no connection');
   await broker.start();
   await broker.request('DELETE', '/v1/topics/sales');
-  await expect(page.getByRole('figure')).toContainText('The query has failed');
+  await expect(page.getByRole('figure')).toContainText('Warning: no stream, table or topic sales');
 });
 
 testWithLogin(

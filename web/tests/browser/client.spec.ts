@@ -110,7 +110,7 @@ test("the manual's loop continues a query with a new ticket, without a gap", asy
   expect(app.tickets).toBe(2);
 });
 
-test('under StrictMode, the hooks share one ticket and one socket, and close it', async ({
+test('under StrictMode, the hooks share one ticket and one socket, sync, keep old rows, and close it', async ({
   page,
   broker,
   app,
@@ -135,11 +135,13 @@ test('under StrictMode, the hooks share one ticket and one socket, and close it'
   page.on('websocket', (socket) => sockets.push(socket));
   await broker.runSql('INSERT INTO events VALUES (1), (3)');
   await app.open(output[0].code);
-  await expect(page.locator('p')).toHaveText(['3,1', '3,1']);
+  await expect(page.locator('p')).toHaveText(['3,1', '3,1', '3,1']);
   await expect(page).toHaveTitle('2 mounts');
   await broker.runSql('INSERT INTO events VALUES (2)');
+  expect(await page.evaluate('kept.sync().then(() => kept.state.rows.length)')).toBe(3);
   await page.getByRole('button', { name: 'Raise' }).click();
-  await expect(page.locator('p')).toHaveText(['3,2,1', '3,2']);
+  await expect(page.locator('p')).toHaveText(['3,2,1', '3,2', '3,2']);
+  expect(await page.evaluate('[...renders].slice(-3)')).toEqual(['0: 3,2,1', '1: old 3,2,1', '1: 3,2']);
   await page.getByRole('button', { name: 'Unmount' }).click();
   await expect.poll(() => sockets.map((socket) => socket.isClosed())).toEqual([true]);
   expect(app.tickets).toBe(1);

@@ -1,10 +1,11 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import type * as Client from '../../src/client/levada';
-import type { QueryOptions } from '../../src/client/levada';
+import type { QueryOptions, SyncError } from '../../src/client/types/levada';
 
 let query: typeof Client.query;
 let subscribe: typeof Client.subscribe;
 let produce: typeof Client.produce;
+let sync: typeof Client.sync;
 
 class FakeSocket {
   static last: FakeSocket;
@@ -57,7 +58,7 @@ async function accept(): Promise<FakeSocket> {
 beforeEach(async () => {
   // No test shares a socket with an earlier one.
   vi.resetModules();
-  ({ query, subscribe, produce } = await import('../../src/client/levada'));
+  ({ query, subscribe, produce, sync } = await import('../../src/client/levada'));
   vi.useFakeTimers();
   vi.stubGlobal('WebSocket', FakeSocket);
 });
@@ -100,8 +101,10 @@ test('nothing is retried after a permanent error or after close', async () => {
   expect(onError).toHaveBeenCalledOnce();
   const subscription = subscribe(OPTIONS);
   (await accept()).close();
+  const last = FakeSocket.last;
   subscription.close();
-  expect(vi.getTimerCount()).toBe(0);
+  await vi.advanceTimersByTimeAsync(1000);
+  expect([FakeSocket.last, vi.getTimerCount()]).toEqual([last, 0]);
 });
 
 /** A function that returns lvt_1, lvt_2 and so on. */
@@ -289,6 +292,7 @@ test('a bounded query delivers all its rows once, also after a lost connection, 
   send(row(1), row(2), { type: 'end' });
   expect(calls.map(([rows]) => rows)).toEqual([[{ n: 1 }, { n: 2 }]]);
   expect(onEnd).toHaveBeenCalledOnce();
+  await vi.advanceTimersByTimeAsync(1000);
   expect(vi.getTimerCount()).toBe(0);
 });
 
@@ -480,4 +484,158 @@ test('a query whose source has changed waits for that name, and replaces its row
   expect(FakeSocket.last.requests[3]).not.toHaveProperty('cursor');
   send({ type: 'columns', kind: 'stream', push: true }, row(2), { type: 'progress', cursor: 'new' });
   expect(page.state).toMatchObject({ rows: [{ n: 2 }], isFresh: true, warnings: [] });
+});
+
+const MISSING = { status: 422, code: 'invalid-sql', detail: 'no view' };
+
+test('a live query waits for a missing name, and ends with an error of its rows', async () => {
+  const { store } = startStore({ onWarning: vi.fn() });
+  const socket = await acceptQuery(LIVE);
+  send(row(1, 'a'), version());
+  for (let attempt = 0; attempt < 3; attempt++) {
+    socket.receive({ type: 'error', problem: MISSING });
+    await vi.advanceTimersByTimeAsync(5000);
+  }
+  expect(store.state).toMatchObject({ rows: [{ n: 1 }], isFresh: false, warnings: ['no view'] });
+  await acceptQuery(LIVE);
+  send(row(2, 'a'), version());
+  expect(store.state).toMatchObject({ rows: [{ n: 2 }], isFresh: true, warnings: [] });
+  socket.receive({ type: 'error', problem: MISSING });
+  await acceptQuery(LIVE);
+  socket.receive({ type: 'error', problem: MISSING });
+  expect(store.state.error).toEqual(MISSING);
+});
+
+test('the socket and the ticket outlive their last query for a second', async () => {
+  const ticket = tickets();
+  const first = startStore({ ticket });
+  const socket = await acceptQuery(LIVE);
+  first.stop();
+  await vi.advanceTimersByTimeAsync(900);
+  const second = startStore({ ticket });
+  await vi.advanceTimersByTimeAsync(5000);
+  expect([socket.requests.length, ticket.mock.calls.length]).toEqual([2, 1]);
+  second.stop();
+  await vi.advanceTimersByTimeAsync(1000);
+  startStore({ ticket });
+  expect((await acceptQuery(LIVE)).protocols[1]).toBe('levada.token.lvt_2');
+});
+
+test('with other parameters the rows stay as old ones, also over an error', async () => {
+  const { store } = startStore({ params: ['a'] });
+  const socket = await acceptQuery(LIVE);
+  send(row(1, 'a'), version(), row(9, 'half'));
+  for (const params of [['a'], [{}]]) store.setParams(params);
+  await vi.advanceTimersByTimeAsync(0);
+  expect(store.state).toMatchObject({ rows: [{ n: 1 }], isOld: true, isFresh: false, isLoading: false });
+  store.setParams(['ab']);
+  await acceptQuery(LIVE);
+  send(row(2, 'b'), version());
+  expect(store.state).toMatchObject({ rows: [{ n: 2 }], isOld: false, isFresh: true });
+  expect(socket.requests).toMatchObject([{ params: ['a'] }, { params: [{}] }, { params: ['ab'] }]);
+  store.setParams([{}]);
+  await vi.advanceTimersByTimeAsync(0);
+  socket.receive({ type: 'error', problem: MISSING });
+  expect(store.state).toMatchObject({ rows: [{ n: 2 }], isOld: true, error: MISSING });
+  store.setParams(['abc']);
+  await acceptQuery(LIVE);
+  send(row(3, 'c'), version());
+  expect(store.state).toMatchObject({ rows: [{ n: 3 }], isOld: false, error: undefined });
+});
+
+/** Returns a function that says what has become of the promise: `waiting`, `synced`, or the code of its problem. */
+function follow(promise: Promise<void>): () => Promise<string> {
+  let outcome = 'waiting';
+  promise.then(
+    () => (outcome = 'synced'),
+    (error: SyncError) => (outcome = error.problem.code),
+  );
+  return async () => {
+    await vi.advanceTimersByTimeAsync(0);
+    return outcome;
+  };
+}
+
+function syncFrames(socket: FakeSocket) {
+  return socket.sent.filter(({ type }) => type === 'sync');
+}
+
+test('a sync needs a frame or a subscription that was sent after its call', async () => {
+  const { store } = startStore();
+  const beforeStart = follow(store.sync());
+  await vi.advanceTimersByTimeAsync(0);
+  const socket = FakeSocket.last;
+  socket.onopen?.();
+  const afterStart = follow(store.sync());
+  send({ type: 'columns', push: true, ...LIVE }, version());
+  const later = follow(store.sync());
+  expect([await beforeStart(), await afterStart()]).toEqual(['synced', 'waiting']);
+  socket.receive({ type: 'synced', number: 2 });
+  expect([await afterStart(), await later()]).toEqual(['synced', 'waiting']);
+  expect(syncFrames(socket)).toMatchObject([{ number: 2 }, { number: 3 }]);
+  socket.close();
+  const second = await acceptQuery(LIVE);
+  send(row(1, 'a'));
+  expect(await later()).toBe('waiting');
+  send(version());
+  expect([await later(), syncFrames(second)]).toEqual(['synced', []]);
+});
+
+test('a query without a listener runs while a sync waits', async () => {
+  const store = query({ url: OPTIONS.url, sql: 'LIVE SELECT' });
+  const outcome = follow(store.sync());
+  const socket = await acceptQuery(LIVE);
+  send(row(1, 'a'), version());
+  expect([await outcome(), store.state.rows]).toEqual(['synced', [{ n: 1 }]]);
+  expect(socket.sent.at(-1)?.type).toBe('unsubscribe');
+});
+
+test('a sync is rejected by an older broker, by an error, after close, and without LIVE', async () => {
+  const { store } = startStore();
+  const socket = await acceptQuery(LIVE);
+  send(version());
+  const unknown = follow(store.sync());
+  socket.receive({ type: 'error', problem: { status: 422, detail: '/number: unknown field' } });
+  send(row(1, 'a'), version());
+  expect([await unknown(), store.state.rows]).toEqual(['older-broker', [{ n: 1 }]]);
+  const closed = follow(store.sync());
+  store.close();
+  expect([await closed(), await follow(store.sync())()]).toEqual(['closed', 'closed']);
+  const ofPush = follow(startStore().store.sync());
+  await acceptQuery({ kind: 'table' });
+  const failed = follow(startStore().store.sync());
+  await vi.advanceTimersByTimeAsync(0);
+  FakeSocket.last.receive({ type: 'error', problem: MISSING });
+  expect([await ofPush(), await failed()]).toEqual(['not-live', 'invalid-sql']);
+});
+
+test('the queries of one sync change in one step, from the start of its write', async () => {
+  const seen: string[] = [];
+  const stores = [0, 1].map(() => query({ url: OPTIONS.url, sql: 'LIVE SELECT', onRows: () => look() }));
+  function look() {
+    seen.push(stores.map(({ state }) => state.rows[0]?.n).join());
+  }
+  function change(id: number, n: number) {
+    FakeSocket.last.receive({ type: 'sql', id, lines: [row(n, 'a'), version()] });
+  }
+  const socket = await acceptQuery(LIVE);
+  socket.receive({ type: 'sql', id: 0, lines: [{ type: 'columns', push: true, ...LIVE }] });
+  for (const id of [0, 1]) change(id, 1);
+  seen.length = 0;
+  for (const store of stores) store.subscribe(look);
+  const outcome = follow(sync(new Promise((resolve) => setTimeout(resolve, 100)), ...stores));
+  change(0, 2);
+  expect([await outcome(), syncFrames(socket)]).toEqual(['waiting', []]);
+  await vi.advanceTimersByTimeAsync(100);
+  socket.receive({ type: 'synced', id: 0, number: 1 });
+  change(1, 2);
+  expect([await outcome(), seen]).toEqual(['waiting', ['1,1', '1,1']]);
+  socket.receive({ type: 'synced', id: 1, number: 1 });
+  expect([await outcome(), seen.slice(2)]).toEqual(['synced', ['2,2', '2,2', '2,2', '2,2']]);
+
+  const slow = follow(sync(...stores));
+  change(0, 3);
+  await vi.advanceTimersByTimeAsync(5000);
+  expect([await slow(), seen.at(-1)]).toEqual(['waiting', '3,2']);
+  await expect(sync(stores[0]?.state as never)).rejects.toThrow('`query`');
 });

@@ -7,6 +7,8 @@ export function chart(element: Element, options: ChartOptions): Chart;
 
 export class Chart {
   constructor(element: Element, options: ChartOptions);
+  /** Shows the query with other values. The picture stays until their result is there. */
+  setParams(params: unknown[]): void;
   /** Ends the query. The last picture stays. */
   close(): void;
 }

@@ -6,6 +6,12 @@ export function subscribe(options: Options): Subscription;
 /** Keeps the result of a query up to date, also across lost connections, until it ends or `close` is called. */
 export function query<R = Row>(options: QueryOptions<R>): Query<R>;
 
+/**
+ * As `sync()` of each query, and the page sees their changes in one step: they stand still until all are ready, for at most
+ * 5 seconds. It first waits for the promises among the arguments, such as the request that writes.
+ */
+export function sync(...items: (Query<unknown> | PromiseLike<unknown>)[]): Promise<void>;
+
 /** Writes records to a topic, in batches and in order, and retries until each batch is stored or rejected. */
 export function produce(options: ProduceOptions): Producer;
 
@@ -27,6 +33,14 @@ export class Query<R = Row> {
   get header(): Header | undefined;
   /** Whether rows were dropped because of `keep` or `rowsMax`. */
   get isCut(): boolean;
+  get params(): readonly unknown[];
+  /** Runs the query with other values, also after an error. The rows stay until the new result is there, with `isOld`. */
+  setParams(params: unknown[]): void;
+  /**
+   * Resolves when the rows of a live query have all writes that were acknowledged before the call, also across lost
+   * connections. It rejects with a `SyncError`.
+   */
+  sync(): Promise<void>;
   close(): void;
 }
 
@@ -51,10 +65,17 @@ export interface QueryState<R = Row> {
   readonly isLoading: boolean;
   /** False while the query has no result or no connection, and while `ageMs` is above 0. */
   readonly isFresh: boolean;
+  /** True while the rows are those of earlier parameters. */
+  readonly isOld: boolean;
   /** With `LIVE`: the value of `NOW()` in this version, in milliseconds since 1970. */
   readonly asOf?: number;
   /** With `LIVE`: for how long a busy broker has owed the next version. */
   readonly ageMs: number;
+}
+
+export interface SyncError extends Error {
+  /** The error of the query, or one with the code `closed`, `not-live` or `older-broker`. */
+  problem: Problem;
 }
 
 export interface Progress {
@@ -73,7 +94,8 @@ export interface BrokerOptions {
    * A function that gets a new ticket from the page's own server, or a fixed ticket. The module calls the function before a
    * ticket expires, and again after a failure. After a logout, return null: that ends the queries with the status 401.
    *
-   * All calls with the same `url` and `ticket` share one ticket and one WebSocket. For another user, pass another function.
+   * All calls with the same `url` and `ticket` share one ticket and one WebSocket, which outlive the last query by a second.
+   * For another user, pass another function.
    */
   ticket?: string | (() => string | null | Promise<string | null>);
 }
