@@ -8,11 +8,18 @@ use levada_npm_build as npm;
 
 /// The root of the repository, from this crate.
 const ROOT: &str = "../../..";
+/// The pages in `plugins/docs` that the editor of scripts shows.
+const MANUAL: [&str; 5] = ["scripts", "editor", "values", "aggregators", "stateful"];
 
 #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
-    let files = build("web", &out, "the dashboard was not built, so the broker has a plain page instead");
+    let mut files = build("web", &out, "the dashboard was not built, so the broker has a plain page instead");
+    if !files.is_empty() {
+        files.extend(
+            MANUAL.map(|page| (format!("/manual/{page}.md"), in_repository(&format!("plugins/docs/{page}.md")))),
+        );
+    }
     let rows: Vec<_> = files.iter().map(|(path, file)| format!("({path:?}, include_bytes!({file:?})),\n")).collect();
     fs::write(out.join("files.rs"), format!("&[\n{}]\n", rows.concat())).expect("the output folder is writable");
 
@@ -30,7 +37,7 @@ fn build(folder: &str, out: &Path, lack: &str) -> Vec<(String, PathBuf)> {
     if env::var_os("CLIPPY_ARGS").is_some() {
         return Vec::new();
     }
-    let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it")).join(ROOT).join(folder);
+    let package = in_repository(folder);
     for source in npm::sources(&package).unwrap_or_default() {
         println!("cargo::rerun-if-changed={}", source.display());
     }
@@ -42,4 +49,8 @@ fn build(folder: &str, out: &Path, lack: &str) -> Vec<(String, PathBuf)> {
         println!("cargo::warning=to try again, run `touch {folder}/package.json` and repeat this command");
         Vec::new()
     })
+}
+
+fn in_repository(path: &str) -> PathBuf {
+    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it")).join(ROOT).join(path)
 }

@@ -13,8 +13,8 @@ use utoipa::ToSchema;
 use crate::strict::whole_if_there;
 
 pub use dry_run::{
-    DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide, DryRunTopic,
-    DryRunVerdict, ModuleDryRun, VerdictWord,
+    DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide,
+    DryRunStoredRecord, DryRunTopic, DryRunVerdict, ModuleDryRun, VerdictWord,
 };
 pub use statistics::{ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats};
 pub use templates::{ModuleTemplate, ModuleTemplateList};

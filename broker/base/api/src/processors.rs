@@ -19,7 +19,7 @@ pub use document::{
     FilterStep, GuaranteeWord, MapStep, OnError, ProcessorDocument, ProcessorSink, ProcessorSource, ProcessorStep,
     ProcessorTime, RecordWord, RulesByTopic, ThenWord, TransformStep,
 };
-pub use dry_run::{DryRunFailure, DryRunLogLine, DryRunProcessor, ProcessorDryRun, RowDifference};
+pub use dry_run::{DryRunFailure, DryRunLateRecord, DryRunLogLine, DryRunProcessor, ProcessorDryRun, RowDifference};
 pub use joins::{JoinKindWord, JoinSide, ProcessorJoin, WindowBoundWord};
 pub use queries::{
     ExplainedModule, ExplainedRecord, ProcessorLog, ProcessorLogLine, StateEntry, StatePage, WindowExplanation,

@@ -8,6 +8,7 @@ mod module;
 mod processor;
 mod report;
 mod rules;
+mod search;
 mod slots;
 mod types;
 

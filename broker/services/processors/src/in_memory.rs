@@ -39,7 +39,7 @@ pub use groups::KeptGroups;
 use state::State;
 pub(crate) use steps::Steps;
 use tally::Place;
-pub(crate) use tally::{Cause, Failure, Subject, Tally};
+pub(crate) use tally::{Cause, Failure, LateRecord, Subject, Tally};
 pub use types::{InputRole, RunError, RunMode, RunStep, SinkRecord};
 
 /// The moment of all calls of a dry run, so that the same one has the same result.
@@ -392,34 +392,6 @@ impl MemoryRun {
             state.clock.note_writers(waited);
             state.held_bytes_max = state_bytes_max;
         }
-    }
-}
-
-/// The groups of a bounded aggregate without a window, from one run to the next.
-impl MemoryRun {
-    /// Lets the run begin with these groups. Call it before the first record.
-    ///
-    /// # Panics
-    /// If the document has no such aggregate.
-    pub fn continue_groups(&mut self, KeptGroups(groups): KeptGroups) {
-        let replaced = self.operator.as_ref().and_then(|operator| operator.state.lock().groups.replace(groups));
-        assert!(replaced.is_some(), "the document has groups");
-    }
-
-    /// Says when the next records of an input leave [expiring](KeptGroups::expiring) groups, in the order of their offsets.
-    pub fn note_ends(&mut self, input: usize, ends: Vec<(Offset, i64)>) {
-        if !ends.is_empty()
-            && let Some(operator) = &self.operator
-            && let Some(groups) = &mut operator.state.lock().groups
-        {
-            groups.note_ends(input, ends);
-        }
-    }
-
-    /// Ends the run. None unless its groups have all records, and can be continued.
-    pub fn take_groups(&mut self) -> Option<KeptGroups> {
-        let mut state = self.operator.as_ref()?.state.lock();
-        if state.clock.is_history() { None } else { state.groups.take()?.into_kept() }
     }
 }
 

@@ -89,6 +89,19 @@ pub enum AssignorWord {
     Module(String),
 }
 
+/// The assignor of a group, in place of those that its members want.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"assignor": "range"}))]
+pub struct SetGroupAssignor {
+    /// How the partitions are assigned.
+    pub assignor: AssignorWord,
+    /// The config of the assignor, if it is a module.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<Object>)]
+    pub assignor_config: Option<AssignorConfig>,
+}
+
 /// The config of an assignor that is a module: a JSON object. Two configs are equal if their text is.
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]

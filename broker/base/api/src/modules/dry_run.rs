@@ -195,6 +195,10 @@ pub struct DryRunOutput {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
+    /// Only of a partitioner, for a record of a topic: its key, and where it is stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stored: Option<DryRunStoredRecord>,
     /// Only of an assignor: the partitions of the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -203,6 +207,23 @@ pub struct DryRunOutput {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<DryRunGroup>)]
     pub group: Option<Box<RawValue>>,
+}
+
+/// The key of a record, and where it is stored. A record without a key has neither `key` nor `key_base64`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DryRunStoredRecord {
+    /// Its partition.
+    pub partition: u32,
+    /// Its offset.
+    pub offset: u64,
+    /// The key, if it is text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub key: Option<String>,
+    /// The key, if it is not text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub key_base64: Option<String>,
 }
 
 /// The value for all records with the same key. The fields are those of records.

@@ -31,8 +31,8 @@ pub struct DryRunProcessor {
     /// new values; `null` deletes a rule. The run is compared with one that has today's rules, so this excludes `compare_with`.
     #[schema(nullable = false, value_type = Option<Object>)]
     pub rules: Option<Box<RawValue>>,
-    /// The text of a script that runs in place of the stateful module. That module and the sink need not exist, but you must be
-    /// allowed to upload the module. This excludes `compare_with` and `rules`.
+    /// The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and the outputs
+    /// need not exist, but you must be allowed to upload the module. This excludes `compare_with` and `rules`.
     #[schema(nullable = false)]
     pub script: Option<String>,
 }
@@ -50,6 +50,13 @@ pub struct ProcessorDryRun {
     pub failed: Vec<DryRunFailure>,
     /// How often a record came too late for a window.
     pub dropped_late: u64,
+    /// The records that came too late for at least one window; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub late: Vec<DryRunLateRecord>,
+    /// The highest stream time of all tasks at the end, in milliseconds since 1970; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stream_time: Option<i64>,
     /// Number of records without a valid time or a group key.
     pub skipped: u64,
     /// Why records are skipped, ignored or late, as the processor would report it; absent if there is nothing to say.
@@ -70,6 +77,21 @@ pub struct ProcessorDryRun {
     /// The last lines that each module has logged; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<DryRunLogLine>,
+}
+
+/// A record that came too late for at least one window in a dry run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DryRunLateRecord {
+    /// Its topic.
+    pub topic: String,
+    /// Its partition.
+    pub partition: u32,
+    /// Its offset.
+    pub offset: u64,
+    /// Its group key.
+    pub key: String,
+    /// Its event time, in milliseconds since 1970.
+    pub time: i64,
 }
 
 /// A line that a module has logged in the dry run of a processor.

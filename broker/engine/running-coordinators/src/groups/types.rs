@@ -126,7 +126,8 @@ pub enum AssignorName {
 
 impl AssignorName {
     /// The text with which members vote for it: its name and, for a module with a config, a space and the config.
-    pub(super) fn vote(&self) -> Cow<'static, str> {
+    #[must_use]
+    pub fn vote(&self) -> Cow<'static, str> {
         match self {
             Self::Range => "range".into(),
             Self::RoundRobin => "round-robin".into(),

@@ -1,7 +1,7 @@
 //! Errors of consumer groups.
 
 use levada_api::{Effect, ErrorCode, Problem, RefusedCommit};
-use levada_engine::GroupError;
+use levada_engine::{GroupError, GroupSettingError};
 use levada_model::{GroupName, PartitionIndex, TopicName};
 
 use super::{cluster, denied, effect, fenced, invalid_field, unknown_member};
@@ -10,6 +10,18 @@ use crate::response::ProblemResponse;
 impl From<GroupError> for ProblemResponse {
     fn from(error: GroupError) -> Self {
         Self(problem(error, |index| format!("/offsets/{index}")))
+    }
+}
+
+impl From<GroupSettingError> for ProblemResponse {
+    fn from(error: GroupSettingError) -> Self {
+        let detail = error.to_string();
+        Self(match error {
+            GroupSettingError::Group(error) => return error.into(),
+            GroupSettingError::Assignor(_) => invalid_field("/assignor", detail),
+            GroupSettingError::SessionTimeout(_) | GroupSettingError::TooManyGroups => invalid_field("", detail),
+            GroupSettingError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
+        })
     }
 }
 

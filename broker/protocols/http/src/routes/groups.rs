@@ -24,6 +24,8 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(admin::delete))
         .route(operation!(admin::offsets))
         .route(operation!(admin::set_offsets))
+        .route(operation!(admin::set_assignor))
+        .route(operation!(admin::reset_assignor))
         .route(operation!(members::join))
         .route(operation!(members::leave))
         .route(operation!(members::heartbeat))

@@ -362,9 +362,10 @@ impl ProcessorService {
         })
     }
 
-    /// The same with a script that is not stored in place of the stateful module. `who` must be allowed to upload it.
+    /// The same with a script that is not stored in place of the aggregator or the stateful module. `who` must be
+    /// allowed to upload it.
     #[boxed]
-    pub async fn dry_run_stateful_script(
+    pub async fn dry_run_processor_script(
         &self,
         who: &Principal,
         spec: ProcessorSpec,
@@ -375,9 +376,10 @@ impl ProcessorService {
     ) -> Result<ProcessorDryRun, ProcessorError> {
         self.authorize_inputs(who, &spec)?;
         let name = match spec.aggregator() {
-            Some((module, _)) if spec.stateful().is_some() && module.version.is_none() => &module.name,
+            Some((module, _)) if module.version.is_none() => &module.name,
             _ => {
-                let detail = "a script stands for the module of stateful: name that module, without a version";
+                let detail =
+                    "a script stands for the module of aggregate or stateful: name that module, without a version";
                 return Err(ProcessorError::Document(vec![("/script".to_owned(), detail.to_owned())]));
             }
         };
@@ -386,8 +388,9 @@ impl ProcessorService {
             ModuleError::Busy(reason) => ProcessorError::busy(reason),
             error => ProcessorError::Document(vec![("/script".to_owned(), error.to_string())]),
         })?;
-        // The author of a script has no sink yet.
-        check(&engine, who, &spec, std::slice::from_ref(&spec.sink)).await?;
+        // The author of a script has no sink and no outputs yet.
+        let new_topics: Vec<_> = spec.named_outputs().map(|(_, topic)| topic).chain([&spec.sink]).cloned().collect();
+        check(&engine, who, &spec, &new_topics).await?;
         let _slot = self.dry_runs.acquire(who).await.map_err(ProcessorError::busy)?;
         let span = Span { from, max_records, until };
         dry_run_processor(&engine, &self.slices(who), who, &spec, span, None, RulesByTopic::new()).await

@@ -1,18 +1,17 @@
 //! Dry runs of modules.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Permit, ReadForm, SchemaFault, choose_partitions,
-    config_error, host_error, in_parts, judge,
+    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Permit, ReadForm, SchemaFault, config_error,
+    host_error, judge,
 };
 use levada_extension::{
     Aggregator, CallBatch, CallSection, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError,
-    ModuleVersion, ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, StopCause, Transform, Verdict,
+    ModuleVersion, ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, check_partitions,
 };
 use levada_metadata::StartPosition;
 use levada_model::{ModuleName, ModuleRef, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
@@ -21,6 +20,7 @@ use levada_threads::{CpuWork, run_blocking, run_for};
 use tokio::time::Instant;
 
 use super::assignor::AssignorRun;
+use super::search::{Faults, collect, search};
 use super::slots::DryRunSlots;
 use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
 use crate::operator::limited::LimitedAggregator;
@@ -34,9 +34,6 @@ const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which
 
 /// A key, the accumulators of its earlier records, and the indexes of the records to add.
 type KeyGroup<'a> = (Option<Bytes>, Vec<Bytes>, &'a [usize]);
-
-/// The indexes of records on which a module fails, and why.
-type Faults = Vec<(usize, ModuleCallError)>;
 
 /// Keys, each with the value of all its records.
 type Values = Vec<(Option<Bytes>, Option<Bytes>)>;
@@ -285,8 +282,7 @@ impl ModuleRun {
     ) -> Result<Vec<Verdict>, ModuleCallError> {
         // For all calls together.
         let mut room = OutputRoom::default();
-        let parts = in_parts(self.records.len(), |part| {
-            check_budget(version)?;
+        let parts = search(version, self.records.len(), |part| {
             let verdicts = judge(transform, &self.batch(&self.records[part.clone()])?)?;
             let mut left = room;
             for (index, verdict) in part.zip(&verdicts) {
@@ -305,11 +301,12 @@ impl ModuleRun {
         faults: &mut Faults,
     ) -> Result<Vec<PartitionIndex>, ModuleCallError> {
         let keys: Vec<_> = self.records.iter().map(key_record).collect();
-        let parts = in_parts(keys.len(), |part| {
-            check_budget(version)?;
+        let parts = search(version, keys.len(), |part| {
             self.check_decoded(&self.records[part.clone()])?;
             let keys = Keys { topic: &self.topic, moment: self.moment, records: &keys[part] };
-            choose_partitions(partitioner, &keys, self.partition_count)
+            let chosen = partitioner.place(&keys, self.partition_count)?;
+            check_partitions(&chosen, keys.records.len(), self.partition_count)?;
+            Ok(chosen)
         });
         collect(parts, faults)
     }
@@ -326,8 +323,7 @@ impl ModuleRun {
             by_key.entry(record.record.key.clone()).or_default().push(index);
         }
         let all: Vec<_> = by_key.into_iter().collect();
-        let parts = in_parts(all.len(), |part| {
-            check_budget(version)?;
+        let parts = search(version, all.len(), |part| {
             let groups = all[part].iter().map(|(key, indexes)| (key.clone(), Vec::new(), indexes.as_slice()));
             self.fold_to_values(aggregator, groups.collect())
         });
@@ -357,8 +353,7 @@ impl ModuleRun {
         faults: &mut Faults,
     ) -> Result<Values, ModuleCallError> {
         let mut accumulators = Vec::new();
-        let parts = in_parts(indexes.len(), |part| {
-            check_budget(version)?;
+        let parts = search(version, indexes.len(), |part| {
             let group = (key.clone(), accumulators.clone(), &indexes[part]);
             accumulators = self.fold(aggregator, &[group])?;
             Ok(Vec::<()>::new())
@@ -455,36 +450,6 @@ fn key_record(DryRunRecord { timestamp, record, .. }: &DryRunRecord) -> KeyRecor
     let key = record.key.as_deref();
     let value = record.value.as_deref();
     KeyRecord { timestamp: *timestamp, key, value, headers: &record.headers }
-}
-
-/// The results for all records, without those on which the module fails.
-///
-/// # Errors
-/// When the host is busy.
-fn collect<R>(
-    parts: impl Iterator<Item = (Range<usize>, Result<Vec<R>, ModuleCallError>)>,
-    faults: &mut Faults,
-) -> Result<Vec<R>, ModuleCallError> {
-    let mut results = Vec::new();
-    for (part, result) in parts {
-        match result {
-            Ok(more) => results.extend(more),
-            Err(busy @ ModuleCallError::Busy(_)) => return Err(busy),
-            Err(fault) => faults.push((part.start, fault)),
-        }
-    }
-    Ok(results)
-}
-
-/// Checks that a dry run may continue: each call has its own limit, and the search for records that reach it needs many calls.
-fn check_budget(version: &dyn ModuleVersion) -> Result<(), ModuleCallError> {
-    match version.stats().instructions {
-        Some(used) if used > limits::DRY_RUN_INSTRUCTIONS_MAX => Err(ModuleCallError::Stopped {
-            cause: StopCause::Deadline,
-            reason: format!("not called: the dry run took more than {} instructions", limits::DRY_RUN_INSTRUCTIONS_MAX),
-        }),
-        _ => Ok(()),
-    }
 }
 
 /// The indexes of the records or members for which two versions differ.

@@ -200,6 +200,7 @@ async fn run_document(
     failed.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
     report.result.failed = [failed, of_keys].concat();
     run.modules().for_each(|(module, version)| report.add_log(&module.name, &**version));
+    report.result.stream_time = run.stream_time();
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);
     let cut_warning = cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some());

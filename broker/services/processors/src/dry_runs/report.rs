@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_api::DryRunFailure;
+use levada_api::{DryRunFailure, DryRunLateRecord};
 use levada_extension::{GroupWindow, LogLevel, ModuleVersion};
 use levada_metadata::ProcessorSpec;
 use levada_model::{ModuleName, Offset, Timestamp, limits};
 
 use super::history::History;
 use super::types::{DryRunRow, ProcessorDryRun};
-use crate::in_memory::{Cause, Failure, SinkRecord, Subject, Tally};
+use crate::in_memory::{Cause, Failure, LateRecord, SinkRecord, Subject, Tally};
 use crate::operator::emitted::output_topic;
 
 /// The memory of a row or a failure without its bytes.
@@ -67,6 +67,14 @@ impl Report {
                 let offset = place.offset.0;
                 let timer = timer.map(|timer| timer.0);
                 self.result.failed.push(DryRunFailure { topic, partition, offset, key, timer, reason });
+            }
+        }
+        for LateRecord { place, key, time } in trace.late.drain(..) {
+            if self.fits(key.len()) {
+                let (_, History { topic, partition, .. }) = history_of(place.input);
+                let topic = topic.name().to_string();
+                let partition = partition.0;
+                self.result.late.push(DryRunLateRecord { topic, partition, offset: place.offset.0, key, time: time.0 });
             }
         }
         for ((_, timestamp, record), Cause { place, subject, output }) in

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_api::{DryRunFailure, ExplainedRecord, RulesByTopic};
+use levada_api::{DryRunFailure, DryRunLateRecord, ExplainedRecord, RulesByTopic};
 use levada_extension::{LogLevel, LogLine, ModuleCallError, ModuleWorld, Verdict};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{
@@ -154,6 +154,10 @@ pub struct ProcessorDryRun {
     pub records_in: u64,
     /// How often a record was late for a window.
     pub dropped_late: u64,
+    /// The records that were late for a window.
+    pub late: Vec<DryRunLateRecord>,
+    /// The highest stream time of all tasks at the end.
+    pub stream_time: Option<Timestamp>,
     /// Records without a valid time or a group key.
     pub skipped: u64,
     /// Why records are not used, as a running processor would report it.

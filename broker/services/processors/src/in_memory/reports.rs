@@ -79,6 +79,11 @@ impl MemoryRun {
         self.operator.as_ref().is_some_and(|operator| operator.state.lock().operator_plan.has_stream_time())
     }
 
+    /// The highest stream time of all tasks.
+    pub(crate) fn stream_time(&self) -> Option<Timestamp> {
+        self.operator.as_ref()?.state.lock().stream_time()
+    }
+
     /// What the aggregator or the stateful module of a dry run has used.
     pub(crate) fn aggregator_stats(&self) -> Option<ModuleStats> {
         Some(self.operator.as_ref()?.aggregator.version()?.stats())

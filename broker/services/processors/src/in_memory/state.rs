@@ -98,6 +98,11 @@ impl State {
             .sum()
     }
 
+    /// The highest stream time of all tasks.
+    pub(super) fn stream_time(&self) -> Option<Timestamp> {
+        self.operators.values().filter_map(|operator| operator.stream_time()).max()
+    }
+
     pub(super) fn part_count(&self) -> usize {
         self.operators.values().map(|operator| operator.part_count()).sum()
     }

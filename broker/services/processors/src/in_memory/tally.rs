@@ -20,6 +20,8 @@ pub(crate) struct Tally {
     pub(crate) counts: Counts,
     /// Only for a dry run.
     pub(crate) trace: Option<Box<Trace>>,
+    /// The records that count for a warning. Only for kept groups whose rows leave, which take these places out.
+    pub(super) flawed: Option<Vec<Place>>,
     /// For each input that has had records, where the last ones came from.
     partitions: Vec<Option<(TopicName, PartitionIndex)>>,
 }
@@ -30,6 +32,7 @@ pub(crate) struct Trace {
     /// Of the records that the run gave last.
     pub(crate) causes: Vec<Cause>,
     pub(crate) failures: Vec<Failure>,
+    pub(crate) late: Vec<LateRecord>,
     pub(crate) records_in: u64,
     /// The memory of all outputs of the steps.
     pub(crate) output_bytes: usize,
@@ -49,6 +52,14 @@ pub(crate) struct Failure {
     pub(crate) key: Option<String>,
     pub(crate) timer: Option<Timestamp>,
     pub(crate) reason: String,
+}
+
+/// A record that came too late for a window.
+pub(crate) struct LateRecord {
+    pub(crate) place: Place,
+    pub(crate) key: String,
+    /// Its event time.
+    pub(crate) time: Timestamp,
 }
 
 /// The record that has caused a result.
@@ -78,7 +89,7 @@ impl Cause {
 
 impl Tally {
     pub(super) fn new(is_dry_run: bool) -> Self {
-        Self { counts: Counts::default(), trace: is_dry_run.then(Box::default), partitions: Vec::new() }
+        Self { counts: Counts::default(), trace: is_dry_run.then(Box::default), flawed: None, partitions: Vec::new() }
     }
 
     pub(super) fn note_partition(&mut self, input: usize, partition: (TopicName, PartitionIndex)) {
@@ -121,6 +132,9 @@ impl Tally {
         let mut counts = std::mem::take(&mut self.counts);
         counts.add_located(judged, &ALL, &|offset| self.locate(place_of(offset)));
         self.counts = counts;
+        if let Some(flawed) = &mut self.flawed {
+            flawed.extend(judged.flawed_offsets().map(place_of));
+        }
         judged.rejected.iter().try_for_each(|(offset, rejection)| self.reject(place_of(*offset), rejection))
     }
 

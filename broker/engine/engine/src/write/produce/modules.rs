@@ -302,7 +302,7 @@ fn too_slow() -> ModuleCallError {
 }
 
 /// Calls a partitioner; with halves of the keys if they are too large for one call, and with each key alone if they are too slow.
-pub fn choose_partitions(
+fn choose_partitions(
     module: &dyn Partitioner,
     keys: &Keys<'_>,
     partition_count: u32,

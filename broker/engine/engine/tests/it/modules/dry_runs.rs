@@ -239,3 +239,15 @@ fn by_key(values: &[(Option<Bytes>, Option<Bytes>)]) -> BTreeMap<String, String>
 fn text_of(bytes: &Option<Bytes>) -> String {
     String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
 }
+
+#[tokio::test]
+async fn few_calls_find_the_record_that_is_too_slow() {
+    let (engine, _) = two_versions().await;
+    let mut records = vec![("k", "a"); 200];
+    records[0].1 = "deadline";
+    let asked = dry_run(ModuleWorld::Transform, given(&records));
+    let tried = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried").tried;
+    assert!(matches!(&tried.faults[..], [(0, fault)] if fault.is_deadline()), "{:?}", tried.faults);
+    let calls: Vec<_> = tried.logs.iter().take(3).map(|line| line.message.as_str()).collect();
+    assert_eq!(calls, ["called with 200", "called with 12", "called with 1"]);
+}

@@ -1,14 +1,15 @@
-//! Groups as a whole: list, describe, delete, and their committed offsets.
+//! Groups as a whole: list, describe, delete, their committed offsets, and their assignors.
 
 use http::StatusCode;
 use levada_api::{
     AssignorConfig, AssignorFallback, GroupDescription, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets,
-    GroupSummary, OffsetPlace, SetGroupOffsets, SetGroupOffsetsResult,
+    GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult,
 };
 use levada_engine::{CommittedOffset, OffsetCommit, StartPosition};
 use levada_model::{GroupName, Offset, Timestamp};
 
 use super::conversion::{group_state, member_state, partitions};
+use super::members::assignor;
 use super::partitions::read_partitions;
 use crate::request::{GroupPath, JsonBody, NoParams, Page, PageParams, Params};
 use crate::response::{Json, ProblemResponse};
@@ -124,6 +125,42 @@ pub(super) async fn set_offsets(
     let offsets = engine.commit_group_offsets(&who, &group, commits.collect(), request.dry_run).await?;
     let offsets = offsets.into_iter().map(committed).collect();
     Ok(Json(SetGroupOffsetsResult { offsets, dry_run: request.dry_run }))
+}
+
+/// Set the assignor of a group
+///
+/// It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist. For Kafka's
+/// tools, this is the group's setting `consumer.assignor`.
+#[utoipa::path(put, path = "/v1/groups/{group}/assignor", operation_id = "set_group_assignor", tag = "Consumer groups", request_body = SetGroupAssignor,
+    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    responses(
+        (status = 204, description = "Set, durably"),
+        (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
+    ))]
+pub(super) async fn set_assignor(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    GroupPath(group): GroupPath,
+    _: NoParams,
+    JsonBody(request): JsonBody<SetGroupAssignor>,
+) -> Result<StatusCode, ProblemResponse> {
+    let assignor = assignor(&request.assignor, request.assignor_config.as_ref())?;
+    engine.set_group_assignor(&who, &group, Some(&assignor.vote()), false).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Let the members of a group choose its assignor again
+#[utoipa::path(delete, path = "/v1/groups/{group}/assignor", operation_id = "reset_group_assignor", tag = "Consumer groups",
+    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    responses((status = 204, description = "The group has no assignor of its own, durably")))]
+pub(super) async fn reset_assignor(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    GroupPath(group): GroupPath,
+    _: NoParams,
+) -> Result<StatusCode, ProblemResponse> {
+    engine.set_group_assignor(&who, &group, None, false).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 fn from(place: OffsetPlace) -> StartPosition {

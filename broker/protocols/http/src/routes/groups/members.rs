@@ -244,7 +244,7 @@ fn topics(names: &[String]) -> Result<Vec<TopicName>, Problem> {
     }
 }
 
-fn assignor(word: &AssignorWord, config: Option<&AssignorConfig>) -> Result<AssignorName, Problem> {
+pub(super) fn assignor(word: &AssignorWord, config: Option<&AssignorConfig>) -> Result<AssignorName, Problem> {
     match word {
         AssignorWord::Module(name) => {
             let module = ModuleRef::new(name).map_err(|error| invalid_field("/assignor", error.to_string()))?;

@@ -3,10 +3,11 @@
 mod group;
 
 use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use levada_api::{
-    DryRunDifference, DryRunFault, DryRunModule, DryRunOutput, DryRunSide, DryRunVerdict, GroupPartition, ModuleDryRun,
-    Problem, RecordOut, Rendering, VerdictWord, WorldWord, parse_record_list, write_pair,
+    DryRunDifference, DryRunFault, DryRunModule, DryRunOutput, DryRunSide, DryRunStoredRecord, DryRunVerdict,
+    GroupPartition, ModuleDryRun, Problem, RecordOut, Rendering, VerdictWord, WorldWord, parse_record_list, write_pair,
 };
 use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleConfigError, Verdict};
@@ -176,6 +177,7 @@ fn side(records: &[DryRunRecord], side: levada_processors::DryRunSide) -> DryRun
             outputs.extend(answered.into_iter().zip(partitions).map(|(input, partition)| DryRunOutput {
                 input: Some(input as u64),
                 partition: Some(partition.0),
+                stored: stored_record(&records[input]),
                 ..DryRunOutput::default()
             }));
         }
@@ -246,6 +248,18 @@ fn write_verdicts<'a>(
 
 fn position(given: &DryRunRecord) -> (Option<u32>, Option<u64>) {
     given.place.map(|(partition, offset)| (partition.0, offset.0)).unzip()
+}
+
+fn stored_record(given: &DryRunRecord) -> Option<DryRunStoredRecord> {
+    let (partition, offset) = given.place?;
+    let mut stored = DryRunStoredRecord { partition: partition.0, offset: offset.0, key: None, key_base64: None };
+    if let Some(key) = &given.record.key {
+        match str::from_utf8(key) {
+            Ok(text) => stored.key = Some(text.to_owned()),
+            Err(_) => stored.key_base64 = Some(BASE64_STANDARD.encode(key)),
+        }
+    }
+    Some(stored)
 }
 
 fn output(input: u64, given: &DryRunRecord, timestamp: Timestamp, record: &Record) -> DryRunOutput {

@@ -73,7 +73,7 @@ pub(super) async fn dry_run(
                 invalid_field("/script", "a dry run with a script has no comparison: upload the script first").into()
             );
         }
-        Some(text) => processors.dry_run_stateful_script(&who, spec, text, from, max_records, until).await,
+        Some(text) => processors.dry_run_processor_script(&who, spec, text, from, max_records, until).await,
         None => processors.dry_run_processor(&who, spec, from, max_records, until, compare_with).await,
     };
     let report = report.map_err(problem)?;
@@ -84,7 +84,8 @@ pub(super) async fn dry_run(
         .iter()
         .flatten()
         .map(|it| size_of_val(it) + it.key.len() + it.value.as_deref().map_or(0, <[u8]>::len));
-    let size = rows.chain(keys).chain(report.logs.iter().map(|(_, _, message)| message.len())).sum();
+    let late = report.late.iter().map(|late| size_of_val(late) + late.key.len());
+    let size = rows.chain(keys).chain(late).chain(report.logs.iter().map(|(_, _, message)| message.len())).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
     let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size)?;
     let response = run_for(&who, CpuWork::Parse, size, move || {
@@ -129,12 +130,15 @@ fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
         message,
     });
     let logs = logs.take_while(|line| room.take(line)).collect();
+    let late = report.late.into_iter().take_while(|late| room.take(late)).collect();
     let state = report.state.map(|keys| keys.into_iter().map(entry).take_while(|key| room.take(key)).collect());
     ProcessorDryRun {
         records_in: report.records_in,
         rows,
         failed,
         dropped_late: report.dropped_late,
+        late,
+        stream_time: report.stream_time.map(|time| time.0),
         skipped: report.skipped,
         warning: report.warning,
         differences,

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{module, put, put_transform};
 use crate::harness::Harness;
+use crate::processors::windows::get_until;
 
 #[tokio::test]
 async fn a_record_that_the_validator_rejects_has_a_pointer_and_nothing_is_stored() {
@@ -83,4 +84,26 @@ async fn members_join_with_an_assignor_that_is_a_module() {
         (&json!("module:fair"), &json!(null))
     );
     assert_eq!(group["assignor_config"], config);
+}
+
+#[tokio::test]
+async fn the_assignor_of_a_group_replaces_that_of_its_members_until_it_is_reset() {
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    put(&harness, "fair", module(&["assignor"], json!({}))).await.expect(201);
+    let path = "/v1/groups/g/assignor";
+    for (body, pointer) in [
+        (json!({ "assignor": "module:other" }), "/assignor"),
+        (json!({ "assignor": "module:fair", "assignor_config": { "refuse": true } }), "/assignor_config"),
+    ] {
+        assert_eq!(harness.json(Method::PUT, path, &body).await.expect(422).json()["errors"][0]["pointer"], pointer);
+    }
+    let join = json!({ "topics": ["t"], "assignor": "range" });
+    harness.json(Method::POST, "/v1/groups/g/members", &join).await.expect(201);
+    let body = json!({ "assignor": "module:fair", "assignor_config": { "a": 1 } });
+    harness.json(Method::PUT, path, &body).await.expect(204);
+    let group = get_until(&harness, "/v1/groups/g", |group| group["assignor"] == "module:fair").await;
+    assert_eq!(group["assignor_config"], body["assignor_config"]);
+    harness.delete(path).await.expect(204);
+    get_until(&harness, "/v1/groups/g", |group| group["assignor"] == "range").await;
 }

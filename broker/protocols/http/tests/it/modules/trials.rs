@@ -64,6 +64,19 @@ async fn partitioners_and_aggregators_have_dry_runs() {
     assert_eq!(report["outputs"][1], json!({ "input": 1, "partition": 1 }));
     let report = try_out(&harness, json!({ "world": "aggregator", "records": records })).await.expect(200).json();
     assert_eq!(report["outputs"][0], json!({ "group": { "key": "aa", "value": 2 } }));
+
+    harness.topic("t").await;
+    let records = json!([{ "key": "aa", "value": 1 }, { "key_base64": "/w==", "value": 2 }, { "value": 3 }]);
+    harness.json(Method::POST, "/v1/topics/t/records", &json!({ "records": records })).await.expect(200);
+    let report = try_out(&harness, json!({ "world": "partitioner", "topic": "t" })).await.expect(200).json();
+    assert_eq!(
+        [0, 1, 2].map(|index| report["outputs"][index]["stored"].clone()),
+        [
+            json!({ "partition": 0, "offset": 0, "key": "aa" }),
+            json!({ "partition": 0, "offset": 1, "key_base64": "/w==" }),
+            json!({ "partition": 0, "offset": 2 })
+        ]
+    );
 }
 
 #[tokio::test]

@@ -154,6 +154,8 @@ pub(super) const ROWS: &[Row] = &[
     ),
     ("POST /v1/topics/in.dead-letter/redrive {}", &["read topic in.dead-letter", "write topic in.dead-letter"], Status(200)),
     ("DELETE /v1/groups/g/members/$member", &["read|alter group g"], Status(204)),
+    (r#"PUT /v1/groups/g/assignor {"assignor": "range"}"#, &["alter group g"], Status(204)),
+    ("DELETE /v1/groups/g/assignor", &["alter group g"], Status(204)),
     ("GET /v1/groups/g/offsets", &["describe group g"], Status(200)),
     (r#"PUT /v1/groups/g/offsets {"offsets": [{"topic": "in", "partition": 0, "offset": 0}]}"#, MEMBER, Status(200)),
 

@@ -41,7 +41,7 @@ pub(crate) async fn produce(harness: &Harness, topic: &str, records: &str) {
 }
 
 /// Repeats a request until its response meets a condition.
-pub(super) async fn get_until(harness: &Harness, path: &str, is_done: impl Fn(&Value) -> bool) -> Value {
+pub(crate) async fn get_until(harness: &Harness, path: &str, is_done: impl Fn(&Value) -> bool) -> Value {
     let wait = Wait::patient();
     loop {
         let response = harness.get(path).await.json();
@@ -170,6 +170,8 @@ async fn a_dry_run_has_rows_or_differences_and_stores_nothing() {
     let path = "/v1/processors/p/dry-run";
     let report = harness.json(Method::POST, path, &counting(json!({}))).await.expect(200).json();
     assert_eq!((column(&report["rows"], "/value/window_start"), &report["dropped_late"]), (json!([0, 10]), &json!(1)));
+    assert_eq!(report["late"], json!([{ "topic": "in", "partition": 0, "offset": 2, "key": "b", "time": 2 }]));
+    assert_eq!(report["stream_time"], 11);
 
     let other = counting(json!({ "window": { "tumbling": { "size_ms": 10, "grace_ms": 5 } } }));
     let report = harness.json(Method::POST, path, &counting(json!({ "compare_with": other }))).await.expect(200).json();

@@ -16,12 +16,20 @@ pub(crate) async fn run(harness: &Harness) {
     set_offsets_are_returned(harness).await;
     invalid_positions_are_all_named(harness).await;
     members_come_and_go(harness).await;
+    an_assignor_is_set_and_reset(harness).await;
     a_name_is_any_text_and_is_escaped_in_addresses(harness).await;
     assert_eq!(harness.get("/v1/groups/a%0Ab/offsets").await.expect(400).code(), "invalid-group-name");
 }
 
 async fn set(harness: &Harness, offsets: Value, dry_run: bool) -> Answer {
     harness.json(Method::PUT, PATH, &json!({ "offsets": offsets, "dry_run": dry_run })).await
+}
+
+async fn an_assignor_is_set_and_reset(harness: &Harness) {
+    let path = "/v1/groups/chosen/assignor";
+    harness.json(Method::PUT, path, &json!({ "assignor": "fair" })).await.expect(422);
+    harness.json(Method::PUT, path, &json!({ "assignor": "range" })).await.expect(204);
+    harness.delete(path).await.expect(204);
 }
 
 async fn a_dry_run_changes_nothing(harness: &Harness) {

@@ -11,7 +11,7 @@ use super::results::rejection;
 use super::{Results, State};
 use crate::error::ProcessorError;
 use crate::in_memory::groups::Groups;
-use crate::in_memory::tally::Tally;
+use crate::in_memory::tally::{LateRecord, Tally};
 use crate::in_memory::types::{RunError, RunMode};
 use crate::kinds::properties::{OperatorInput, Routing};
 use crate::steps::outcome::{BatchOutcome, Output};
@@ -37,6 +37,11 @@ impl State {
     ) -> Result<Results, RunError> {
         let began = Instant::now();
         let mut results = (CallBatch { moment, sections: Vec::new() }, Vec::new());
+        if !self.clock.is_history()
+            && let Some(groups) = &mut self.groups
+        {
+            groups.keep_counts(tally);
+        }
         if !self.has_work() {
             self.queues.merge(&mut self.merged);
         }
@@ -168,6 +173,14 @@ impl State {
             &mut counts,
         );
         tally.counts.add(&counts);
+        if let Some(trace) = &mut tally.trace {
+            let late = outcome.late.iter().filter(|late| !late.windows.is_empty()).map(|late| &outputs[late.index]);
+            trace.late.extend(late.map(|output| LateRecord {
+                place: merged.place_of(output.offset),
+                key: String::from_utf8_lossy(&output.group).into_owned(),
+                time: output.timestamp,
+            }));
+        }
         Ok(outcome)
     }
 

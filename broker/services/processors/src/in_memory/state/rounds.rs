@@ -74,7 +74,7 @@ impl State {
             }
         }
         if self.operator_plan.shares_time()
-            && let Some(shared) = self.operators.values().filter_map(|operator| operator.stream_time()).max()
+            && let Some(shared) = self.stream_time()
         {
             self.operators.values_mut().for_each(|operator| operator.advance_to(shared));
         }

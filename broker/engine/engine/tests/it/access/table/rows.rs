@@ -222,7 +222,7 @@ fn modules() -> Vec<Row> {
         "create module script" => w.put_script(who, &named("script"), "{}", true).await;
         "alter module m, read module m, read topic t" =>
             w.node.processors.dry_run_script(who, &named("m"), "{}".to_owned(), dry_run()).await;
-        "create module draft, read module draft, read topic in" => w.node.processors.dry_run_stateful_script(
+        "create module draft, read module draft, read topic in" => w.node.processors.dry_run_processor_script(
             who, parsed(&json!({"stateful": {"module": "draft"}})), String::from_utf8_lossy(&stateful_counter(json!({}))).into(), EARLIEST, 10, None
         ).await;
         "delete module old" => w.delete_module(who, &named("old")).await;
