@@ -35,6 +35,8 @@ export default defineConfig({
   },
   server: {
     host: '127.0.0.1',
-    proxy: { '^/(v1/|iceberg/|subjects|schemas|config|openapi.json|docs|metrics|healthz|readyz)': broker },
+    proxy: {
+      '^/(v1/|iceberg/|subjects|schemas|config|openapi.json|docs|manual/|metrics|healthz|readyz)': broker,
+    },
   },
 });

@@ -23,9 +23,8 @@
     </button>
     <button class="btn small" type="button" disabled={page === last} onclick={() => (page += 1)}>Next</button>
     <span class="dim num">
-      {formatCount(page * size + 1)} to {formatCount(Math.min(total, (page + 1) * size))} of {formatCount(
-        total,
-      )}
+      {size > 1 ? `${formatCount(page * size + 1)} to` : ''}
+      {formatCount(Math.min(total, (page + 1) * size))} of {formatCount(total)}
       {what}
     </span>
   </div>

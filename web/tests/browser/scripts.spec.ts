@@ -1,60 +1,251 @@
-// The editor of scripts. It is one test, because each broker compiles the interpreter.
-import { expect, expectAccessible, test } from './harness';
-import { QUAKES } from './harness/scenes';
+// The editor of scripts, for a user who may use only the names of a team. It is one test, because each broker compiles the
+// interpreter.
+import type { Page } from '@playwright/test';
+import { expect, expectAccessible, test, type Broker } from './harness';
+import { createToken, logIn } from './harness/logins';
+import { consume, joinGroup, QUAKES } from './harness/scenes';
 
-function keeping(condition: string): string {
-  return `export default filter({\n  keep: ({ value }) => ${condition},\n});`;
-}
+test.use({ serve: '--auth=on' });
 
-test('a script shows its results and errors while it is typed, and is activated with a trial', async ({
+const NEW = '/ui/modules?new=1';
+const START_MS = Date.UTC(2026, 0, 1);
+const STRONG = QUAKES.slice(0, 90).filter(({ magnitude }) => magnitude >= 2).length;
+/** The key, the partition, the second and the amount. The last one is late for the first minute. */
+const SALES = [
+  ['ana', 0, 0, 60],
+  ['ana', 0, 10, 60],
+  ['ben', 1, 20, 30],
+  ['ana', 0, 130, 6],
+  ['ana', 0, 30, 600],
+] as const;
+
+test('each kind of script shows what it does while it is typed, and is put to use with one click', async ({
   page,
   broker,
 }) => {
-  const title = page.locator('h1');
-  const editor = page.getByRole('textbox', { name: 'JavaScript' });
-  const wrongLine = page.locator('.cm-wrong-line');
-  const strong = QUAKES.slice(0, 90).filter(({ magnitude }) => magnitude >= 2).length;
-  await broker.createTopic('earthquakes', 3);
-  await broker.feed('earthquakes', { count: 90 });
-
+  await broker.createTopic('team.quakes', 3);
+  await broker.feed('earthquakes', { topic: 'team.quakes', count: 90 });
+  await broker.createTopic('team.sales', 4);
+  await broker.produce(
+    'team.sales',
+    SALES.map(([key, partition, second, amount]) => ({
+      key,
+      partition,
+      timestamp: START_MS + 1000 * second,
+      value: { amount },
+    })),
+  );
+  const { token } = await createToken(broker, 'ana', 'develop', 'team.');
   await page.goto('/ui/modules');
+  await logIn(page, token, 'ana');
+
+  for (const step of [
+    tryTransform,
+    useKeysAndDrafts,
+    changeTransform,
+    tryPartitioner,
+    tryAssignor,
+    tryAggregator,
+    tryStateful,
+  ])
+    await test.step(step.name, () => step(page, broker));
+});
+
+function partsOf(page: Page) {
+  return {
+    title: page.locator('h1'),
+    editor: page.getByRole('textbox', { name: 'JavaScript' }),
+    results: page.getByRole('region', { name: 'Results' }),
+    wrongLine: page.locator('.cm-wrong-line'),
+  };
+}
+
+function keeping(condition: string): string {
+  return `export default filter({\n  keep: ({ value, offset }) => ${condition},\n});`;
+}
+
+/** Opens the editor with the template of a world, on the sales. */
+async function begin(page: Page, world: string) {
+  await page.goto(`${NEW}&topic=team.sales`);
+  await page.getByRole('button', { name: world }).click();
+  return partsOf(page);
+}
+
+async function saveAs(page: Page, name: string, button: string) {
+  await page.getByLabel('Module name').fill(name);
+  await page.getByRole('button', { name: button }).click();
+}
+
+async function tryTransform(page: Page, broker: Broker) {
+  const { title, editor, results, wrongLine } = partsOf(page);
   await page.getByRole('link', { name: 'Write a script' }).click();
   await expect(title).toHaveText('The script passes 90 of 90 records', { timeout: 400_000 });
   await expect(page.getByLabel('Output of the script')).toContainText('checked');
-  for (const [world, result] of [
-    ['aggregator', 'has a result for 90 of 90 keys'],
-    ['stateful', /writes \d+ rows? for 90 records/],
-    ['partitioner', 'has a result for 90 of 90 records'],
-    ['assignor', 'has a result for 3 of 3 members'],
-  ] as const) {
-    await page.getByRole('button', { name: world }).click();
-    await expect(title).toContainText(result);
-    await expect(wrongLine).toBeHidden();
-  }
 
   await editor.fill(keeping('value.magnitude >='));
   await expect(title).toHaveText('The script does not start');
   await expect(wrongLine).toContainText('value.magnitude >=');
-  await editor.fill(keeping('value.size.metres'));
-  await expect(title).toHaveText('The script fails on 90 of 90 records');
+  await editor.fill(keeping('offset !== 5 || value.size.metres'));
+  await expect(title).toHaveText('The script fails on 3 of 90 records');
   await expect(wrongLine).toContainText('value.size.metres');
+  await expect(results).toContainText('Partition 0, offset 5');
   await expectAccessible(page);
+
+  // Only the first record with the loop reaches the time limit.
+  const response = page.waitForResponse(/dry-run/);
+  await editor.fill(keeping('{ while (offset >= 5); return true; }'));
+  const { failed } = (await (await response).json()) as { failed: { reason: string }[] };
+  expect(failed.filter(({ reason }) => !reason.startsWith('not called'))).toMatchObject([{ input: 5 }]);
+  await expect(title).toHaveText('The script was stopped');
+
   await editor.fill(keeping('value.magnitude >= 2'));
-  await expect(title).toHaveText(`The script passes ${strong} of 90 records`);
+  await expect(title).toHaveText(`The script passes ${STRONG} of 90 records`);
   await expect(wrongLine).toBeHidden();
   expect(await broker.request('GET', '/v1/modules')).toMatchObject({ modules: [] });
+}
 
-  await page.getByLabel('Module name').fill('strong');
-  await page.getByRole('button', { name: 'Save the module' }).click();
-  await expect(title).toHaveText(`Version 1 passes ${strong} of 90 records`);
+async function useKeysAndDrafts(page: Page) {
+  const { title, editor } = partsOf(page);
+  await page.getByRole('link', { name: 'Open in team.quakes' }).click();
+  await expect(editor).toBeHidden();
+  await page.goBack();
+  await page.getByRole('button', { name: 'assignor' }).click();
+  await page.reload();
+  await page.getByRole('button', { name: 'transform' }).click();
+  await expect(editor).toContainText('value.magnitude >= 2');
+  await expect(title).toHaveText(`The script passes ${STRONG} of 90 records`);
+
+  await page.getByRole('button', { name: 'assignor' }).focus();
+  await page.keyboard.press('Tab');
+  await expect(editor).toBeFocused();
+  await page.keyboard.press('Tab');
+  await expect(editor).not.toBeFocused();
+  await editor.fill('');
+  for (const [typed, option] of [
+    ['murm', 'murmur2'],
+    ['(value.dep', 'depth_km'],
+  ] as const) {
+    await page.keyboard.type(typed);
+    await expect(page.getByRole('option', { name: option })).toBeVisible();
+    // The list ignores keys for a moment after it has opened.
+    await expect(async () => {
+      await page.keyboard.press('ArrowDown');
+      await expect(page.getByRole('option', { name: option, selected: true })).toBeVisible({ timeout: 500 });
+    }).toPass();
+    await page.keyboard.press('Tab');
+  }
+  await page.keyboard.press('Tab');
+  await expect.poll(() => editor.textContent()).toBe('  murmur2(value.depth_km)');
+  await page.keyboard.press('Escape');
+  await page.keyboard.press('Tab');
+  await expect(editor).not.toBeFocused();
+
+  const opened = page.context().waitForEvent('page');
+  await page.getByRole('link', { name: 'Manual' }).click();
+  const manual = await opened;
+  await manual.getByRole('navigation').getByRole('link', { name: 'Aggregators' }).click();
+  await expect(manual.locator('h1')).toHaveText('Writing an aggregator');
+  await manual.close();
+}
+
+async function changeTransform(page: Page, broker: Broker) {
+  const { title, editor } = partsOf(page);
+  await editor.fill(keeping('value.magnitude >= 2'));
+  await saveAs(page, 'team.strong', 'Save the module');
+  await expect(title).toHaveText(`Version 1 passes ${STRONG} of 90 records`);
   await page.getByRole('link', { name: 'Edit the script' }).click();
   await expect(title).toHaveText('The script gives the same result for 90 records');
   await editor.fill(keeping('true'));
-  await expect(title).toHaveText(`The script gives a different result for ${90 - strong} of 90 records`);
+  await expect(title).toHaveText(`The script gives a different result for ${90 - STRONG} of 90 records`);
   await page.getByRole('button', { name: 'Activate with a trial' }).click();
   await page.getByRole('button', { name: 'Begin the trial' }).click();
   await expect(page.getByRole('link', { name: /Version 2.*active/ })).toBeVisible();
-  expect(await broker.request('GET', '/v1/modules/strong')).toMatchObject({
+  expect(await broker.request('GET', '/v1/modules/team.strong')).toMatchObject({
     trial: { version: 2, previous: 1, state: 'running' },
   });
-});
+}
+
+async function tryPartitioner(page: Page, broker: Broker) {
+  const { title, editor, results } = await begin(page, 'partitioner');
+  await expect(title).toContainText('of 4 partitions');
+  await editor.fill('partitioner({ partition: () => 1 })');
+  await expect(title).toHaveText('The script uses 1 of 4 partitions, and moves 1 of 2 keys');
+  await expect(results.getByRole('button', { name: 'Partition 1: 100 %, today 20 %' })).toBeVisible();
+  await expect(results.getByRole('row').nth(1)).toHaveText(/ana\s*80 %\s*0 →\s*1/);
+  await expectAccessible(page);
+
+  await page.getByLabel('Module name').fill('team.strong');
+  await expect(page.getByRole('alert')).toContainText('The module team.strong exists');
+  await expect(page.getByRole('button', { name: 'Use for the topic' })).toBeDisabled();
+  await saveAs(page, 'team.one', 'Use for the topic');
+  await expect(page).toHaveURL(/topics\/team.sales/);
+  expect(await broker.request('GET', '/v1/topics/team.sales')).toMatchObject({
+    config: { partitioner: 'module:team.one' },
+  });
+}
+
+async function tryAssignor(page: Page, broker: Broker) {
+  await consume(broker, await joinGroup(broker, 'team.billing', 'first', 'team.sales'), 1);
+  const { title, editor, results } = await begin(page, 'assignor');
+  await page.getByLabel('Group', { exact: true }).selectOption('a new group');
+  await expect(title).toHaveText('The script assigns 4 partitions to 3 members');
+  await expect(results.getByRole('row', { name: 'member-1' })).toHaveText(/0\s*3\s*4/);
+  await expect(results).toContainText(/Moves if one leaves\s*2\s*1 needless/);
+  await results.getByRole('button', { name: 'One joins' }).click();
+  await expect(results.getByRole('row', { name: 'new-member' })).toContainText('→');
+  await expectAccessible(page);
+
+  await page.getByLabel('Group', { exact: true }).selectOption('team.billing');
+  await expect(title).toHaveText('The script assigns 4 partitions to 1 member');
+  await editor.fill(
+    'assignor({ assign: () => [[0, 1, 2, 3].map((partition) => ({ topic: 0, partition }))] })',
+  );
+  await expect(title).toHaveText('The script fails when a member joins');
+  await page.getByRole('button', { name: 'Discard' }).click();
+  await saveAs(page, 'team.turns', 'Use for the group');
+  await expect(page.getByRole('main')).toContainText('module:team.turns');
+}
+
+async function tryAggregator(page: Page, broker: Broker) {
+  const { title, editor, results } = await begin(page, 'aggregator');
+  await expect(title).toHaveText('The script computes 3 windows for 2 groups');
+  await editor.fill(`aggregator({ zero: () => 0, add: (sum, { value }) => sum + value.amount,
+    value: (sum, { window }) => (sum * 1000) / (window.endMs - window.startMs) })`);
+  await results.getByRole('option', { name: /^ana, \S+ 00:00 to 00:01, closed: 2\b/ }).click();
+  await expect(page.getByLabel('Selected value')).toContainText('Without 1 late record: 0:3');
+  await expectAccessible(page);
+  await page.getByLabel('Group by').selectOption('all');
+  await page.getByLabel('Grace').selectOption('300000');
+  await expect(results.getByRole('option', { name: /open: 12.5/ })).toBeVisible();
+
+  await saveAs(page, 'team.rate', 'Create the processor');
+  await expect(page.getByRole('option', { name: /open: 12.5/ })).toBeVisible();
+  await expect(page).toHaveURL(/processors\/team.rate/);
+  await broker.request('GET', '/v1/topics/team.rate-out');
+  await page.goto('/ui/modules/team.rate?edit=1');
+  await expect(title).toHaveText('The script computes 2 windows for 1 group');
+}
+
+async function tryStateful(page: Page, broker: Broker) {
+  const { title, editor, results } = await begin(page, 'stateful');
+  await expect(title).toHaveText('The script writes 2 records, and keeps 1 key');
+  await expect(results.getByLabel('Keys').getByRole('row', { name: 'ana' })).toHaveText(
+    /2\s*2026-01-01 00:03:10/,
+  );
+  await expectAccessible(page);
+  await results.getByRole('button', { name: 'To the next timer' }).click();
+  await expect(title).toHaveText('The script writes 3 records, and keeps 0 keys');
+  await results.getByRole('button', { name: 'Back to the last record' }).click();
+
+  await editor.fill(
+    'stateful({ handle: ({ time, record }) => ({ timer: time + 600_000, state: record.value }) })',
+  );
+  await expect(title).toHaveText('The script fails in 2 timers');
+  await editor.fill("stateful({ handle: () => ({ emit: [{ to: 'copy' }] }) })");
+  await expect(title).toHaveText('The script writes 5 records, and keeps 0 keys');
+  await saveAs(page, 'team.twice', 'Create the processor');
+  await expect(page).toHaveURL(/processors\/team.twice/);
+  await expect
+    .poll(() => broker.request('GET', '/v1/topics/team.twice-out-copy/records?from=earliest'))
+    .toMatchObject({ records: { length: 5 } });
+}

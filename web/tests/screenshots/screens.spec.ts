@@ -61,6 +61,10 @@ test.describe(() => {
 
     await page.goto('/ui/topics/quakes-avro?tab=schemas');
     await capture(page, 'schemas', 'Compared with version 1');
+
+    await page.goto('/ui/modules?new=1&topic=earthquakes&by=/network&time=/time&size=3600000');
+    await page.getByRole('button', { name: 'aggregator' }).click();
+    await capture(page, 'script', 'late records');
   });
 });
 

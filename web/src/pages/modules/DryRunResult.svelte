@@ -22,9 +22,11 @@
   }: { report: Schemas['ModuleDryRun']; cells: Cell[]; active?: number; topic: string } = $props();
 
   const firstNotable = $derived(
-    [cells.findIndex(({ differs }) => differs), cells.findIndex(({ kind }) => kind !== 'dropped')].find(
-      (index) => index >= 0,
-    ),
+    [
+      cells.findIndex(({ tried }) => report.fault && tried.error === report.fault),
+      cells.findIndex(({ differs }) => differs),
+      cells.findIndex(({ kind }) => kind !== 'dropped'),
+    ].find((index) => index >= 0),
   );
   const selected = $derived(Math.min(cells.length - 1, Number(router.query('cell') ?? firstNotable) || 0));
   const cell = $derived(cells[selected]);

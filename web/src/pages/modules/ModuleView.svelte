@@ -27,13 +27,13 @@
     emptyConfig,
     findFallback,
     type DryRunInputs,
-    type readUsage,
+    type Usage,
   } from './inputs';
 
   interface Props {
     name: string;
     module: Schemas['Module'];
-    usage: Awaited<ReturnType<typeof readUsage>>;
+    usage: Usage;
     onchange: () => void;
   }
   let { name, module, usage, onchange }: Props = $props();

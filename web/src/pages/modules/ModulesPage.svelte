@@ -1,8 +1,16 @@
-<!-- @component The list of modules, or the editor with a new script. -->
+<!-- @component The list of modules, the editor with a new script, or the manual for scripts. -->
 <script lang="ts">
   import { router } from '../../state/router.svelte';
   import ModuleList from './ModuleList.svelte';
   import ScriptPage from './script/ScriptPage.svelte';
+
+  const page = $derived(router.query('manual'));
 </script>
 
-{#if router.query('new')}<ScriptPage />{:else}<ModuleList />{/if}
+{#if page}
+  {#await import('./script/ManualPage.svelte') then { default: ManualPage }}<ManualPage {page} />{/await}
+{:else if router.query('new')}
+  <ScriptPage />
+{:else}
+  <ModuleList />
+{/if}

@@ -5,6 +5,7 @@ import { listTopics } from '../../api/lists';
 import { readTopic } from '../../api/topics';
 import { textAt, unquote } from '../../records/json';
 import { parseKeepingValues } from '../../records/response';
+import { session } from '../../state/session.svelte';
 import { readProcessor } from '../processors/requests';
 import { compactJson, setAt } from '../../records/edit';
 
@@ -72,11 +73,18 @@ export function findFallback({ versions, active_version, trial }: Schemas['Modul
   return canRepeat && tried !== previous && tried !== active_version ? previous : undefined;
 }
 
-/** All topics, and the topic and config with which the module is used now. */
-export async function readUsage(
-  module: Pick<Schemas['Module'], 'name' | 'used_by'>,
-): Promise<{ topics: string[]; topic?: string; config?: string }> {
-  const topics = (await listTopics()).filter(({ internal }) => !internal).map(({ name }) => name);
+export interface Usage {
+  topics: string[];
+  topic?: string;
+  config?: string;
+  /** A processor whose aggregator or stateful module it is, and the text of its document. */
+  processor?: { name: string; text: string };
+}
+
+/** The topics that the user may read, and the topic and config with which the module is used now. */
+export async function readUsage(module: Pick<Schemas['Module'], 'name' | 'used_by'>): Promise<Usage> {
+  const readable = (await listTopics()).filter((topic) => !topic.internal && session.mayRead(topic));
+  const topics = readable.map(({ name }) => name);
   const use = module.used_by.find(({ kind }) => kind !== 'assignor' && kind !== 'script');
   if (!use) return { topics, topic: topics[0] };
   if (use.kind !== 'processor') {
@@ -96,7 +104,8 @@ export async function readUsage(
   const config = place && textAt(text, `${place}/config`);
   // A later stage of a query reads an internal topic.
   const topic = document.sources.find(({ topic }) => topics.includes(topic))?.topic ?? topics[0];
-  return { topics, topic, config: config && compactJson(config) };
+  const processor = place === '/aggregate' || place === '/stateful' ? { name: use.name, text } : undefined;
+  return { topics, topic, config: config && compactJson(config), processor };
 }
 
 export async function activateVersion(module: string, version: number, trial_ms?: number) {
@@ -105,7 +114,7 @@ export async function activateVersion(module: string, version: number, trial_ms?
 }
 
 /** The config must be valid JSON. A stateful module has no dry run of its own: that of a processor tries it. */
-export async function dryRun(module: string, inputs: DryRunInputs, signal: AbortSignal) {
+export async function dryRun(module: string, inputs: DryRunInputs, signal?: AbortSignal) {
   const { version, script, against, world, topic, from, config } = inputs;
   const source =
     world === 'assignor'
@@ -117,11 +126,21 @@ export async function dryRun(module: string, inputs: DryRunInputs, signal: Abort
           })),
         }
       : { topic, from };
-  const body = setAt(
-    JSON.stringify({ world, version, script, compare_with: against || undefined, ...source }),
-    '/config',
+  return postDryRun(
+    module,
+    { world, version, script, compare_with: against || undefined, ...source },
     config,
+    signal,
   );
+}
+
+export async function postDryRun(
+  module: string,
+  request: Schemas['DryRunModule'],
+  config: string,
+  signal?: AbortSignal,
+) {
+  const body = setAt(JSON.stringify(request), '/config', config);
   const text = await unwrap(
     api.POST('/v1/modules/{module}/dry-run', {
       params: { path: { module } },

@@ -1,16 +1,10 @@
 // SQL for the editor: colours, completion and the key that runs the text. The page loads this file on demand.
 
-import {
-  acceptCompletion,
-  autocompletion,
-  closeCompletion,
-  moveCompletionSelection,
-  selectedCompletion,
-  type CompletionContext,
-} from '@codemirror/autocomplete';
+import { closeCompletion, type CompletionContext } from '@codemirror/autocomplete';
 import { SQLDialect } from '@codemirror/lang-sql';
 import { Prec, type Extension } from '@codemirror/state';
 import { EditorView, keymap, placeholder } from '@codemirror/view';
+import { completion } from '../../components/completion';
 import type { Catalog } from './catalog';
 import { KEYWORDS, suggest, TYPES } from './completion';
 
@@ -24,35 +18,6 @@ const DIALECT = SQLDialect.define({
 
 const THEME = EditorView.theme({
   '.cm-placeholder': { color: 'var(--ink-3)' },
-  '.cm-tooltip': {
-    border: 'none',
-    borderRadius: '6px',
-    background: 'var(--sheet)',
-    boxShadow: 'var(--shadow)',
-  },
-  '.cm-tooltip.cm-tooltip-autocomplete > ul': {
-    maxHeight: '248px',
-    padding: '4px',
-    font: '12px/24px var(--mono)',
-  },
-  '.cm-tooltip.cm-tooltip-autocomplete > ul > li': {
-    display: 'flex',
-    padding: '0 8px',
-    borderRadius: '3px',
-    lineHeight: '24px',
-  },
-  '.cm-tooltip.cm-tooltip-autocomplete > ul > li[aria-selected]': {
-    background: 'var(--sunk)',
-    color: 'var(--ink)',
-  },
-  '.cm-completionMatchedText': { color: 'var(--water)', fontWeight: '600', textDecoration: 'none' },
-  '.cm-completionDetail': {
-    marginLeft: 'auto',
-    paddingLeft: '24px',
-    color: 'var(--ink-3)',
-    font: '11px/24px var(--sans)',
-  },
-  '.cm-tooltip.cm-completionInfo': { padding: '8px 12px', color: 'var(--ink-2)', fontSize: '12px' },
 });
 
 export function sql(currentCatalog: () => Catalog | undefined, run: () => void): Extension {
@@ -72,11 +37,9 @@ export function sql(currentCatalog: () => Catalog | undefined, run: () => void):
     DIALECT.extension,
     THEME,
     placeholder('SELECT … FROM a topic'),
-    // Enter after a complete word must begin a new line, so Enter accepts only an option that the user has selected.
-    autocompletion({ override: [complete], icons: false, selectOnOpen: false }),
+    completion([complete]),
     Prec.highest(
       keymap.of([
-        { key: 'Tab', run: acceptFirstOrSelected },
         {
           key: 'Mod-Enter',
           run(view) {
@@ -88,10 +51,4 @@ export function sql(currentCatalog: () => Catalog | undefined, run: () => void):
       ]),
     ),
   ];
-}
-
-/** Without options, Tab leaves the editor. */
-function acceptFirstOrSelected(view: EditorView): boolean {
-  if (!selectedCompletion(view.state)) moveCompletionSelection(true)(view);
-  return acceptCompletion(view);
 }

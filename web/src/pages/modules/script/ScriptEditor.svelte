@@ -1,38 +1,61 @@
-<!-- @component Edits a script beside its results for real records, and stores it as a version. -->
+<!-- @component Edits a script beside its results for real records. The browser keeps the text until it is stored. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { api, rawBody, unwrap, type Schemas } from '../../../api/client';
+  import type { Schemas } from '../../../api/client';
+  import { RecentRecords } from '../../../api/reads';
   import CodeEditor from '../../../components/CodeEditor.svelte';
   import PageTitle from '../../../components/PageTitle.svelte';
-  import Problem from '../../../components/Problem.svelte';
   import State from '../../../components/State.svelte';
   import { href } from '../../../links';
-  import { jsonError } from '../../../records/json';
-  import { Action, Resource } from '../../../state/resource.svelte';
+  import { jsonError, textAt } from '../../../records/json';
+  import { Resource } from '../../../state/resource.svelte';
   import { router } from '../../../state/router.svelte';
-  import DryRunRows from '../../processors/editor/DryRunRows.svelte';
-  import DryRunResult from '../DryRunResult.svelte';
-  import InputSentence from '../InputSentence.svelte';
-  import TrialDialog from '../TrialDialog.svelte';
-  import Users from '../Users.svelte';
-  import { activateVersion, findFallback, type DryRunInputs, type readUsage } from '../inputs';
-  import { guessWorld, lineOf, runScript, type ScriptRun } from './runs';
+  import { session } from '../../../state/session.svelte';
+  import type { Usage } from '../inputs';
+  import Results from './Results.svelte';
+  import Saving from './Saving.svelte';
+  import ScriptSentence from './ScriptSentence.svelte';
+  import { NEW_GROUP } from './assignments';
+  import { suggest } from './completion';
+  import { operatorPointer } from './documents';
+  import { draftKey, readDraft, writeDraft } from './drafts';
+  import { guessWorld, lineOf, runScript, type ScriptInputs, type ScriptRun } from './runs';
+  import { fieldsOf, fittingWindowMs } from './sample';
   import { TEMPLATES } from './templates';
 
   interface Props {
     /** Absent for a new script. */
     module?: Schemas['Module'];
-    usage: Awaited<ReturnType<typeof readUsage>>;
-    /** The text at the beginning. */
+    usage: Usage;
+    groups: Schemas['GroupSummary'][];
+    /** The text without a draft. */
     stored: string;
   }
-  let { module, usage, stored }: Props = $props();
+  let { module, usage, groups, stored }: Props = $props();
 
   /** The pause in typing after which the text runs. */
   const PAUSE_MS = 250;
+  const SAMPLE_RECORDS = 200;
+  const MANUAL_PAGES: Record<string, string> = { aggregator: 'aggregators', stateful: 'stateful' };
 
-  let name = $state(untrack(() => module?.name ?? 'my-script'));
-  let text = $state(untrack(() => stored));
+  const key = untrack(() => draftKey(session.user?.principal ?? '', module?.name, router.query('edit')));
+  const draft = readDraft(key);
+  // The link to the editor has one parameter. With more, the address has inputs of its own.
+  if (draft?.search && !location.search.includes('&'))
+    router.go(location.pathname + draft.search, { replace: true });
+
+  let name = $state(untrack(() => module?.name ?? draft?.name ?? proposeName()));
+  let text = $state(untrack(() => draft?.text ?? stored));
+  let others = $state.raw(draft?.others ?? {});
+  let isSaved = $state(false);
+  let isKept = $state(true);
+  const isChanged = $derived(module ? text !== stored : !Object.values(TEMPLATES).includes(text));
+  $effect(() => {
+    const search = `?${router.withQuery({}).split('?')[1] ?? ''}`;
+    const isNeeded = !isSaved && (text !== stored || Object.keys(others).length > 0);
+    isKept = writeDraft(key, isNeeded ? { name, text, others, search } : undefined);
+  });
+
   let typed = $state.raw(untrack(() => ({ name, text })));
   $effect(() => {
     const next = { name, text };
@@ -40,113 +63,171 @@
     return () => clearTimeout(timer);
   });
 
-  const world = $derived(guessWorld(typed.text));
+  const topic = $derived(router.query('topic') ?? usage.topic ?? '');
+  // The dry run reports why a topic cannot be read.
+  const sample = new Resource(async () => ({
+    topic,
+    records: topic ? await new RecentRecords(topic, SAMPLE_RECORDS).read().catch(() => []) : [],
+  }));
+  const fields = $derived(fieldsOf(sample.value?.records ?? []));
+  const timeField = $derived(fields.find(({ pointer }) => pointer === router.query('time')));
+  const fittingMs = $derived(fittingWindowMs(sample.value?.records ?? [], timeField));
+
+  const world = $derived(guessWorld(text));
   /** The versions with which a dry run can compare the text. */
   const versions = $derived(
-    world === 'stateful' ? [] : (module?.versions.filter(({ worlds }) => worlds.includes(world)) ?? []),
+    world === 'transform' ? (module?.versions.filter(({ worlds }) => worlds.includes(world)) ?? []) : [],
   );
   const against = $derived(Number(router.query('against') ?? module?.active_version));
-  const inputs: DryRunInputs = $derived({
-    script: typed.text,
+  const document = $derived.by(() => {
+    const { text = '' } = usage.processor ?? {};
+    return ['aggregator', 'stateful'].includes(world) && textAt(text, operatorPointer(world))
+      ? text
+      : undefined;
+  });
+  const group = $derived(
+    router.query('group') ??
+      module?.used_by.find(({ kind }) => kind === 'assignor')?.name ??
+      groups.find(({ members }) => members > 0)?.group ??
+      '',
+  );
+  const inputs: ScriptInputs = $derived({
+    script: text,
     against: versions.some(({ version }) => version === against) ? against : 0,
     world,
-    topic: router.query('topic') ?? usage.topic ?? '',
+    topic,
     from: router.query('from') ?? 'tail:100',
-    members: Math.min(1000, Number(router.query('members') ?? 3)),
+    members: Math.min(999, Number(router.query('members') ?? 3)),
     config: router.query('config')?.trim() ?? usage.config ?? '{}',
+    document,
+    grouping: {
+      by: router.query('by') ?? '',
+      time: router.query('time') ?? '',
+      timeUnit: timeField?.timeUnit,
+      window: router.query('windows') ?? 'tumbling',
+      sizeMs: Number(router.query('size') ?? fittingMs),
+      graceMs: Number(router.query('grace') ?? 0),
+    },
+    group: group === NEW_GROUP ? '' : group,
+    leaving: router.query('leaving') ?? '',
+    clock: Number(router.query('clock')) || undefined,
   });
   const configError = $derived(jsonError(inputs.config));
 
   // As text, equal inputs are equal, and do not start another dry run.
   const request = $derived(
-    typed.name && inputs.topic && !configError ? JSON.stringify([typed.name, inputs]) : undefined,
+    typed.name && topic && sample.value?.topic === topic && !configError
+      ? JSON.stringify([typed.name, { ...inputs, script: typed.text, world: guessWorld(typed.text) }])
+      : undefined,
   );
-  /** The last run that has started. Its results stay while the text is half written. */
-  let shown = $state.raw<ScriptRun & { topic: string }>();
+  /** The last run with a picture. It stays while the text is half written. */
+  let shown = $state.raw<ScriptRun>();
+  /** The broker finishes a call even if its request is dropped. So runs take turns, and slow ones do not pile up there. */
+  let running: Promise<unknown> = Promise.resolve();
   const run = new Resource(async (signal) => {
     if (!request) return undefined;
-    const [name, inputs] = JSON.parse(request) as [string, DryRunInputs];
-    const result = await runScript(name, inputs, signal);
-    if (!signal.aborted && (result.module ?? result.processor)) shown = { ...result, topic: inputs.topic };
+    const [name, inputs] = JSON.parse(request) as [string, ScriptInputs];
+    await running;
+    signal.throwIfAborted();
+    const started = runScript(name, inputs);
+    running = started.catch(() => undefined);
+    const result = await started;
+    if (!signal.aborted && (result.picture || !result.error)) shown = result;
     return { ...result, text: inputs.script };
   });
   const error = $derived(run.value?.error);
-  const isOutdated = $derived(shown && !run.value?.module && !run.value?.processor);
+  const isOutdated = $derived(Boolean(error) && !run.value?.picture);
 
   /** A function keeps its version, so a new one would have no effect. */
   const isFunction = $derived(stored.startsWith('sqlFunction('));
-  const saving = new Action();
-  const fallback = $derived(module && findFallback(module, 0));
-  /** The version for which the dialog of a trial is open. */
-  let tried = $state<number>();
 
-  async function upload(activate = false): Promise<number> {
-    const params = { path: { module: name }, query: { activate } };
-    return (await unwrap(api.PUT('/v1/modules/{module}', { params, ...rawBody(text, 'text/javascript') })))
-      .version;
+  /** A name that the user may create. */
+  function proposeName(): string {
+    const grant = session.user?.grants.find(
+      ({ resource, pattern, operations }) =>
+        resource === 'module' && pattern === 'prefix' && operations.includes('create'),
+    );
+    return `${session.may('create', 'module', 'my-script') ? '' : (grant?.name ?? '')}my-script`;
   }
 
-  function show(version: number) {
-    router.go(href('modules', name, { version, topic: inputs.topic, config: inputs.config }));
+  /** Each world keeps its text, so a look at another template loses nothing. */
+  function changeWorld(next: string, template: string) {
+    const { [next]: parked = template, ...rest } = isChanged ? { ...others, [world]: text } : others;
+    others = rest;
+    text = parked;
   }
 
-  function save(activate: boolean) {
-    void saving.run(async () => show(await upload(activate)));
-  }
-
-  async function beginTrial(version: number, trialMs: number) {
-    await activateVersion(name, version, trialMs);
-    show(version);
+  function onsaved() {
+    isSaved = true;
+    // The page ends before its effect runs again.
+    const [next, ...rest] = Object.entries(others);
+    writeDraft(
+      key,
+      next && { name: proposeName(), text: next[1], others: Object.fromEntries(rest), search: '' },
+    );
   }
 </script>
 
-<svelte:window onbeforeunload={(event) => text !== stored && event.preventDefault()} />
+<svelte:window onbeforeunload={(event) => isChanged && !isKept && event.preventDefault()} />
 
 <PageTitle title={run.value?.title ?? module?.name ?? 'A new script'}>
-  {#if inputs.topic}<InputSentence {inputs} {versions} worlds={[]} topics={usage.topics} />{/if}
+  {#if topic}<ScriptSentence {inputs} {versions} {usage} {groups} {fields} />{/if}
+  {#snippet actions()}
+    <a
+      class="btn"
+      target="_blank"
+      href={href('modules', undefined, { manual: MANUAL_PAGES[world] ?? 'scripts' })}
+    >
+      Manual
+    </a>
+  {/snippet}
 </PageTitle>
 
 <div class="halves">
   <section class="stack" aria-label="Script">
     {#if !module}
-      <div class="actions">
-        <span class="mid">Template</span>
+      <div class="wide">
         <div class="seg" role="group" aria-label="Template">
           {#each Object.entries(TEMPLATES) as [id, template] (id)}
-            <button aria-pressed={id === world} onclick={() => (text = template)}>{id}</button>
+            <button aria-pressed={id === world} onclick={() => changeWorld(id, template)}>{id}</button>
           {/each}
         </div>
       </div>
     {/if}
-    <CodeEditor
-      bind:value={text}
-      label="JavaScript"
-      rows={20}
-      language={async () => (await import('./language')).JAVASCRIPT}
-      {error}
-      markedLine={run.value?.text === text ? lineOf(error) : undefined}
-    />
+    <div>
+      <CodeEditor
+        bind:value={text}
+        label="JavaScript"
+        rows={18}
+        language={async () => (await import('./language')).script((path) => suggest(path, world, fields))}
+        {error}
+        markedLine={run.value?.text === text ? lineOf(error) : undefined}
+      />
+      <div class="actions hints dim">
+        <span class="opt"><kbd>Tab</kbd> indents</span>
+        <span class="opt"><kbd>Esc</kbd> <kbd>Tab</kbd> leaves</span>
+        <span class="opt"><kbd>Ctrl Space</kbd> completes</span>
+        {#if isChanged}
+          <span class={['draft', { wait: !isKept }]}>
+            {isKept ? 'Draft kept.' : 'This browser cannot keep the draft.'}
+            <button class="link" onclick={() => (text = module ? stored : TEMPLATES[world])}>
+              Discard
+            </button>
+          </span>
+        {/if}
+      </div>
+    </div>
     {#if isFunction}
       <p class="mid">This is a function of SQL. Change it with <code>CREATE OR REPLACE FUNCTION</code>.</p>
     {/if}
-    <fieldset class="actions" disabled={saving.busy || isFunction}>
-      {#if module}
-        {#if fallback}
-          <button class="btn go" onclick={() => saving.run(async () => (tried = await upload()))}>
-            Activate with a trial
-          </button>
-        {/if}
-        <button class={['btn', { go: !fallback }]} onclick={() => save(true)}>Activate</button>
-        <button class="btn" onclick={() => save(false)}>Save as a version</button>
-      {:else}
-        <input aria-label="Module name" spellcheck="false" bind:value={name} />
-        <button class="btn go" disabled={!name} onclick={() => save(false)}>Save the module</button>
-      {/if}
-    </fieldset>
-    {#if module?.used_by.length}
-      <p class="mid">An activation changes <Users {module} /> at once, except where a version is pinned.</p>
-    {/if}
-    <Problem error={saving.error} />
+    <Saving
+      {module}
+      bind:name
+      {inputs}
+      works={!error}
+      disabled={isFunction || Boolean(configError)}
+      {onsaved}
+    />
   </section>
 
   <section class={['stack', { outdated: isOutdated }]} aria-label="Results">
@@ -154,49 +235,48 @@
       <State kind="error" title="The config is not JSON" text={configError} />
     {:else if run.error}
       <State kind="error" title="The dry run failed" text={run.error.message} />
-    {:else if !inputs.topic || shown?.module?.report.inputs === 0}
+    {:else if shown?.picture && (shown.picture.world === world || !error)}
+      <Results run={shown} active={module?.active_version} />
+    {:else if error}
+      <State kind="empty" title="The results appear when the script works" />
+    {:else if !topic || shown}
       <State
         kind="empty"
         title="There are no records to try it on"
         text="Choose a topic with records, or produce some."
       />
-    {:else if shown?.module}
-      <DryRunResult {...shown.module} active={module?.active_version} topic={shown.topic} />
-    {:else if shown?.processor}
-      {#key shown}<DryRunRows run={shown.processor} scrolls={false} />{/key}
-    {:else if error}
-      <State kind="empty" title="The results appear when the script starts" />
     {:else}
       <State
         kind="loading"
-        title="Running the script on {inputs.topic}"
+        title="Running the script on {topic}"
         text="For its first script, a broker compiles the interpreter. Later runs take a moment."
       />
     {/if}
   </section>
 </div>
 
-{#if tried && fallback}
-  {const version = $derived(tried)}
-  <TrialDialog
-    {version}
-    {fallback}
-    activate={(trialMs) => beginTrial(version, trialMs)}
-    onclose={() => (tried = undefined)}
-  />
-{/if}
-
 <style>
   .halves {
     display: grid;
     grid-template-columns: repeat(auto-fit, minmax(min(440px, 100%), 1fr));
     align-items: start;
-    gap: 32px;
+    gap: 0 32px;
   }
-  fieldset {
-    margin: 0;
-    padding: 0;
+  section {
+    margin-top: 24px;
+  }
+  .hints {
+    gap: 4px 12px;
+    margin-top: 4px;
+    font-size: 12px;
+  }
+  .draft {
+    margin-left: auto;
+  }
+  .link {
+    padding: 2px 0;
     border: 0;
+    background: none;
   }
   .outdated {
     filter: grayscale(1);

@@ -1,7 +1,8 @@
-<!-- @component Loads what the editor begins with: the topics, and of an existing module the text of a version. -->
+<!-- @component Loads what the editor begins with: the topics and groups, and of an existing module the text of a version. -->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { api, unwrap } from '../../../api/client';
+  import { listGroups } from '../../../api/lists';
   import Loaded from '../../../components/Loaded.svelte';
   import PageTitle from '../../../components/PageTitle.svelte';
   import { Resource } from '../../../state/resource.svelte';
@@ -12,6 +13,10 @@
 
   let { name }: { name?: string } = $props();
 
+  // Separate, because the list fails while a coordinator is down. The groups of the broker have no assignor.
+  const groups = new Resource(async () =>
+    (await listGroups()).filter(({ group }) => !group.startsWith('__')),
+  );
   const resource = new Resource(async () => {
     if (!name) return { usage: await readUsage({ name: '', used_by: [] }), text: TEMPLATES.transform };
     const path = { module: name, version: Number(untrack(() => router.query('edit'))) };
@@ -27,5 +32,10 @@
 
 {#if !resource.value}<PageTitle title={name ?? 'A new script'} />{/if}
 <Loaded {resource} what="the script">
-  {#snippet children({ module, usage, text })}<ScriptEditor {module} {usage} stored={text} />{/snippet}
+  {#snippet children({ module, usage, text })}<ScriptEditor
+      {module}
+      {usage}
+      groups={groups.value ?? []}
+      stored={text}
+    />{/snippet}
 </Loaded>

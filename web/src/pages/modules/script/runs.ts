@@ -1,23 +1,83 @@
-// The dry run of a script that is not stored, and what the editor reads from its text and its errors.
+// The dry runs of a script that is not stored, and what the editor reads from its text and its errors.
 
 import { ApiError, type Schemas } from '../../../api/client';
+import { ifFound, readGroup } from '../../../api/reads';
+import { readTopic } from '../../../api/topics';
+import { sum } from '../../../collections';
 import { formatCount, plural } from '../../../format';
 import { setAt } from '../../../records/edit';
 import { dryRunProcessor } from '../../processors/requests';
+import { fromRunningRow, fromSink, rowsOf, type KeyRow } from '../../processors/windows/rows';
 import { cellsOf, describeCells, type Cell } from '../comparison';
-import { dryRun, type DryRunInputs } from '../inputs';
+import { dryRun, postDryRun, type DryRunInputs } from '../inputs';
+import {
+  assignmentOf,
+  groupOf,
+  nameOf,
+  withNewMember,
+  withoutMember,
+  type Assignment,
+  type Group,
+} from './assignments';
+import { asTried, newDocument, windowIn, type Grouping } from './documents';
+import { countKeys, placementOf, type Placement } from './placement';
+
+export interface ScriptInputs extends DryRunInputs {
+  script: string;
+  grouping: Grouping;
+  /** The document of a processor that uses the module. It replaces the topic and the grouping. */
+  document?: string;
+  /** For an assignor; empty for invented members. */
+  group: string;
+  /** The member that leaves; the last one if there is no such member. */
+  leaving: string;
+  /** For a stateful script: the time to which stream time moves after the last record. */
+  clock?: number;
+}
+
+/** A record or a timer that has failed. */
+export type Failure = Pick<Schemas['DryRunFailure'], 'reason' | 'timer'> &
+  Partial<Pick<Schemas['DryRunFailure'], 'topic' | 'partition' | 'offset'>>;
+
+export type Picture =
+  | { world: 'transform'; report: Schemas['ModuleDryRun']; cells: Cell[]; topic: string }
+  | { world: 'partitioner'; placement: Placement }
+  | {
+      world: 'assignor';
+      now: Assignment;
+      joined?: Assignment;
+      left?: Assignment;
+      leaving: string;
+      isReal: boolean;
+    }
+  | {
+      world: 'aggregator';
+      run: Schemas['ProcessorDryRun'];
+      rows: KeyRow<Schemas['DryRunLateRecord']>[];
+      window?: Schemas['ProcessorWindow'];
+    }
+  /** `atEnd` ends with the last record, and `later` at the clock, or without one at the last timer. */
+  | {
+      world: 'stateful';
+      atEnd: Schemas['ProcessorDryRun'];
+      later?: Schemas['ProcessorDryRun'];
+      clock?: number;
+    };
 
 export interface ScriptRun {
   title: string;
-  /** Of a script that is not stateful. */
-  module?: { report: Schemas['ModuleDryRun']; cells: Cell[] };
-  /** Of a stateful script. */
-  processor?: Schemas['ProcessorDryRun'];
+  /** Absent if the script does not start, or has no input. */
+  picture?: Picture;
   /** The error of the script, or of the first record that fails. */
   error?: string;
+  failures?: Failure[];
+  logs?: Pick<Schemas['DryRunLogLine'], 'level' | 'message'>[];
 }
 
 const WORLD = /(?<![.\w])(partitioner|assignor|aggregator|stateful)\s*(?:\(|as\b)/;
+/** The reason of the records after one that was too slow, or needed too much memory. */
+const NOT_CALLED = /not called, because an earlier call has ended the dry run: /;
+const NO_RECORDS = { title: 'The script has no records' };
 
 /** The world for which the text calls the SDK. The broker rejects a wrong guess. */
 export function guessWorld(text: string): Schemas['WorldWord'] {
@@ -32,39 +92,168 @@ export function lineOf(error: string | undefined): number | undefined {
 }
 
 /** A mistake in the script or its config is a result. Other errors are thrown. */
-export async function runScript(name: string, inputs: DryRunInputs, signal: AbortSignal): Promise<ScriptRun> {
+export async function runScript(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
   try {
-    if (inputs.world === 'stateful') return await runStateful(name, inputs, signal);
-    const report = await dryRun(name, inputs, signal);
-    const cells = cellsOf(report);
-    const failed = report.failed.length;
-    let title = describeCells('The script', report, cells);
-    if (report.fault)
-      title = `The script fails${failed ? ` on ${formatCount(failed)} of ${plural(report.inputs, 'record')}` : ''}`;
-    return { title, module: { report, cells }, error: report.fault ?? undefined };
+    const run = {
+      transform: runTransform,
+      partitioner: runPartitioner,
+      assignor: runAssignor,
+      aggregator: runAggregator,
+      stateful: runStateful,
+    }[inputs.world];
+    return await run(name, inputs);
   } catch (error) {
     if (!(error instanceof ApiError) || error.problem?.status !== 422) throw error;
-    return { title: 'The script does not start', error: error.at('/script') ?? error.message };
+    const isOfDocument = error.problem.code === 'invalid-field';
+    return {
+      title: 'The script does not start',
+      error: error.at('/script') ?? (isOfDocument ? error.at('') : undefined) ?? error.message,
+    };
   }
 }
 
-/** A stateful script runs in a processor with one source. */
-async function runStateful(
-  module: string,
-  { script, topic, from, config }: DryRunInputs,
-  signal: AbortSignal,
-): Promise<ScriptRun> {
-  const document = JSON.stringify({
-    sources: [{ topic }],
-    stateful: { module },
-    sink: { topic: 'dry-run' },
-    script,
-  });
-  const processor = await dryRunProcessor('script', setAt(document, '/stateful/config', config), {
-    compare: false,
-    from,
-    signal,
-  });
-  const title = `The script writes ${plural(processor.rows.length, 'row')} for ${plural(processor.records_in, 'record')}`;
-  return { title, processor, error: processor.failed[0]?.reason };
+async function runTransform(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
+  const report = await dryRun(name, inputs);
+  if (report.inputs === 0) return NO_RECORDS;
+  const cells = cellsOf(report);
+  const { title, error } = judge(describeCells('The script', report, cells), report.failed, report.inputs);
+  return { title, error, picture: { world: 'transform', report, cells, topic: inputs.topic } };
+}
+
+async function runPartitioner(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
+  const [topic, report] = await Promise.all([readTopic(inputs.topic), dryRun(name, inputs)]);
+  if (report.inputs === 0) return NO_RECORDS;
+  const placement = placementOf(report, topic, inputs.from.startsWith('tail:'));
+  const { moved, all } = countKeys(placement);
+  const used = placement.partitions.filter(({ chosen }) => chosen > 0).length;
+  const moves = all > 0 ? `, and moves ${formatCount(moved)} of ${plural(all, 'key')}` : '';
+  const title = `The script uses ${formatCount(used)} of ${plural(topic.partition_count, 'partition')}${moves}`;
+  const failures = report.failed.map((failure) => ({ ...failure, topic: inputs.topic }));
+  return {
+    ...judge(title, failures, report.inputs),
+    picture: { world: 'partitioner', placement },
+    logs: report.logs,
+  };
+}
+
+/** Assigns the partitions, and from that result again for one member more and one less. It ends at the first error. */
+async function runAssignor(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
+  const { script, config } = inputs;
+  const logs: Schemas['ModuleLogLine'][] = [];
+  let error: string | undefined;
+  async function assign(group: Group, before: Group): Promise<Assignment | undefined> {
+    if (error !== undefined || group.members.length === 0) return undefined;
+    const report = await postDryRun(name, { world: 'assignor', script, ...group }, config);
+    logs.push(...report.logs);
+    error = report.fault ?? undefined;
+    return error === undefined ? assignmentOf(report.outputs, group, before) : undefined;
+  }
+
+  const real = inputs.group ? await ifFound(readGroup(inputs.group)) : undefined;
+  const today = groupOf(await readTopicsOf(real, inputs.topic), inputs.members, real);
+  const now = await assign(today, today);
+  if (!now) return { title: 'The script fails', error, logs };
+  const { members, topics } = now.after;
+  const leaving = members.find((member) => nameOf(member) === inputs.leaving) ?? members.at(-1);
+  const joined = await assign(withNewMember(now.after), now.after);
+  const left = leaving && (await assign(withoutMember(now.after, leaving), now.after));
+  const partitions = sum(topics, ({ partitions }) => partitions);
+  return {
+    title:
+      error === undefined
+        ? `The script assigns ${plural(partitions, 'partition')} to ${plural(members.length, 'member')}`
+        : `The script fails when a member ${joined ? 'leaves' : 'joins'}`,
+    picture: {
+      world: 'assignor',
+      now,
+      joined,
+      left,
+      leaving: leaving ? nameOf(leaving) : '',
+      isReal: Boolean(real?.members.length),
+    },
+    error,
+    logs,
+  };
+}
+
+/** The topics of a group's members, or else those of its offsets, or else `topic`. */
+async function readTopicsOf(group: Schemas['GroupDescription'] | undefined, topic: string) {
+  const lists = [group?.members.flatMap(({ topics }) => topics), group?.offsets.map(({ topic }) => topic)];
+  const names = new Set(lists.find((list) => list?.length) ?? [topic]);
+  const topics = await Promise.all([...names].map((name) => ifFound(readTopic(name))));
+  return topics.filter((topic) => topic !== undefined);
+}
+
+async function runAggregator(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
+  const document = documentOf(name, inputs);
+  const run = await runProcessor(name, inputs);
+  if (run.records_in === 0) return NO_RECORDS;
+  const window = windowIn(document);
+  const rows = rowsOf(
+    run.rows.flatMap((row) => (window ? fromSink(row) : fromRunningRow(row)) ?? []),
+    run.late ?? [],
+  );
+  const windows = window
+    ? `${plural(
+        sum(rows, ({ windows }) => windows.length),
+        'window',
+      )} for `
+    : 'the values of ';
+  const title = `The script computes ${windows}${plural(rows.length, 'group')}`;
+  return {
+    ...judge(title, run.failed, run.records_in),
+    picture: { world: 'aggregator', run, rows, window },
+    logs: run.logs,
+  };
+}
+
+/** The pending timers fire even if the user has not moved the clock, so that their errors show. */
+async function runStateful(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
+  const { clock } = inputs;
+  const atEnd = await runProcessor(name, inputs);
+  if (atEnd.records_in === 0) return NO_RECORDS;
+  const until = clock ?? (atEnd.failed.length === 0 ? timersOf(atEnd).at(-1) : undefined);
+  const wasStopped = atEnd.failed.some(({ reason }) => NOT_CALLED.test(reason));
+  const later = until === undefined || wasStopped ? undefined : await runProcessor(name, inputs, until);
+  const shown = (clock === undefined ? undefined : later) ?? atEnd;
+  const keys = shown.state ? `, and keeps ${plural(shown.state.length, 'key')}` : '';
+  const title = `The script writes ${plural(shown.rows.length, 'record')}${keys}`;
+  return {
+    ...judge(title, (later ?? atEnd).failed, atEnd.records_in),
+    picture: { world: 'stateful', atEnd, later, clock },
+    logs: shown.logs,
+  };
+}
+
+/** The times of the pending timers, in order. */
+export function timersOf({ state = [] }: Schemas['ProcessorDryRun']): number[] {
+  return state.flatMap(({ timer }) => timer ?? []).sort((a, b) => a - b);
+}
+
+function documentOf(name: string, inputs: ScriptInputs): string {
+  return inputs.document ? asTried(inputs.document, name, inputs) : newDocument(name, inputs);
+}
+
+function runProcessor(name: string, inputs: ScriptInputs, until?: number) {
+  const document = setAt(documentOf(name, inputs), '/script', JSON.stringify(inputs.script));
+  return dryRunProcessor('script', document, { compare: false, from: inputs.from, until });
+}
+
+/** `title` is for a run without failures. */
+function judge(title: string, all: Failure[], records: number): ScriptRun {
+  const [first] = all;
+  if (!first) return { title };
+  const stop = all.findIndex(({ reason }) => NOT_CALLED.test(reason));
+  if (stop >= 0) {
+    // The broker may have repeated the call that it has stopped. Then that record counts as not called too.
+    const error = all[stop]?.reason.split(NOT_CALLED).at(-1) ?? '';
+    const stopped = all.slice(0, stop + 1).find(({ reason }) => reason.endsWith(error)) ?? first;
+    return { title: 'The script was stopped', error, failures: [{ ...stopped, reason: error }] };
+  }
+  const timers = all.filter(({ timer }) => typeof timer === 'number').length;
+  const what =
+    timers === all.length
+      ? `in ${plural(timers, 'timer')}`
+      : `on ${formatCount(Math.min(records, all.length - timers))} of ${plural(records, 'record')}`;
+  return { title: `The script fails ${what}`, error: first.reason, failures: all };
 }

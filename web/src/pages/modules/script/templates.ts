@@ -6,8 +6,6 @@ export const TEMPLATES: Record<Schemas['WorldWord'], string> = {
   transform: `import { transform } from 'levada';
 
 export default transform({
-  // Also 'key', 'headers', 'timestamp', 'place', 'text' and 'bytes'.
-  fields: ['value'],
   // Return 'pass', 'drop', { reject: reason } or { emit: records }.
   transform({ value }, config) {
     if (!value) return 'drop';
@@ -31,7 +29,7 @@ export default aggregator({
 export default stateful({
   handle({ time, state = 0, timer = 0, record }, config) {
     // The event of a timer has no record.
-    if (!record) return { state: null, emit: [{ value: { count: state } }] };
+    if (!record) return { state: null, emit: [{ value: state }] };
     return { state: state + 1, timer: Math.max(timer, time + 60_000) };
   },
 });
@@ -53,7 +51,8 @@ export default assignor({
   assign({ members, topics }, config) {
     const lists = members.map(() => []);
     topics.forEach(({ partitions }, topic) => {
-      const readers = lists.filter((_, at) => members[at].subscribed.includes(topic));
+      const reads = (_, at) => members[at].subscribed.includes(topic);
+      const readers = lists.filter(reads);
       partitions.forEach(({ partition }, at) => {
         readers[at % readers.length]?.push({ topic, partition });
       });

@@ -16,8 +16,19 @@
     /** `stepwise` is true for arrow keys, whose steps do not belong in the browser's history. */
     onselect: (window: WindowValue, stepwise: boolean) => void;
     search: Snippet;
+    /** What a selected window shows. */
+    details?: string;
   }
-  let { rows, timing, streamTime, selected, hasLate, onselect, search }: Props = $props();
+  let {
+    rows,
+    timing,
+    streamTime,
+    selected,
+    hasLate,
+    onselect,
+    search,
+    details = 'its records',
+  }: Props = $props();
   const id = $props.id();
 
   const TOP = 24;
@@ -104,7 +115,7 @@
     </span>{/if}
   <span class="dim">
     {timing.overlapping ? 'Each window is drawn at its end.' : ''}
-    {#if field}The numbers are the field “{field}”.{/if} Select a window for its exact value and its records.
+    {#if field}The numbers are the field “{field}”.{/if} Select a window for its exact value and {details}.
   </span>
   <div class="actions">
     {@render search()}

@@ -27,11 +27,11 @@ export interface LateRecord {
   record: StoredRecord;
 }
 
-export interface KeyRow {
+export interface KeyRow<Late = Pick<LateRecord, 'key' | 'time'>> {
   key: string;
   /** Oldest first. */
   windows: WindowValue[];
-  late: LateRecord[];
+  late: Late[];
 }
 
 export function fromState({
@@ -63,6 +63,12 @@ export function fromSink(row: StoredRecord, isSql = false): WindowValue | undefi
   };
 }
 
+/** The row of an aggregate without windows. */
+export function fromRunningRow(row: StoredRecord): WindowValue {
+  const value = textAt(row.value_text ?? '', '/value');
+  return { key: row.key ?? '', start: 0, end: 0, value, level: levelOf(value ?? ''), open: true, row };
+}
+
 /** Finds the group and the time of a late record as its processor did. */
 export function fromLate(record: StoredRecord, document: Partial<Schemas['ProcessorDocument']>): LateRecord {
   const origin = headersOf(record).findLast(([name]) => name === 'original_topic')?.[1];
@@ -83,7 +89,7 @@ export function fromLate(record: StoredRecord, document: Partial<Schemas['Proces
 }
 
 /** Of several values of one window, the last one counts. The key with the largest total comes first. */
-export function rowsOf(values: WindowValue[], late: LateRecord[]): KeyRow[] {
+export function rowsOf<Late extends { key: string }>(values: WindowValue[], late: Late[]): KeyRow<Late>[] {
   const newest = new Map(values.map((window) => [`${window.start} ${window.end} ${window.key}`, window]));
   const windows = groupBy(
     [...newest.values()].filter(({ value }) => value !== undefined),

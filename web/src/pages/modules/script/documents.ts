@@ -1,0 +1,94 @@
+// The processor in which a script is tried, and which the editor creates for it.
+
+import type { Schemas } from '../../../api/client';
+import { setAt } from '../../../records/edit';
+import { textAt } from '../../../records/json';
+
+/** How a processor forms its groups and windows. The pointers are empty for the key and the timestamp of a record. */
+export interface Grouping {
+  by: string;
+  time: string;
+  timeUnit?: 's' | 'ms';
+  window: string;
+  sizeMs: number;
+  graceMs: number;
+}
+
+interface Parts {
+  world: Schemas['WorldWord'];
+  script: string;
+  topic: string;
+  /** JSON text. */
+  config: string;
+  grouping: Grouping;
+}
+
+/** The value of `by` for one group of all records. */
+export const ONE_GROUP = 'all';
+/** Hopping windows begin so often within their size. */
+export const HOPS = 4;
+
+/** The topics that a new processor writes: its sink, and one for each output that its script names with `to: 'NAME'`. */
+export function writtenTopics(name: string, { world, script }: Pick<Parts, 'world' | 'script'>) {
+  const named =
+    world === 'stateful' || world === 'transform' ? script.matchAll(/\bto:\s*['"]([\w-]+)['"]/g) : [];
+  const sink = `${name}-out`;
+  return { sink, outputs: Object.fromEntries(Array.from(named, ([, to = '']) => [to, `${sink}-${to}`])) };
+}
+
+/** The document of a new processor with the module `name`. */
+export function newDocument(name: string, parts: Parts): string {
+  const { world, topic, config, grouping } = parts;
+  const { sink, outputs } = writtenTopics(name, parts);
+  const use = { module: name, outputs: Object.keys(outputs).length > 0 ? outputs : undefined };
+  const ends = { sources: [{ topic }], sink: { topic: sink } };
+  if (world === 'transform')
+    return setAt(
+      JSON.stringify({ ...ends, steps: [{ transform: use }] }),
+      '/steps/0/transform/config',
+      config,
+    );
+
+  const { by, time, timeUnit } = grouping;
+  const window = windowOf(grouping);
+  // With a stream time for each task, the windows and timers of a quiet key would wait.
+  const operator =
+    world === 'stateful'
+      ? { stateful: { ...use, shared_time: true } }
+      : { aggregate: use, window, shared_time: window && true };
+  const document = {
+    ...ends,
+    group_by: by ? { json: by === ONE_GROUP ? [] : by } : undefined,
+    timestamp: time ? { json: time, unit: timeUnit === 's' ? timeUnit : undefined } : undefined,
+    ...operator,
+  };
+  return setAt(JSON.stringify(document), `${operatorPointer(world)}/config`, config);
+}
+
+/** The document of a processor that uses the module `name`, with each window as a plain row. */
+export function asTried(document: string, name: string, { world, config }: Parts): string {
+  const pointer = operatorPointer(world);
+  const plain = ['/emit', '/after', '/sink/key', '/sink/row'].reduce(
+    (text, part) => setAt(text, part, undefined),
+    document,
+  );
+  return setAt(setAt(plain, `${pointer}/module`, JSON.stringify(name)), `${pointer}/config`, config);
+}
+
+export function windowIn(document: string): Schemas['ProcessorWindow'] | undefined {
+  const text = textAt(document, '/window');
+  return text === undefined ? undefined : (JSON.parse(text) as Schemas['ProcessorWindow']);
+}
+
+export function operatorPointer(world: Schemas['WorldWord']): string {
+  return world === 'stateful' ? '/stateful' : '/aggregate';
+}
+
+function windowOf({ window, sizeMs, graceMs: grace_ms }: Grouping): Schemas['ProcessorWindow'] | undefined {
+  return {
+    tumbling: { tumbling: { size_ms: sizeMs, grace_ms } },
+    hopping: { hopping: { size_ms: sizeMs, advance_ms: Math.ceil(sizeMs / HOPS), grace_ms } },
+    sliding: { sliding: { difference_ms: sizeMs, grace_ms } },
+    session: { session: { gap_ms: sizeMs, grace_ms } },
+  }[window];
+}
