@@ -5,6 +5,7 @@ pub(crate) mod encoded;
 pub(crate) mod kafka;
 mod key_columns;
 mod keys;
+mod view_layout;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, ValueFormatWord};
 use levada_model::{Needs, json};
@@ -16,6 +17,7 @@ use crate::value::Value;
 
 pub use key_columns::KeyColumns;
 pub(crate) use keys::{KeyLayout, format_name, read_text_key, read_window, write_partition_key, write_text_key};
+pub use view_layout::ViewLayout;
 
 pub(crate) const NEEDS_COLUMNS: &str = "only a JSON object can have fields without a declaration: name the columns";
 

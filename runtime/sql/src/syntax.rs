@@ -11,6 +11,7 @@ mod foreign;
 mod functions;
 mod groups;
 mod lexer;
+mod materialized;
 mod name;
 mod outline;
 mod parser;

@@ -136,6 +136,29 @@ test('a sort is explained without a document, and a top has its page', async ({ 
   await expect(page.getByRole('list', { name: 'Steps' })).toContainText(/top 2.*ROW_NUMBER/);
 });
 
+test('a live query is saved as a materialized view, whose page shows a failed version', async ({
+  page,
+  broker,
+}) => {
+  await runSql(
+    broker,
+    `CREATE TABLE staff (id INT PRIMARY KEY, desk STRING); INSERT INTO staff VALUES (1, 'window')`,
+  );
+  await page.goto(`/ui/sql?sql=${encodeURIComponent('LIVE SELECT desk, id FROM staff')}`);
+  await page.getByRole('button', { name: 'Save as' }).click();
+  await page.getByLabel('Name', { exact: true }).fill('desks');
+  await page.getByRole('button', { name: 'Create materialized view' }).click();
+  await expect(page.getByRole('list', { name: 'Materialized views' })).toContainText('desks');
+  await page.getByRole('link', { name: 'Open the query' }).click();
+  await expect(page.getByRole('list', { name: 'Steps' })).toContainText(/staff.*materialized view.*desks/);
+  await runSql(
+    broker,
+    `CREATE OR REPLACE MATERIALIZED VIEW desks PRIMARY KEY (desk) AS SELECT desk, id FROM staff;
+     INSERT INTO staff VALUES (2, 'window')`,
+  );
+  await expect(page.getByRole('alert')).toContainText(/two rows have the key desk.*The last version stays/);
+});
+
 test('a saved query shows its warning, and not as a statement that has run', async ({ page, broker }) => {
   await broker.feed('earthquakes', { count: 1 });
   await page.goto(`/ui/sql?sql=${encodeURIComponent('SELECT magnitde FROM earthquakes')}`);

@@ -153,6 +153,7 @@ impl ProcessorSpec {
             ),
             (Feature::Schemas, self.sql.schema_field.is_some()),
             (Feature::TransformOutputs, self.all_steps().any(crate::ProcessorStep::has_output_settings)),
+            (Feature::MaterializedViews, self.view().is_some()),
             (Feature::Rules, !self.rules_topics().is_empty()),
             (Feature::Relations, matches!(kind, Some(OperatorKind::Rank(_) | OperatorKind::Over(_)))),
             (Feature::Relations, self.sql.after.is_some() || !self.sql.inputs.is_empty()),

@@ -82,8 +82,12 @@ impl Display for Misfit {
 }
 
 impl Image {
-    /// Notes a misfit of a processor. Returns whether it is new.
+    /// Notes a misfit of a processor. Returns whether it is new. A materialized view that runs follows any change of its
+    /// sources.
     pub fn add_misfit(&mut self, name: &ProcessorName, misfit: Misfit) -> bool {
+        if self.is_view(name) && !self.processors[name].paused && !matches!(misfit, Misfit::RestoredSink(_)) {
+            return false;
+        }
         let mut all = self.misfits.get(name).cloned().unwrap_or_default();
         let is_new = Arc::make_mut(&mut all).insert(misfit);
         self.misfits.insert(name.clone(), all);
@@ -91,8 +95,11 @@ impl Image {
     }
 
     /// Forgets that a processor has lost its rules. The operator who resumes it has written them again, or wants none.
+    /// A materialized view forgets all misfits, because it computes its rows again.
     pub(crate) fn forget_empty_rules(&mut self, name: &ProcessorName) {
-        if let Some(misfits) = self.misfits.get_mut(name) {
+        if self.is_view(name) {
+            self.misfits.remove(name);
+        } else if let Some(misfits) = self.misfits.get_mut(name) {
             Arc::make_mut(misfits).retain(|misfit| !matches!(misfit, Misfit::EmptyRules(_)));
         }
     }
@@ -102,7 +109,8 @@ impl Image {
         let processors = self.processors.clone();
         // A reader that has the rows of an empty sink in its state is right.
         let is_wrong = |name: &&ProcessorName| {
-            self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::EmptyRules(_)))
+            !self.is_view(name)
+                && self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::EmptyRules(_)))
         };
         let mut wrong: Vec<_> = names.filter(is_wrong).flat_map(|name| processors[name].spec.sinks()).collect();
         while let Some(sink) = wrong.pop() {
@@ -151,6 +159,9 @@ impl Image {
         if misfits.is_empty() {
             let effect = "when it is resumed, it computes its rows again, and these replace the earlier ones";
             return discarded?.is_empty.then(|| format!("{cause}: {effect}"));
+        }
+        if self.is_view(name) {
+            return Some(format!("{cause}: its rows may differ from those of its query, until you RESUME {name}"));
         }
         let effects = Vec::from_iter(misfits.iter().map(Misfit::to_string)).join("; also, ");
         if misfits.iter().all(|misfit| matches!(misfit, Misfit::EmptyRules(_))) {

@@ -193,9 +193,14 @@ impl Display for Flaw {
 }
 
 impl Image {
-    /// The flaws that have arisen in a topic, without those of the results from which it is made.
+    /// The flaws that have arisen in a topic, without those of the results from which it is made. A materialized
+    /// view has none, because each version replaces all earlier rows.
     pub fn flaws_of<'a>(&'a self, topic: &TopicName) -> impl Iterator<Item = &'a Flaw> + use<'a> {
-        self.results.get(topic).into_iter().flat_map(|result| &result.flaws)
+        let flawed = self
+            .results
+            .get(topic)
+            .filter(|result| !result.flaws.is_empty() && !self.writers_of(topic).any(|writer| self.is_view(writer)));
+        flawed.into_iter().flat_map(|result| &result.flaws)
     }
 
     /// The command that follows the creation of a topic, if a query has written an earlier topic of this name.

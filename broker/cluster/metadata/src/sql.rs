@@ -32,6 +32,21 @@ pub struct SqlSpec {
     /// A JSON pointer to the first part of the texts that needs the schema registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_field: Option<String>,
+    /// Only a materialized view has it. The statement of `query` then makes the rows, and the document has no steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub view: Option<ViewSpec>,
+}
+
+/// How a materialized view stores the rows of its query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ViewSpec {
+    /// As in its declaration; none if the rows have undeclared fields.
+    pub columns: Option<String>,
+    /// The names of the key columns; none if the key is the hash of the row. A single row needs no column.
+    pub key: Option<Vec<String>>,
+    /// The least time between two versions, in milliseconds.
+    pub refresh_ms: Option<u64>,
 }
 
 /// Rows that steps make of a source.
@@ -105,6 +120,12 @@ impl QuerySpec {
 }
 
 impl ProcessorSpec {
+    /// None unless it is a materialized view.
+    #[must_use]
+    pub fn view(&self) -> Option<&ViewSpec> {
+        self.sql.view.as_ref()
+    }
+
     /// Whether each record of this source replaces the row of its key.
     #[must_use]
     pub fn reads_as_table(&self, topic: &TopicName) -> bool {
@@ -130,6 +151,12 @@ impl ProcessorSpec {
 }
 
 impl Image {
+    /// Whether a processor is a materialized view.
+    #[must_use]
+    pub fn is_view(&self, name: &ProcessorName) -> bool {
+        self.processors.get(name).is_some_and(|processor| processor.spec.view().is_some())
+    }
+
     /// The query of which a processor is a stage, also if only its state was kept.
     #[must_use]
     pub fn query_of(&self, name: &ProcessorName) -> Option<&QuerySpec> {

@@ -26,6 +26,8 @@ pub(crate) enum TaskId {
     Forward(PartitionKey),
     Regroup,
     Operator(PartitionIndex),
+    /// The only task of a materialized view.
+    View,
 }
 
 /// Where a task runs. With another epoch, another node may have run it meanwhile.
@@ -65,7 +67,7 @@ impl TaskId {
     pub(crate) fn transactional_id(self, name: &ProcessorName) -> TransactionalId {
         let (topic, partition) = match self {
             Self::Forward(source) => source,
-            Self::Regroup => (TopicId(Uuid::max()), PartitionIndex(0)),
+            Self::Regroup | Self::View => (TopicId(Uuid::max()), PartitionIndex(0)),
             Self::Operator(index) => (TopicId(Uuid::nil()), index),
         };
         TransactionalId::of_processor(name, topic, partition)
@@ -90,6 +92,7 @@ impl Definition {
         let sources: Vec<_> = image.spec.sources.iter().map(|it| stored_name(rebuild.as_deref(), &it.topic)).collect();
         let (locations, inputs) = match &state {
             Some(state) => locate_window_tasks(metadata, name, state, &sources[0]),
+            None if image.spec.view().is_some() => (locate_view_task(metadata, &image.spec.sink), Arc::default()),
             None => (locate_forward_tasks(metadata, &sources), Arc::default()),
         };
         let reset = metadata.resets.get(name).cloned();
@@ -196,6 +199,7 @@ impl Definition {
     /// The task that reads a partition.
     pub(crate) fn reader_of(&self, (topic, index): PartitionKey) -> TaskId {
         match self.state.as_ref().map(|state| &state.layout) {
+            None if self.image.spec.view().is_some() => TaskId::View,
             None => TaskId::Forward((topic, index)),
             Some(layout) if topic == layout.input() && index.0 < layout.task_count => TaskId::Operator(index),
             Some(_) => TaskId::Regroup,
@@ -239,6 +243,12 @@ fn locate_forward_tasks(metadata: &Image, sources: &[TopicName]) -> BTreeMap<Tas
         topic.rows().map(|(index, row)| (TaskId::Forward((topic.id, index)), TaskLocation::at_leader(row)))
     });
     locations.collect()
+}
+
+/// It follows the first partition of the view's topic, because a view need not have a source.
+fn locate_view_task(metadata: &Image, sink: &TopicName) -> BTreeMap<TaskId, TaskLocation> {
+    let first = metadata.topics.get(sink).and_then(|topic| topic.partitions.first());
+    first.map(|row| (TaskId::View, TaskLocation::at_leader(row))).into_iter().collect()
 }
 
 /// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its change log.

@@ -11,5 +11,4 @@ mod foreign_records;
 mod losses;
 mod publisher;
 pub(crate) mod readers;
-mod reads;
 pub(crate) mod start;

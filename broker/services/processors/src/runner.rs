@@ -202,7 +202,9 @@ impl Runner {
 
     /// Stops the tasks if the processor was changed or has failed.
     async fn follow(&mut self, processors: &Processors, next: &Definition) {
-        let retries = self.control.retries.swap(false, Ordering::AcqRel) && self.failure.is_some();
+        // A materialized view computes its rows again, whether it has failed or not.
+        let can_retry = self.failure.is_some() || next.image.spec.view().is_some();
+        let retries = self.control.retries.swap(false, Ordering::AcqRel) && can_retry;
         let is_changed = retries || self.current.as_ref().is_none_or(|current| !current.is_same_except_positions(next));
         // New positions alone do not start a failed processor.
         let is_reset = self.current.as_ref().is_some_and(|current| current.reset_epoch() != next.reset_epoch());

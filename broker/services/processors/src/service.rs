@@ -1,7 +1,7 @@
 //! The parts of this crate as a whole, and what the engine calls. Not here: the calls of clients (`calls`).
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
 use levada_engine::{
@@ -24,6 +24,7 @@ use crate::status::state_reads::ReadWindows;
 use crate::steps::slices::Slices;
 use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
 use crate::types::ProcessorProgress;
+use crate::views::ViewQueries;
 
 /// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and stops
 /// with that engine.
@@ -53,6 +54,15 @@ impl ProcessorService {
     #[must_use]
     pub fn engine(&self) -> &EngineHandle {
         &self.engine
+    }
+
+    /// Lets the tasks of materialized views run. Queries that were named earlier stay for as long as they exist.
+    pub fn set_view_queries(&self, queries: Weak<dyn ViewQueries>) {
+        self.processors.view_queries.modify(|known| {
+            if known.as_ref().is_none_or(|known| known.strong_count() == 0) {
+                *known = Some(queries);
+            }
+        });
     }
 
     /// The most processors that this node lets the cluster have.

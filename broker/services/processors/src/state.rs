@@ -10,3 +10,4 @@ pub(crate) mod place;
 pub(crate) mod positions;
 pub(crate) mod progress;
 pub(crate) mod stores;
+pub(crate) mod version_note;

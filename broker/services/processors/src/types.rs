@@ -18,6 +18,8 @@ pub struct ProcessorInfo {
     pub document: String,
     /// The persistent query of which it is a stage.
     pub query: Option<QuerySpec>,
+    /// Whether that query is a materialized view.
+    pub is_view: bool,
     /// The rebuild of that query that runs, or that has failed.
     pub rebuild: Option<RebuildStatus>,
     /// Its state.

@@ -102,7 +102,22 @@ pub(crate) fn stored_kind(image: &Image, name: &TopicName) -> Option<ObjectKind>
     if image.declarations.get(name)?.ends_with(VIEW_END) {
         return Some(ObjectKind::View);
     }
-    stored_declaration(image, name).map(|it| if it.is_table() { ObjectKind::Table } else { ObjectKind::Stream })
+    stored_declaration(image, name).map(|declaration| kind_of(image, &declaration))
+}
+
+/// A materialized view whose query has ended is a table.
+pub(crate) fn kind_of(image: &Image, declaration: &Declaration) -> ObjectKind {
+    if is_materialized(image, &declaration.name) {
+        ObjectKind::MaterializedView
+    } else if declaration.is_table() {
+        ObjectKind::Table
+    } else {
+        ObjectKind::Stream
+    }
+}
+
+fn is_materialized(image: &Image, name: &str) -> bool {
+    ProcessorName::new(name).is_ok_and(|name| image.is_view(&name))
 }
 
 /// Whether two stored texts of a stream, a table, a view or a function mean the same, whoever has stored them.
@@ -224,6 +239,10 @@ impl plan::Catalog for Catalog<'_> {
     fn view(&self, name: &str) -> Option<String> {
         self.note_use(name);
         Some(self.visible_view(&TopicName::new(name).ok()?)?.statement)
+    }
+
+    fn is_materialized(&self, name: &str) -> bool {
+        is_materialized(self.image, name)
     }
 
     fn earlier_meanings(&self, name: &str) -> plan::ColumnMeanings {

@@ -8,6 +8,7 @@ mod declarations;
 mod effects;
 mod functions;
 mod lists;
+mod materialized;
 mod omissions;
 mod persistent;
 mod project;
@@ -98,7 +99,9 @@ pub(crate) async fn run(
         Plan::ShowCreate(kind, name) => attempt.show_create(kind, name).await.map(Some),
         Plan::Describe { declaration, .. } => attempt.describe(&declaration).await.map(Some),
         Plan::DescribeView(query) => Ok(Some(attempt.describe_view(&query).await)),
-        Plan::Query(_) | Plan::Explain(_) | Plan::Set { .. } => unreachable!("the service runs these itself"),
+        Plan::Query(_) | Plan::Change(_) | Plan::Explain(_) | Plan::Set { .. } => {
+            unreachable!("the service runs these itself")
+        }
     };
     Ok(answer?.map(|answer| (answer, warnings)))
 }

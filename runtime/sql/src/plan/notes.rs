@@ -24,6 +24,9 @@ use crate::functions::reads_clock;
 use crate::slips::SLIPS_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Query};
 
+/// Follows the warning of a stored query that reads the clock.
+pub(super) const OR_MATERIALIZED: &str = ", such as a LIVE SELECT. Or store the query with CREATE MATERIALIZED VIEW";
+
 #[derive(Default)]
 pub(super) struct Notes {
     /// Whether the query replaces one from before feature level 15. Where that was right, it must get the same stages.
@@ -109,7 +112,7 @@ impl<'a> Planner<'a> {
         self.notes.slips.take().into_iter().for_each(|slip| self.warn(slip));
         let keeps_rows = self.mode == Mode::Persistent || (self.mode == Mode::Push && is_table);
         if keeps_rows && let Some(warning) = self.notes.clock_warning() {
-            let remedy = if self.mode == Mode::Push { OR_LIVE } else { ", such as a LIVE SELECT" };
+            let remedy = if self.mode == Mode::Push { OR_LIVE } else { OR_MATERIALIZED };
             self.warn(warning + remedy);
         }
         if self.mode == Mode::Persistent {

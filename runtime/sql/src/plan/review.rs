@@ -7,6 +7,7 @@ use serde_json::value::RawValue;
 
 use super::catalog::{Catalog, Column, Declaration};
 use super::meanings::ColumnMeanings;
+use super::notes::OR_MATERIALIZED;
 use super::planner::{Mode, Planner, Wish};
 use super::types::Settings;
 use super::views::Expansion;
@@ -49,7 +50,7 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
     // If a source has changed since, the notes still have what came before the error.
     let select = planner.resolve(&Arc::new(query.clone())).ok();
 
-    let clock_fault = planner.notes.clock_warning().map(|warning| warning + ", such as a LIVE SELECT");
+    let clock_fault = planner.notes.clock_warning().map(|warning| warning + OR_MATERIALIZED);
     if !may_be_older {
         return Review { faults: Vec::from_iter(clock_fault), ..Review::default() };
     }

@@ -32,7 +32,11 @@ impl Statement {
         let mut query_id = None;
         let (kind, name, topic) = match &self.kind {
             StatementKind::Create(create) => {
-                let kind = if create.is_table { ObjectKind::Table } else { ObjectKind::Stream };
+                let kind = match create.view_key {
+                    Some(_) => ObjectKind::MaterializedView,
+                    None if create.is_table => ObjectKind::Table,
+                    None => ObjectKind::Stream,
+                };
                 let named = find(&create.properties, "KAFKA_TOPIC");
                 (Some(kind), &create.name, Some(named.map_or(&create.name.text, |it| &it.value).clone()))
             }

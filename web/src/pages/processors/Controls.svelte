@@ -82,7 +82,9 @@
 {:else}
   <a class="btn" href={href('processors', name, { edit: 1 })}>Edit</a>
 {/if}
-<button class="btn" onclick={() => (dialog = 'reset')}>Reset</button>
+{#if !processor.query?.materialized}
+  <button class="btn" onclick={() => (dialog = 'reset')}>Reset</button>
+{/if}
 <button class="btn danger" onclick={() => (dialog = 'delete')}>Delete</button>
 
 {#if control.error}

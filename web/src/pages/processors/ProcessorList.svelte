@@ -72,7 +72,7 @@
                   </td>
                   <td class="mid opt">{@render ends(document.sources)}</td>
                   <td class="opt">
-                    <div class="clip" title={summaryOf(document)}>{summaryOf(document)}</div>
+                    <div class="clip" title={summaryOf(processor)}>{summaryOf(processor)}</div>
                   </td>
                   <td class="mid opt">
                     {#if nextStage(processor)}a later stage{:else}{@render ends(outputsOf(document))}{/if}

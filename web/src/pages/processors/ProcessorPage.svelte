@@ -79,6 +79,8 @@
                 >
                   Show the grants
                 </a>{/if}
+            {:else if processor.query?.materialized}
+              The last version stays. The view tries again after each change of its sources, and with Resume.
             {:else if failure.reason.startsWith('the rules in ')}
               Write a new value or a tombstone for the rule. The processor needs no resume.
             {:else}

@@ -13,7 +13,7 @@ type Task = Schemas['ProcessorTask'];
 
 /** A processor, or the plan of one, which has no tasks. */
 export type Pipeline = Pick<Processor, 'name' | 'document' | 'text' | 'tasks'> & {
-  query?: { stages: string[] };
+  query?: { stages: string[]; materialized?: boolean };
 };
 
 /** A topic that a processor reads or writes. A stateful module knows it by `name`. */
@@ -86,6 +86,7 @@ export function rulesTopicsOf({ steps, inputs, join, after, stateful }: Document
 /** From the sources to the sink. With a join they begin there, and `sidesOf` has what comes before. */
 export function stagesOf(processor: Pipeline): Stage[] {
   const { name, document, tasks } = processor;
+  if (processor.query?.materialized) return stagesOfView(processor);
   const { join, window, aggregate, table, stateful, rank, over, after } = document;
   const errors = href('processors', name, { tab: 'errors' });
   // The broker counts these for the whole processor, not for each step.
@@ -136,7 +137,8 @@ export function nextStage({ name, query }: Pick<Pipeline, 'name' | 'query'>): st
 }
 
 /** What a processor computes, in a few words. */
-export function summaryOf(document: Document): string {
+export function summaryOf({ document, query }: Pick<Pipeline, 'document' | 'query'>): string {
+  if (query?.materialized) return 'materialized view';
   const { aggregate, window, join, table, stateful, rank, over, inputs, steps = [] } = document;
   if (rank) return `top ${rank.limit}`;
   if (over) return 'over earlier rows';
@@ -195,6 +197,14 @@ function countIn(tasks: Task[], count: (task: Task) => number): number | undefin
 
 function readsGroups({ topic }: Task): boolean {
   return topic.startsWith('__processor.') && !stageThatWrites(topic);
+}
+
+/** The document of a materialized view has no steps, and may have no source. */
+function stagesOfView(processor: Pipeline): Stage[] {
+  const { document, tasks } = processor;
+  const sources = document.sources.length > 0 ? [describeSources(document, tasks)] : [];
+  const count = countIn(tasks, (task) => task.records_out);
+  return [...sources, { name: 'materialized view', note: 'changed rows', count }, describeSink(processor)];
 }
 
 /** Sources share one box, unless one of them has a name, a key or a time of its own. */

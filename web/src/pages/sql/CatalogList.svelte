@@ -11,7 +11,13 @@
 
   let { catalog: resource }: { catalog: Resource<Catalog> } = $props();
 
-  const HEADINGS = { stream: 'Streams', table: 'Tables', view: 'Views', topic: 'Topics' };
+  const HEADINGS = {
+    stream: 'Streams',
+    table: 'Tables',
+    'materialized view': 'Materialized views',
+    view: 'Views',
+    topic: 'Topics',
+  };
   const STATES = { RUNNING: 'running', PAUSED: 'idle', FAILED: 'failed' } as const;
   const SHOWN_MAX = 12;
 

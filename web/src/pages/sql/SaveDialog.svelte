@@ -10,7 +10,7 @@
   interface Props {
     query: string;
     /** What the result probably is. */
-    kind: Schemas['SqlKind'];
+    kind: Schemas['SqlKind'] | 'materialized view';
     from?: string;
     onsaved: (lines: Schemas['SqlLine'][]) => void;
     onclose: () => void;
@@ -36,6 +36,7 @@
     <select bind:value={kind}>
       <option value="stream">Stream: each row is a new record</option>
       <option value="table">Table: one row for each key</option>
+      <option value="materialized view">Materialized view: the rows of any query, kept up to date</option>
     </select>
   </Field>
   <Scroller label="Statement" maxHeight="200px"><pre>{sql}</pre></Scroller>

@@ -177,7 +177,7 @@
 
 {#if saving}
   {const result = $derived(current?.text === text && !current.isPlan ? current.run.result : undefined)}
-  {const kind = $derived(result?.live ? undefined : result?.kind)}
+  {const kind = $derived(last.words[0] === 'LIVE' ? 'materialized view' : result?.kind)}
   <SaveDialog
     query={withoutLive(last.text)}
     kind={kind ?? (last.words.includes('GROUP') ? 'table' : 'stream')}

@@ -8,7 +8,7 @@ export interface Source {
   name: string;
   /** A view has none. */
   topic?: string;
-  kind: 'stream' | 'table' | 'view' | 'topic';
+  kind: 'stream' | 'table' | 'materialized view' | 'view' | 'topic';
 }
 
 export interface SourceColumn {
@@ -27,20 +27,25 @@ export interface Catalog {
 }
 
 export async function loadCatalog(): Promise<Catalog> {
-  const [streams, tables, views, topics, queries, functions] = await Promise.all([
+  const [streams, tables, materialized, views, topics, queries, functions] = await Promise.all([
     list<Source>('SHOW STREAMS'),
     list<Source>('SHOW TABLES'),
+    list<{ name: string }>('SHOW MATERIALIZED VIEWS'),
     list<{ name: string }>('SHOW VIEWS'),
     list<{ name: string }>('SHOW TOPICS'),
     list<Catalog['queries'][number]>('SHOW QUERIES'),
     list<Catalog['functions'][number]>('SHOW FUNCTIONS'),
   ]);
   const declared = new Set([...streams, ...tables, ...views].map(({ name }) => name));
+  const isMaterialized = new Set(materialized.map(({ name }) => name));
   const described = new Map<string, Promise<SourceColumn[]>>();
   return {
     sources: [
       ...streams.map((stream): Source => ({ ...stream, kind: 'stream' })),
-      ...tables.map((table): Source => ({ ...table, kind: 'table' })),
+      ...tables.map((table): Source => ({
+        ...table,
+        kind: isMaterialized.has(table.name) ? 'materialized view' : 'table',
+      })),
       ...views.map(({ name }): Source => ({ name, kind: 'view' })),
       ...topics
         .filter(({ name }) => !declared.has(name))

@@ -87,6 +87,9 @@ pub struct ProcessorQuery {
     pub reads: Vec<String>,
     /// The stream or table that it writes.
     pub writes: String,
+    /// Whether it is a materialized view; absent if it is not. Its document then has only the sources and the sink.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub materialized: bool,
 }
 
 /// The state of a processor.

@@ -157,7 +157,7 @@ pub struct SqlPlan {
 pub struct PlannedChange {
     /// What happens.
     pub action: ChangeAction,
-    /// Such as `stream`, `table`, `view`, `function`, or `query` for an `INSERT`.
+    /// Such as `stream`, `table`, `view`, `materialized view`, `function`, or `query` for an `INSERT`.
     pub kind: String,
     /// Its name.
     pub name: String,

@@ -75,7 +75,8 @@ fn report_failure(processor: &Processor, plan: &mut Plan<'_>) {
     }
     let name = processor.query.as_ref().and_then(|query| query.stages.last()).unwrap_or(&processor.name);
     let change = plan.changes.iter_mut().find(|change| {
-        change.name == *name && ["stream", "table", "query", "processor"].contains(&change.kind.as_str())
+        change.name == *name
+            && ["stream", "table", "materialized view", "query", "processor"].contains(&change.kind.as_str())
     });
     if let Some(change) = change.filter(|change| change.action == ChangeAction::Keep && change.unresolved.is_empty()) {
         let reason = processor.failure.as_ref().map(|failure| format!(": {}", failure.reason)).unwrap_or_default();

@@ -5,6 +5,7 @@ mod complete;
 mod misfits;
 mod rebuilds;
 mod stateful;
+mod views;
 
 use std::ops::Range;
 

@@ -48,7 +48,7 @@ pub(crate) async fn check(
     }
     let mut wrong = check_values(spec);
     let mut features = [spec.features(), features_of_rows(spec)].concat();
-    if wrong.is_empty() && spec.has_sql() {
+    if wrong.is_empty() && spec.has_sql() && spec.view().is_none() {
         let spec = spec.clone();
         match run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await {
             Ok(needs) => features.extend(needs.newest().map(DocumentFeature::from)),
@@ -117,6 +117,9 @@ fn check_topics(
         wrong.extend(unusable_output(engine, who, &spec.sink, &named).map(|detail| ("/sink/topic".to_owned(), detail)));
     }
     for (at, topic) in spec.output_fields() {
+        if new_topics.contains(topic) && !named.contains(topic) {
+            continue;
+        }
         let unusable = unusable_output(engine, who, topic, &named);
         wrong.extend(unusable.map(|detail| (at, detail)));
     }
@@ -300,7 +303,7 @@ fn check_values(spec: &ProcessorSpec) -> WrongFields {
     let bytes_max = limits::PROCESSOR_DOCUMENT_BYTES_MAX;
     let checks = [
         (
-            (1..=sources_max).contains(&spec.sources.len()),
+            (1..=sources_max).contains(&spec.sources.len()) || spec.view().is_some(),
             "/sources",
             format!("a processor has 1 to {sources_max} sources"),
         ),

@@ -43,6 +43,10 @@ pub async fn statement_marks(
     declared: Option<&Declaration>,
 ) -> Marks {
     let Some((name, last)) = stages.last() else { return Marks::new() };
+    if last.view().is_some() {
+        let flaws = image.results.get(&last.sink).into_iter().flat_map(|result| &result.flaws);
+        return flaws.map(|flaw| (last.sink.clone(), ResultMark::Remove(flaw.clone()))).collect();
+    }
     let Some(mut target) = Target::new(engine, image, last).await else { return Marks::new() };
     target.is_table = declared.is_some_and(Declaration::is_table);
     match stored_stages(image, name).last() {
@@ -168,9 +172,12 @@ pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, marks: &[(TopicName, R
 }
 
 impl<'a> Target<'a> {
-    /// None if the processor belongs to no query.
+    /// None if the processor belongs to no query, or is a materialized view, which computes all its rows again.
     async fn new(engine: &'a EngineHandle, image: &'a Image, last: &'a ProcessorSpec) -> Option<Self> {
         let query = last.sql.query.as_ref()?;
+        if last.view().is_some() {
+            return None;
+        }
         Some(Self {
             engine,
             image,

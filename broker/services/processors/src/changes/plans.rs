@@ -6,6 +6,7 @@ use levada_api::{GuaranteeWord, ProcessorDocument};
 use levada_metadata::{Image, ProcessorSpec, StateLayout};
 use levada_model::ProcessorName;
 use levada_sql::plan::normalize_columns;
+use levada_sql::syntax::have_same_body;
 
 /// The stages of a query, in order.
 pub(crate) type Stages = [(ProcessorName, Arc<ProcessorSpec>)];
@@ -13,13 +14,26 @@ pub(crate) type Stages = [(ProcessorName, Arc<ProcessorSpec>)];
 /// Whether a stored query has these documents.
 #[must_use]
 pub fn is_same_plan(image: &Image, query: &ProcessorName, planned: &Stages) -> bool {
-    documents(&stored_stages(image, query)).eq(documents(planned))
+    let stored = stored_stages(image, query);
+    documents(&stored).eq(documents(planned)) && have_same_view(&stored, planned)
 }
 
 /// Whether it makes the same rows of the same records, wherever it begins and whatever it does after an error.
 #[must_use]
 pub fn gives_same_rows(image: &Image, query: &ProcessorName, planned: &Stages) -> bool {
-    documents(&stored_stages(image, query)).map(deciding_parts).eq(documents(planned).map(deciding_parts))
+    let stored = stored_stages(image, query);
+    documents(&stored).map(deciding_parts).eq(documents(planned).map(deciding_parts))
+        && have_same_view(&stored, planned)
+}
+
+/// The document of a materialized view has only its topics, so its statement decides.
+fn have_same_view(stored: &Stages, planned: &Stages) -> bool {
+    match [stored, planned].map(|stages| stages.last().and_then(|(_, last)| last.view().zip(last.sql.query.as_ref()))) {
+        [Some((old_view, old)), Some((new_view, new))] => {
+            old_view == new_view && old.reads == new.reads && have_same_body(&old.statement, &new.statement)
+        }
+        [old, new] => old.is_none() && new.is_none(),
+    }
 }
 
 /// Also those of which only the state was kept.

@@ -33,6 +33,10 @@ fn find_conflict<'a>(image: &Image, rebuild: &Rebuild, command: &'a Command) -> 
         Command::PutProcessor { name, spec, .. } if spec.sql.query.is_none() => {
             own_processor(rebuild, name).or_else(|| newly_read_stream(image, rebuild, name, spec))
         }
+        // It follows the rebuild of a source.
+        Command::PutProcessor { name, spec, .. } if spec.view().is_some() => {
+            own_processor(rebuild, name).or_else(|| rebuild.result(&spec.sink).and(Some(spec.sink.as_str())))
+        }
         Command::PutProcessor { name, spec, .. } => own_processor(rebuild, name).or_else(|| used_result(rebuild, spec)),
         Command::Declare { name, declaration } if image.declarations.get(name) != declaration.as_ref() => {
             uses_name(image, rebuild, name).then_some(name.as_str())

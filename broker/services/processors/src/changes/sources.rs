@@ -69,6 +69,7 @@ pub(crate) async fn is_shortened(
     topic: &TopicName,
 ) -> bool {
     !topic.is_internal()
+        && spec.view().is_none()
         && spec.source(topic).is_some_and(|source| source.start == StartPosition::Earliest)
         && image.writers_of(topic).next().is_some()
         && use_of(spec, topic) == SourceUse::Records

@@ -40,6 +40,7 @@ pub(super) fn sql_spec(document: &ProcessorDocument, errors: &mut Errors) -> Sql
         inputs: inputs(document, errors),
         after: after(document, errors),
         schema_field: schema_field(document),
+        view: None,
     }
 }
 

@@ -11,8 +11,8 @@ use levada_state_file::{PagedFile, file_error};
 use levada_streams::{FileError, StateFile};
 use levada_threads::random_id;
 
-use super::reads::{Row, STEP_BYTES_MAX};
 use crate::local_tombstones::make_local;
+use crate::tasks::range_reads::{Row, STEP_BYTES_MAX};
 
 /// What an entry of the map takes besides its key and value.
 const ENTRY_BYTES: usize = 96;

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep_until};
 use super::effects::{ID_PREFIX, ResultCheck, describe_losses};
 use super::failures::Failures;
 use super::publisher::Publisher;
-use super::reads::fresh_topic;
 use crate::changes::commands::finish_deletion;
 use crate::definition::Definition;
 use crate::error::ProcessorError;
@@ -21,6 +20,7 @@ use crate::registry::processors::Processors;
 use crate::registry::runner_notices::followed;
 use crate::status::writers::WriterWait;
 use crate::task_error::Halt;
+use crate::tasks::range_reads::fresh_topic;
 use crate::types::ProcessorState;
 
 /// The waits between two checks of the shadows.

@@ -8,9 +8,9 @@ use levada_metadata::{Image, ProcessorSpec, Rebuild, RebuiltResult};
 use levada_model::{Offset, Principal, TopicName};
 
 use super::readers::{ReaderEffects, Repetition};
-use super::reads::fresh_topic;
 use crate::error::ProcessorError;
 use crate::task_error::Halt;
+use crate::tasks::range_reads::fresh_topic;
 
 /// The start of the id of each rebuild.
 pub(super) const ID_PREFIX: &str = "__rebuild.";

@@ -9,11 +9,11 @@ use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPositio
 use levada_model::{Offset, TopicName};
 
 use super::effects::ResultCheck;
-use super::reads::fresh_topic;
 use crate::changes::sources::{describe_way_back, is_shortened};
 use crate::document::{SourceUse, is_table, use_of};
 use crate::status::lost_rows::raised_starts;
 use crate::task_error::Halt;
+use crate::tasks::range_reads::fresh_topic;
 
 impl<'a> ResultCheck<'a> {
     /// Why the result would lose rows. A new one loses none.

@@ -19,13 +19,13 @@ use serde::{Deserialize, Serialize};
 use super::differences::{Comparison, Side, WrittenRows};
 use super::effects::ResultCheck;
 use super::foreign_records::Scope;
-use super::reads::{RangeReader, fresh_topic};
 use super::start::new_declaration;
 use crate::definition::{Definition, TaskId};
 use crate::parts::from_text;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::task_error::Halt;
+use crate::tasks::range_reads::{RangeReader, fresh_topic};
 use crate::tasks::task::commit_session::CommitSession;
 
 /// The comparison of a table takes this part of the memory for state, in addition to it.

@@ -9,8 +9,8 @@ use levada_engine::KnownReader;
 use levada_model::{Offset, Principal, ProcessorName, TopicName};
 
 use super::effects::ResultCheck;
-use super::reads::{RangeReader, fresh_topic};
 use crate::task_error::Halt;
+use crate::tasks::range_reads::{RangeReader, fresh_topic};
 
 /// The readers that get the records of a result again.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +63,7 @@ impl ResultCheck<'_> {
                     effects.consequences.push(format!("the {name} begins again with the new records"));
                 }
                 (KnownReader::Query(own) | KnownReader::Processor(own), Repetition::Replaced)
-                    if self.has_stage(own) =>
+                    if self.has_stage(own) || self.image.is_view(own) =>
                 {
                     continue;
                 }

@@ -36,7 +36,8 @@ pub(crate) struct Control {
     pub(crate) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
     /// The operator tasks of this node that have not checked the groups of their first batch yet.
     pub(crate) unchecked: WatchedValue<BTreeSet<PartitionIndex>>,
-    /// For each task of this node whose rules cannot be used, by its first partition: the reason.
+    /// For each task of this node whose rules cannot be used, by its first partition: the reason. The same for a
+    /// materialized view whose version has failed.
     pub(crate) rules_faults: Mutex<BTreeMap<PartitionKey, String>>,
     pub(crate) log: LineLog,
 }

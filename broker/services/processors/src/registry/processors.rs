@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use levada_access::AccessImage;
 use levada_engine::EngineHandle;
 use levada_model::{ProcessorName, limits};
+use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::JoinHandle;
@@ -22,6 +23,7 @@ use crate::state::memory::StateMemory;
 use crate::stats::Counters;
 use crate::steps::slices::query_scheduler;
 use crate::types::ProcessorState;
+use crate::views::ViewQueries;
 
 /// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
 ///
@@ -50,6 +52,8 @@ pub(crate) struct Processors {
     pub(crate) files: Arc<StateFiles>,
     pub(crate) recent_findings: RecentFindings,
     pub(crate) holds: Arc<Holds>,
+    /// None until the node has its queries.
+    pub(crate) view_queries: WatchedValue<Option<Weak<dyn ViewQueries>>>,
 }
 
 #[derive(Default)]
@@ -102,6 +106,7 @@ impl Processors {
             memory: Arc::new(StateMemory::new(memory_bytes)),
             recent_findings: RecentFindings::default(),
             holds: Arc::default(),
+            view_queries: WatchedValue::new(None),
         }
     }
 

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::definition::Definition;
+use crate::state::version_note::VersionNote;
 use crate::steps::findings::Findings;
 use crate::stored_queries::stored_faults;
 
@@ -28,11 +29,14 @@ struct Reviewed {
     faults: Arc<[String]>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Answer {
     pub(crate) at: Instant,
     pub(crate) definition: Definition,
     /// None if the coordinator has not answered.
     pub(crate) findings: Option<Arc<Findings>>,
+    /// The same for the version of a materialized view. Other processors have none.
+    pub(crate) note: Option<Arc<VersionNote>>,
 }
 
 impl RecentFindings {
@@ -47,6 +51,10 @@ impl RecentFindings {
         else {
             return Arc::default();
         };
+        // Today's planner plans the text of a view again at each start.
+        if definition.image.spec.view().is_some() {
+            return Arc::default();
+        }
         let names = query.reads.iter().chain([&query.writes]);
         let declarations: Vec<_> = names.filter_map(|name| image.declarations.get(name).cloned()).collect();
         if let Some(known) = self.1.lock().get(&definition.name)

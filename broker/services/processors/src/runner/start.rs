@@ -1,5 +1,5 @@
 //! Which tasks a processor has. Without an aggregate: one for each partition of its sources. With one: a fixed number of window
-//! tasks, and a regroup task before them unless each group is in the right partition of the source.
+//! tasks, and a regroup task before them unless each group is in the right partition of the source. A materialized view has one.
 
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ use crate::tasks::regroup::RegroupTask;
 use crate::tasks::task::commit_session::CommitSession;
 use crate::tasks::task::source::Source;
 use crate::tasks::task::{Plan, Task};
+use crate::tasks::view::ViewTask;
 
 impl Runner {
     /// Restores the state, and starts the missing tasks of a processor that runs.
@@ -50,6 +51,9 @@ impl Runner {
         }
         if image.paused || self.failure.is_some() || self.denial.is_some() {
             return self.fence_stopped(processors, definition).await;
+        }
+        if spec.view().is_some() {
+            return self.start_view_task(processors, definition).await;
         }
         let sources = spec.sources.iter().map(|source| self.watch_topic(processors, "source", &source.topic));
         let topics = sources.collect::<Result<Vec<_>, _>>()?;
@@ -90,10 +94,24 @@ impl Runner {
             return Ok(());
         }
         self.stop_tasks().await;
-        // The restore fences the other kinds of tasks, which sort after these.
-        while let Some(&task @ TaskId::Forward(_)) = self.unfenced.first() {
+        // The restore fences the other kinds of tasks, which sort after those of the same processor.
+        while let Some(&task @ (TaskId::Forward(_) | TaskId::View)) = self.unfenced.first() {
             CommitSession::open(processors, definition, task).await?;
             self.unfenced.remove(&task);
+        }
+        Ok(())
+    }
+
+    async fn start_view_task(&mut self, processors: &Arc<Processors>, definition: &Definition) -> Result<(), Halt> {
+        // The topic comes in the same change as its view.
+        let sink = processors.engine.image().topics.get(&definition.image.spec.sink).map(|topic| topic.id);
+        if let Some(id) = sink {
+            processors.engine.open_topic(id).await;
+        }
+        let plan = self.plan(processors, definition)?;
+        if self.tasks.is_empty() && runs_here(processors, definition, TaskId::View) {
+            let running = Box::pin(ViewTask::new(plan, processors.clone()).run());
+            self.tasks.spawn(async move { (Vec::new(), running.await) });
         }
         Ok(())
     }

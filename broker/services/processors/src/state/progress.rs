@@ -44,6 +44,18 @@ pub(crate) struct Report {
     #[serde(skip)]
     pub(crate) standbys: Vec<TaskStandby>,
     pub(crate) waiting: Option<ProcessorWaiting>,
+    /// Only for the first partition of a materialized view's own topic, once the running task has written a version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) view: Option<ViewProgress>,
+}
+
+/// The last version of a materialized view.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct ViewProgress {
+    /// The version of the document.
+    pub(crate) document: u64,
+    /// The end of `REFRESH`, before which no version follows.
+    pub(crate) rests_until: Option<Timestamp>,
 }
 
 impl Report {

@@ -169,6 +169,7 @@ impl Processors {
             version: definition.image.version,
             document: spec.document.clone(),
             query: spec.sql.query.clone(),
+            is_view: spec.view().is_some(),
             state,
             warning: warning.map(|warning| in_words_of(spec, &warning)),
             // They depend on who asks.

@@ -7,6 +7,7 @@
 mod join_rules;
 pub(crate) mod rebuilds;
 mod selection;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -22,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use self::join_rules::join_doubt;
 use self::rebuilds::{old_rows_warning, rebuild_progress};
 use self::selection::drop_unselected;
+use self::views::{VersionDoubt, version_doubts};
 use super::double_counts::unclean_warning;
 use super::lost_rows::missed_rows;
 use super::writers::with_earlier;
@@ -31,6 +33,7 @@ use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
 use crate::registry::recent_findings::Answer;
 use crate::state::positions::committed_counts;
+use crate::state::version_note::VersionNote;
 use crate::steps::findings::{Fate, Findings, Omitted};
 use crate::types::Omission;
 
@@ -74,7 +77,9 @@ impl Processors {
         let Some(result) = written.or(topic.map(|topic| WrittenResult { name: topic, topic })) else {
             return Vec::new();
         };
-        let mut answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
+        let committed = join_all(all.iter().map(|definition| self.ask_coordinator(definition, freshness))).await;
+        let (mut answers, notes): (Vec<_>, Vec<_>) =
+            committed.into_iter().map(|answer| (answer.findings, answer.note)).unzip();
         if let Some(selected) = topic.zip(term) {
             drop_unselected(image, selected, &all, &mut answers);
         }
@@ -82,7 +87,7 @@ impl Processors {
         omissions.extend(topic.and_then(|topic| rebuild_progress(image, topic)));
         let mut hidden = BTreeMap::<Fate, u64>::new();
         let mut needs_rules = false;
-        for (definition, findings) in all.iter().zip(&answers) {
+        for ((definition, findings), note) in all.iter().zip(&answers).zip(&notes) {
             let written = result.through(image, &definition.image.spec, &all);
             let of_history = old_rows_warning(image, &definition.image.spec, definition.first_positions());
             let of_retention = missed_rows(&self.engine, definition, image.results.get(written.topic).map(Arc::as_ref));
@@ -99,6 +104,14 @@ impl Processors {
             for fault in self.recent_findings.earlier_faults(image, definition).await.iter().chain(&of_election) {
                 let doubt = if may_read { fault.as_str() } else { no_details.as_str() };
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
+            }
+            if let Some(note) = note {
+                let no_details = (!may_read).then_some(no_details.as_str());
+                for VersionDoubt { effect, cause, key } in version_doubts(&self.engine, definition, note, no_details) {
+                    let text = format!("{}: {cause}", self.describe_effect(who, result, written, &effect));
+                    let key = format!("{} {} {key}", result.name, definition.name);
+                    omissions.push(Omission { text, key, is_known: true, record_keys: 0, own_cause: None });
+                }
             }
             let record_keys = findings.as_ref().and_then(|findings| findings.omitted_keys()).map_or(0, BTreeSet::len);
             for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
@@ -215,6 +228,10 @@ impl Processors {
 
     /// The committed findings of all tasks of a processor; none if its coordinator does not answer.
     pub(crate) async fn findings(&self, definition: &Definition, freshness: Freshness) -> Option<Arc<Findings>> {
+        self.ask_coordinator(definition, freshness).await.findings
+    }
+
+    async fn ask_coordinator(&self, definition: &Definition, freshness: Freshness) -> Answer {
         let name = &definition.name;
         let recent = &self.recent_findings.0;
         if freshness == Freshness::Recent
@@ -222,22 +239,27 @@ impl Processors {
             && answer.at.elapsed() < RECENT_AGE_MAX
             && answer.definition.is_same(definition)
         {
-            return answer.findings.clone();
+            return answer.clone();
         }
         let committed = timeout(COORDINATOR_WAIT_MAX, self.engine.positions(&GroupName::of_processor(name))).await;
-        let findings = committed.ok().and_then(Result::ok).map(|committed| {
+        let committed = committed.ok().and_then(Result::ok);
+        let findings = committed.as_ref().map(|committed| {
             let mut all = Findings::default();
-            let counts = committed.keys().filter_map(|at| committed_counts(&committed, definition, *at));
+            let counts = committed.keys().filter_map(|at| committed_counts(committed, definition, *at));
             counts.for_each(|counts| all.add(&counts.findings));
             Arc::new(all)
         });
         let image = self.engine.image();
+        let spec = &definition.image.spec;
+        let view_topic = spec.view().and(image.topics.get(&spec.sink));
+        let note = committed.zip(view_topic);
+        let note = note.map(|(committed, topic)| Arc::new(VersionNote::find(&committed, definition, topic.id)));
         let mut recent = recent.lock();
-        let answer = Answer { at: Instant::now(), definition: definition.clone(), findings: findings.clone() };
-        if recent.insert(name.clone(), answer).is_none() {
+        let answer = Answer { at: Instant::now(), definition: definition.clone(), findings, note };
+        if recent.insert(name.clone(), answer.clone()).is_none() {
             recent.retain(|name, _| image.processors.contains_key(name));
         }
-        findings
+        answer
     }
 }
 

@@ -120,24 +120,43 @@ impl WriterWait {
     pub(crate) async fn check(&mut self, processors: &Processors) -> Option<WriterLag> {
         while let Some(name) = self.writers.last().cloned() {
             // A writer that was deleted is done.
-            if let Ok(writer) = processors.definition(&name) {
-                let ClusterReport { state, reports, .. } = processors.gather(&writer).await;
-                let pending = reports.values().filter_map(|it| it.position?.stream_time.zip(it.pending_from));
-                let pending: Vec<_> = pending.collect();
-                let is_done = match processors.committed_reports(&writer, reports).await {
-                    Ok(reports) if self.has_read(&writer, &reports) => self.is_readable(processors, &writer).await,
-                    reports => reports.map(|_| false),
-                };
-                if !matches!(is_done, Ok(true)) {
-                    return Some(WriterLag::new(name, &state, is_done.err()));
-                }
-                let times = pending.iter().map(|(_, time)| (*time, name.clone()));
-                self.earliest = times.chain(self.earliest.take()).min();
-                self.pending.tasks.extend(pending);
+            if let Ok(writer) = processors.definition(&name)
+                && let Some(lag) = self.check_writer(processors, &writer).await
+            {
+                return Some(lag);
             }
             self.writers.pop();
             (self.phase, self.ends) = (Phase::Sources, BTreeMap::new());
         }
+        None
+    }
+
+    /// None if the writer is done.
+    async fn check_writer(&mut self, processors: &Processors, writer: &Definition) -> Option<WriterLag> {
+        let name = &writer.name;
+        let ClusterReport { state, reports, .. } = processors.gather(writer).await;
+        if writer.image.spec.view().is_some() && state == ProcessorState::Running {
+            // Its positions do not show whether it has computed its present text, or mended its topic.
+            let progress = reports.values().find_map(|report| report.view);
+            let Some(progress) = progress.filter(|progress| progress.document == writer.image.version) else {
+                return Some(WriterLag::behind(name));
+            };
+            if progress.rests_until.is_some_and(|end| processors.engine.now() < end) {
+                return None;
+            }
+        }
+        let pending = reports.values().filter_map(|report| report.position?.stream_time.zip(report.pending_from));
+        let pending: Vec<_> = pending.collect();
+        let is_done = match processors.committed_reports(writer, reports).await {
+            Ok(reports) if self.has_read(writer, &reports) => self.is_readable(processors, writer).await,
+            reports => reports.map(|_| false),
+        };
+        if !matches!(is_done, Ok(true)) {
+            return Some(WriterLag::new(name.clone(), &state, is_done.err()));
+        }
+        let times = pending.iter().map(|(_, time)| (*time, name.clone()));
+        self.earliest = times.chain(self.earliest.take()).min();
+        self.pending.tasks.extend(pending);
         None
     }
 

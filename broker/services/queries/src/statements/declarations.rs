@@ -25,7 +25,12 @@ impl Attempt<'_> {
         let old = stored_declaration(&self.image, &name);
         let replaces = old.is_some() && matches!(if_exists, IfExists::Replace);
         self.service.engine.authorize_put(self.who, Resource::Topic(&name), replaces)?;
-        let kind = if declaration.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
+        let is_view = query.as_ref().is_some_and(|query| query.view.is_some());
+        let kind = match declaration.is_table() {
+            true if is_view => ObjectKind::MaterializedView,
+            true => ObjectKind::Table,
+            false => ObjectKind::Stream,
+        };
         let mut done = done(&format!("CREATE {kind}"), &declaration.name);
         stored_kind(&self.image, &name).map_or(Ok(()), |old| check_existing(&name, [old, kind], if_exists, span))?;
         if let Some(old) = &old {
@@ -38,6 +43,9 @@ impl Attempt<'_> {
         } else {
             self.check_case(&name, span)?;
             self.check_hidden_topics(&name, &topic, span)?;
+        }
+        if is_view {
+            self.check_view_topic(&name, &topic, span).await?;
         }
         // An older node would give the columns in another order than the others.
         if !self.image.nodes.has(Feature::SelectedColumnOrder) {
@@ -77,7 +85,7 @@ impl Attempt<'_> {
         exists: bool,
         delete_topic: bool,
     ) -> Attempted {
-        let done = done(if matches!(kind, ObjectKind::Table) { "DROP TABLE" } else { "DROP STREAM" }, name);
+        let done = done(&format!("DROP {kind}"), name);
         let name = checked_name(TopicName::new(name), span)?;
         self.authorize(Operation::Delete, Resource::Topic(&name))?;
         let Some(old) = stored_declaration(&self.image, &name).filter(|_| exists) else {

@@ -57,7 +57,9 @@ impl Attempt<'_> {
         {
             let mut after = Image::clone(&self.image);
             after.apply(declaration).expect("a declaration is never refused");
-            for reader in self.queries().filter(|query| self.is_reader(query, declaration)) {
+            for reader in
+                self.queries().filter(|query| self.is_reader(query, declaration) && !self.is_materialized(query))
+            {
                 let sink = self.image.processors[reader.name()].spec.sink.clone();
                 change.marks.push((sink, ResultMark::Outdated(reader.name().clone())));
                 warnings.extend(self.reader_warnings(reader, &after));

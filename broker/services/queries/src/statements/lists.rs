@@ -1,7 +1,7 @@
 //! `SHOW`, `DESCRIBE` and `EXPLAIN`.
 
 use levada_api::SqlColumn;
-use levada_model::TopicName;
+use levada_model::{Resource, TopicName};
 use levada_processors::{ProcessorInfo, ProcessorState};
 use levada_sql::plan::{Declaration, QueryPlan, ShowKind, Stage};
 use levada_sql::{FunctionKind, functions};
@@ -38,6 +38,7 @@ impl Attempt<'_> {
             ShowKind::Streams => |catalog| list_declarations(catalog, false),
             ShowKind::Tables => |catalog| list_declarations(catalog, true),
             ShowKind::Views => list_views,
+            ShowKind::MaterializedViews => list_materialized_views,
             ShowKind::Topics => list_topics,
             ShowKind::Functions => list_functions,
             ShowKind::Queries => {
@@ -142,6 +143,19 @@ fn list_views(catalog: &Catalog<'_>) -> List {
     list
 }
 
+/// The statement needs the permission to see the query.
+fn list_materialized_views(catalog: &Catalog<'_>) -> List {
+    let mut list = List::new(&[("name", STRING), ("topic", STRING), ("statement", STRING)]);
+    for (name, processor) in &catalog.image.processors {
+        let Some((_, query)) = processor.spec.view().zip(processor.spec.sql.query.as_ref()) else { continue };
+        if catalog.is_declared(&query.writes) {
+            let statement = catalog.sees(Resource::Processor(name)).then_some(&query.statement);
+            list.add(&[json!(name), json!(processor.spec.sink), json!(statement)]);
+        }
+    }
+    list
+}
+
 fn list_topics(catalog: &Catalog<'_>) -> List {
     let mut list = List::new(&[("name", STRING), ("partitions", "INT"), ("replicas", "INT")]);
     for name in catalog.topics() {
@@ -194,7 +208,7 @@ fn list_queries(processors: &[ProcessorInfo]) -> List {
             None => "RUNNING",
         };
         // A stage has no tasks while its positions are not known.
-        let is_known = stages.iter().all(|stage| !stage.tasks.is_empty());
+        let is_known = query.topics.is_empty() || stages.iter().all(|stage| !stage.tasks.is_empty());
         let lag = is_known.then(|| stages.iter().flat_map(|stage| &stage.tasks).map(|task| task.lag).sum::<u64>());
         let message = query_message(failure, &stages, last);
         let [writes, names, statement] = [json!(query.writes), json!(query.stages), json!(query.statement)];

@@ -7,7 +7,7 @@ use levada_api::{
     OnError, ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, SqlChange, SqlDone, ThenWord,
 };
 use levada_metadata::{OperatorKind, ProcessorSpec, QuerySpec};
-use levada_model::{Operation, ProcessorName, Resource, TopicName, dead_letter};
+use levada_model::{Feature, Operation, ProcessorName, Resource, TopicName, dead_letter};
 use levada_processors::{ProcessorError, StatementChange, decodes_connect_types, is_same_plan, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Stage, WrittenSchemas};
 use levada_sql::syntax::Name;
@@ -119,15 +119,21 @@ impl Attempt<'_> {
     pub(super) fn query_change(
         &self,
         writes: &TopicName,
-        PersistentQuery { mut stages, sources, views, .. }: PersistentQuery,
+        PersistentQuery { mut stages, sources, needs, views, view, .. }: PersistentQuery,
         span: Span,
     ) -> Result<StatementChange, QueryCause> {
+        // An older node could run the stages, but could not plan the stored text again. Earlier levels have accepted that.
+        if let Some(feature) = needs.newest().filter(|feature| feature.level() >= Feature::CurrentRows.level()) {
+            self.image.nodes.require(feature).map_err(ProcessorError::from)?;
+        }
         let writes = writes.clone();
         let statement = self.text.to_owned();
         let mut query = QuerySpec { stages: Vec::new(), topics: Vec::new(), reads: Vec::new(), writes, statement };
-        for stage in &stages {
-            query.stages.push(checked_name(ProcessorName::new(&stage.name), span)?);
-        }
+        let names = match view {
+            Some(_) => vec![query.writes.as_str()],
+            None => stages.iter().map(|stage| stage.name.as_str()).collect(),
+        };
+        query.stages = checked_name(names.into_iter().map(ProcessorName::new).collect::<Result<_, _>>(), span)?;
         for source in &sources {
             add_once(&mut query.topics, user_topic(&source.topic, source.span)?);
             if source.is_declared {
@@ -138,6 +144,10 @@ impl Attempt<'_> {
             add_once(&mut query.reads, user_topic(view, span)?);
         }
         self.check_stage_names(&query, span)?;
+        if let Some(view) = view {
+            let stages = vec![(query.name().clone(), self.view_spec(*view, &stages, query)?)];
+            return Ok(StatementChange { stages, ..StatementChange::default() });
+        }
         name_dead_letter_topics(&mut stages);
         let mut old_specs = Vec::new();
         for (stage, name) in stages.iter_mut().zip(&query.stages) {

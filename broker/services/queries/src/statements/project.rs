@@ -28,6 +28,7 @@ use self::comparison::{Comparison, Step, with_dependencies};
 use self::definitions::Definition;
 use super::Attempt;
 use super::declarations::user_topic;
+use super::texts::statement_of;
 use crate::error::{ApplyError, QueryCause};
 use crate::service::QueryService;
 
@@ -101,6 +102,17 @@ impl<'a> Attempt<'a> {
         Ok(comparison.rebuild_changes(&steps))
     }
 
+    /// Plans the stored text of a materialized view again, which then computes its rows.
+    #[boxed]
+    pub(super) async fn replace_with_itself(&self, view: &QuerySpec) -> Result<(), QueryCause> {
+        let definition = Definition::of_text(view.name().as_str(), &statement_of(&self.image, view));
+        let replaced = self.run_definition(&definition.map_err(|error| error.at(self.span))?).await;
+        replaced.map_err(|cause| match cause {
+            QueryCause::Sql(error) => error.at(self.span).into(),
+            cause => cause,
+        })
+    }
+
     /// Without a statement, and with all that any node has changed before the call.
     async fn at_present(service: &'a QueryService, who: &'a Principal) -> Result<Self, QueryCause> {
         service.engine.catch_up().await?;
@@ -155,7 +167,7 @@ impl Comparison<'_> {
     fn announcement(&self, step: &Step) -> Option<(TopicName, ResultMark)> {
         let query = step.query()?;
         let mark = match self.changed_module(step) {
-            _ if step.action == ChangeAction::Keep => return None,
+            _ if step.action == ChangeAction::Keep || step.is_materialized() => return None,
             Some(_) => ResultMark::Add(Flaw::MixedTexts),
             None => ResultMark::Outdated(query.name().clone()),
         };
@@ -181,7 +193,10 @@ impl Comparison<'_> {
         let in_rebuild = self.in_rebuild(&steps);
         let has_rebuild = in_rebuild.contains(&true) || self.rebuilt_processors().next().is_some();
         let accepted = self.accepted_losses(&steps);
-        let is_early = with_dependencies(&steps, &|step| !has_rebuild || step.keeps_state());
+        let waiting = views_after_rebuild(&steps);
+        let is_early = with_dependencies(&steps, &|step| {
+            !has_rebuild || step.keeps_state() || (step.is_materialized() && !waiting.contains(step.definition.name()))
+        });
         let mut remaining = Vec::new();
         for (index, step) in steps.into_iter().enumerate() {
             if is_early[index] && step.action != ChangeAction::Keep {
@@ -251,6 +266,17 @@ impl Comparison<'_> {
             }
         }
     }
+}
+
+/// The materialized views that need what takes effect only at the end of a rebuild. The next request makes them.
+fn views_after_rebuild(steps: &[Step]) -> BTreeSet<String> {
+    let mut is_late = Vec::new();
+    for step in steps {
+        let is_replaced = step.action == ChangeAction::Replace && step.query().is_none();
+        is_late.push(step.is_rebuilt || is_replaced || step.needs.iter().any(|needed| is_late[*needed]));
+    }
+    let late = steps.iter().zip(is_late).filter(|(step, is_late)| *is_late && step.is_materialized());
+    late.map(|(step, _)| step.definition.name().to_owned()).collect()
 }
 
 fn has_same_modules(steps: &[Step], before: &Image, after: &Image) -> bool {

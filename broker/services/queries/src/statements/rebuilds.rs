@@ -22,6 +22,11 @@ impl Attempt<'_> {
     #[boxed]
     pub(super) async fn rebuild(&self, statement: &RebuildStatement) -> Attempted {
         let name = self.find_writer(&statement.name)?;
+        if let Some(query) = self.image.query_of(name).filter(|query| self.is_materialized(query)) {
+            self.replace_with_itself(query).await?;
+            let processors = vec![name.to_string()];
+            return Ok(Some(Answer::Done(SqlDone { processors, ..done("REBUILD", name.as_str()) })));
+        }
         let changes = self.replan(name).await?;
         let stages: Vec<_> = changes.iter().flat_map(|change| &change.stages).collect();
         let processors = stages.iter().map(|(name, _)| name.to_string()).collect();

@@ -28,7 +28,11 @@ impl Attempt<'_> {
                 schema.sink.id = self.check_columns(subject, schema.new.as_ref(), id).await?.0;
             }
         }
-        if let Some(row) = query.and_then(|query| query.stages.last_mut()?.document.sink.row.as_mut()) {
+        let writer = query.and_then(|query| match &mut query.view {
+            Some(view) => Some(&mut view.document),
+            None => Some(&mut query.stages.last_mut()?.document),
+        });
+        if let Some(row) = writer.and_then(|document| document.sink.row.as_mut()) {
             [row.key_schema, row.value_schema] = schemas.each_ref().map(|schema| Some(schema.as_ref()?.sink.clone()));
         }
         Ok(prepared)

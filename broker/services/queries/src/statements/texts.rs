@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::declarations::is_own;
 use super::lists::List;
 use super::{Answer, Attempt};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, kind_of};
 use crate::error::QueryCause;
 
 /// A stored definition.
@@ -59,6 +59,7 @@ pub(super) fn kind_word(kind: Option<ObjectKind>) -> &'static str {
         Some(ObjectKind::Stream) => "stream",
         Some(ObjectKind::Table) => "table",
         Some(ObjectKind::View) => "view",
+        Some(ObjectKind::MaterializedView) => "materialized view",
         Some(ObjectKind::Function) => "function",
         None => "query",
     }
@@ -76,7 +77,10 @@ fn list(catalog: &Catalog<'_>, mut queries: Vec<QuerySpec>) -> Vec<StoredText> {
             queries.iter().position(|it| [it.name().as_str(), it.writes.as_str()] == [declaration.name.as_str(); 2]);
         let query = own.map(|index| queries.remove(index));
         let statement = query.as_ref().map_or_else(|| declaration.to_statement(), |it| query_text(catalog.image, it));
-        let kind = if declaration.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
+        let kind = match kind_of(catalog.image, &declaration) {
+            ObjectKind::MaterializedView if query.is_none() => ObjectKind::Table,
+            kind => kind,
+        };
         texts.push(StoredText { kind: Some(kind), name: declaration.name, query, statement });
     }
     for (name, view) in catalog.views() {

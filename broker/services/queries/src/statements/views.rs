@@ -77,7 +77,10 @@ impl Attempt<'_> {
                 let name = TopicName::new(&view.name).ok()?;
                 let new = View { reads: Vec::new(), statement: self.text.to_owned() };
                 self.image.declarations.get(&name).filter(|old| !is_same_definition(old, &new.to_json()))?;
-                let query = self.describe_query(self.readers_of_view(&name).next()?);
+                let (materialized, others): (Vec<_>, Vec<_>) =
+                    self.readers_of_view(&name).partition(|query| self.is_materialized(query));
+                let Some(other) = others.first() else { return self.new_topic_warning(&materialized, &view.query) };
+                let query = self.describe_query(other);
                 Some(format!(
                     "{query} keeps the earlier text of {name}, as each persistent query that reads the view does: REBUILD or replace the query to \
                      use the new text"
@@ -93,6 +96,18 @@ impl Attempt<'_> {
             }
             _ => None,
         }
+    }
+
+    /// A materialized view follows the new text of a view, but only within the topics that it has stored.
+    fn new_topic_warning(&self, readers: &[&QuerySpec], new: &QueryPlan) -> Option<String> {
+        readers.iter().find_map(|reader| {
+            let mut topics = new.sources.iter().map(|source| &source.topic);
+            let topic = topics.find(|topic| reader.topics.iter().all(|known| known.as_str() != *topic))?;
+            Some(format!(
+                "{} is a materialized view that did not read {topic} before, so it keeps its present rows until you REBUILD it",
+                self.describe_query(reader)
+            ))
+        })
     }
 
     /// The persistent queries that read a view, except those that have stopped because their owners may not read its topics.

@@ -5,6 +5,7 @@ mod bad_data;
 mod examples;
 mod joins;
 mod large_groups;
+mod materialized;
 mod mixed;
 mod modules;
 mod omissions;
@@ -25,6 +26,7 @@ use levada_processors::ProcessorInfo;
 use levada_soak::soak;
 use serde_json::Value;
 
+pub(crate) use self::materialized::consumed_rows;
 pub(crate) use self::relations::QUERIES as RELATION_QUERIES;
 use crate::support::{Cluster, Node};
 

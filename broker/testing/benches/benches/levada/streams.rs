@@ -15,6 +15,7 @@ pub(crate) mod sql;
 mod sql_latency;
 mod state;
 mod trickle;
+mod views;
 
 use cases::Setting;
 
@@ -49,6 +50,7 @@ pub(crate) fn run() {
         ("sql-aggregate", sql::aggregate),
         ("sql-joins", sql::joins),
         ("sql-rebuild", sql::rebuild),
+        ("sql-view", views::measure),
         ("sql-bounded", sql::bounded),
         ("sql-lookup", sql::lookup),
         ("sql-push", sql_latency::push),

@@ -41,6 +41,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
             stages: query.stages.into_iter().map(String::from).collect(),
             reads: query.reads.into_iter().map(String::from).collect(),
             writes: query.writes.into(),
+            materialized: info.is_view,
         }),
         state,
         failure,

@@ -82,7 +82,7 @@ impl Plan {
         }
     }
 
-    pub(super) fn is_outdated(&self) -> bool {
+    pub(crate) fn is_outdated(&self) -> bool {
         self.processors.upgrade().is_some_and(|processors| self.definition.is_outdated(&processors.engine))
     }
 

@@ -211,7 +211,7 @@ fn needs_of(index: usize, definitions: &[Definition], aliases: &BTreeMap<String,
     let named = own.reads.iter().map(|name| &name.text);
     let mut sources: Vec<_> =
         named.clone().chain(named.filter_map(|name| aliases.get(&name.to_lowercase())).flatten()).collect();
-    let has_query = !sources.is_empty() || own.kind == Some(ObjectKind::View);
+    let has_query = !sources.is_empty() || matches!(own.kind, Some(ObjectKind::View | ObjectKind::MaterializedView));
     sources.sort_unstable();
     sources.dedup();
     let needed = definitions.iter().enumerate().filter(|(_, other)| {

@@ -27,9 +27,14 @@ impl Comparison<'_> {
         let mut affected = Vec::new();
         let queries: Vec<_> = self.real.queries().filter(|query| !self.is_pruned(query)).collect();
         for query in queries {
+            // A view follows a rebuild by itself. The plan has checked its text, and its new one comes after the rebuild.
+            let is_materialized = self.real.is_materialized(query);
+            if is_materialized && self.stores_code {
+                continue;
+            }
             let text = self.stored.iter().find(|text| text.query.as_ref() == Some(query));
             let writes_rebuilt = self.sink_of(query).is_some_and(|sink| self.rebuilt.contains(sink));
-            let reads_rebuilt = query.topics.iter().any(|topic| self.rebuilt.contains(topic));
+            let reads_rebuilt = !is_materialized && query.topics.iter().any(|topic| self.rebuilt.contains(topic));
             let must_follow = writes_rebuilt || (reads_rebuilt && (self.needs_all_readers || self.may_alter(query)));
             if !(writes_rebuilt || reads_rebuilt || self.uses(query, &names, &modules))
                 || text.is_some_and(|text| steps.iter().any(|step| step.definition.replaces(text)))

@@ -115,9 +115,12 @@ impl Attempt<'_> {
         let old = stored_kind(&self.image, name);
         self.service.engine.authorize_put(self.who, Resource::Topic(name), old.is_some())?;
         match old {
-            Some(old @ (ObjectKind::Stream | ObjectKind::Table)) if old != kind => {
+            Some(old @ (ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView)) if old != kind => {
                 let remedy = match kind {
                     ObjectKind::View => format!("prune it in the same apply, as with --prune {name}"),
+                    ObjectKind::MaterializedView if old == ObjectKind::Table => {
+                        format!("run DROP TABLE {name} first; the view then writes only the differences to its topic")
+                    }
                     _ => "use another name, and prune the old one".to_owned(),
                 };
                 let detail =
@@ -135,6 +138,9 @@ impl Attempt<'_> {
         let CreatePlan { mut declaration, span, topic: new_topic, mut query, mut schemas, .. } = plan;
         let name = user_topic(&declaration.name, span)?;
         let topic = user_topic(&declaration.topic, span)?;
+        if query.as_ref().is_some_and(|query| query.view.is_some()) {
+            self.check_view_topic(&name, &topic, span).await?;
+        }
         if !self.image.nodes.has(Feature::SelectedColumnOrder) {
             declaration.selected = None;
         }

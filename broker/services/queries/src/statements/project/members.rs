@@ -178,7 +178,9 @@ impl Attempt<'_> {
 /// `kind` is none for an `INSERT`.
 pub(super) fn member_of(kind: Option<ObjectKind>, name: &str) -> ProjectMember {
     let kind = match kind {
-        Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::View) => DefinitionKind::Declaration,
+        Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::View | ObjectKind::MaterializedView) => {
+            DefinitionKind::Declaration
+        }
         Some(ObjectKind::Function) => DefinitionKind::Function,
         None => DefinitionKind::Processor,
     };

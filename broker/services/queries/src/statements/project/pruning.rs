@@ -52,7 +52,7 @@ impl Attempt<'_> {
         let answer = match kind {
             ObjectKind::Function => self.drop_function(name, Span::default()).await,
             ObjectKind::View => self.drop_view(name, Span::default(), true).await,
-            ObjectKind::Stream | ObjectKind::Table => {
+            ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView => {
                 self.drop_declaration(kind, name, Span::default(), true, false).await
             }
         };

@@ -1,7 +1,8 @@
-//! Random queries over views with random conditions, while records, the clock, the views and the nodes change. After each step, each
-//! viewer must have the result of its query run once: with new indexes, and with conditions that no index can use.
+//! Random queries over views with random conditions, while records, the clock, the views and the nodes change. After
+//! each step, each viewer must have the result of its query run once: with new indexes, and with conditions that no
+//! index can use. So must a consumer of each materialized view, which gets the queries of the newest viewers as texts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,19 +10,21 @@ use levada_engine::{Idempotence, ProduceRecord, ProduceRequest, TransactionOutco
 use levada_harness::{me, name, p, pass, request, simulate};
 use levada_history::Dice;
 use levada_model::{Offset, TransactionalId};
-use levada_soak::soak;
-use levada_sql::limits::SQL_INDEXED_COLUMNS_MAX;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 
 use super::{Page, now_ms};
-use crate::persistent::RELATION_QUERIES;
+use crate::persistent::{RELATION_QUERIES, consumed_rows};
 use crate::support::{Cluster, Node, record_at};
 
 const STEPS: usize = 24;
 const VIEWERS: usize = 8;
+/// So little that a few indexes fill it.
+const SQL_MEMORY_BYTES: u64 = 4 << 20;
 
-/// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the oracle's indexes.
-const TILES: [&str; 16] = [
+/// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the
+/// oracle's indexes, and so is an order between `{` and `}`.
+const TILES: [&str; 20] = [
     "SELECT s.id, t.m FROM s JOIN t ON s.g = t.g",
     "SELECT b.n, a.k FROM GENERATE_SERIES(0, 7) b (n) LEFT JOIN (SELECT n, COUNT(*) AS k FROM s GROUP BY n) a ON b.n = a.n",
     "SELECT COUNT(*) AS k, SUM(n) AS total FROM hits WHERE [ts >= NOW() - INTERVAL '6' SECOND]",
@@ -29,13 +32,17 @@ const TILES: [&str; 16] = [
     "SELECT COUNT(DISTINCT g) AS k FROM s",
     "SELECT n, COUNT(*) AS k FROM s GROUP BY n ORDER BY k DESC, n LIMIT 3",
     "SELECT n FROM s",
-    "SELECT g, m FROM t ORDER BY m, g LIMIT 3 OFFSET 1",
+    "SELECT g, m FROM t ORDER BY {m}, g LIMIT 3 OFFSET 1",
     "SELECT g, SUM(m) OVER (ORDER BY g) AS running FROM t ORDER BY g",
     "SELECT g, m FROM items WHERE [g IN ('g1', 'g2')]",
     "SELECT COUNT(*) FILTER (WHERE ts >= NOW() - INTERVAL '7' SECOND) AS k FROM hits WHERE [shop = 0]",
     "SELECT g, ts < NOW() AS is_due FROM items WHERE [shop = 1] ORDER BY g",
     "SELECT g FROM hits WHERE [shop = 1] GROUP BY g HAVING MAX(ts) > NOW() - INTERVAL '9' SECOND",
-    "SELECT h.id, i.m FROM hits h LEFT JOIN items i ON h.g = i.g WHERE [h.shop = 1] ORDER BY h.id DESC LIMIT 5",
+    "SELECT h.id, i.m FROM hits h LEFT JOIN items i ON h.g = i.g WHERE [h.shop = 1] ORDER BY {h.id} DESC LIMIT 5",
+    "SELECT id, n FROM s WHERE n > 3 ORDER BY {id} DESC LIMIT 2",
+    "SELECT id FROM hits WHERE [ts <= NOW()] ORDER BY {ts} DESC, id DESC LIMIT 2",
+    "SELECT g FROM items WHERE [ts > NOW()] ORDER BY {ts}, g LIMIT 1",
+    "SELECT i.g, k.name FROM items i JOIN kinds k ON i.c = k.c ORDER BY {i.m} DESC, i.g LIMIT 1",
     "SELECT i.g, k.name FROM items i LEFT JOIN kinds k ON i.c = k.c WHERE [i.shop = 0] ORDER BY i.g",
     "SELECT i.g, k.name FROM items i JOIN kinds k ON i.c = k.c WHERE [i.shop = 1] AND [i.ts <= NOW()]",
 ];
@@ -61,6 +68,10 @@ struct World {
     /// The queries of the views `s` and `t`.
     views: [String; 2],
     viewers: Vec<(&'static str, Page)>,
+    /// The query of each materialized view.
+    stored: BTreeMap<String, &'static str>,
+    /// The number of viewers so far.
+    opened: usize,
     written: i64,
     /// The queries that have had rows.
     seen: BTreeSet<&'static str>,
@@ -85,6 +96,7 @@ async fn run(seed: u64) -> BTreeSet<&'static str> {
             6 => world.evict_indexes().await,
             7 if !is_cluster => world.node.compact("items").await,
             7 if step < 12 => world.fail_over().await,
+            10 if !is_cluster => world.kill().await,
             11 => pass(Duration::from_secs(world.dice.below(10) as u64)).await,
             _ => {
                 // The second write comes while the runs compute.
@@ -92,7 +104,7 @@ async fn run(seed: u64) -> BTreeSet<&'static str> {
                 world.write().await;
             }
         }
-        world.replace_viewer().await;
+        world.replace_viewers().await;
         world.check(step).await;
     }
     world.seen
@@ -115,10 +127,14 @@ impl World {
         let mut world = Self {
             seed,
             dice: Dice::new(seed),
-            node: cluster.node(if nodes > 1 { cluster.other_than(&[leader]) } else { 1 }),
+            node: cluster
+                .node(if nodes > 1 { cluster.other_than(&[leader]) } else { 1 })
+                .with_sql_memory(SQL_MEMORY_BYTES),
             cluster,
             views: Default::default(),
             viewers: Vec::new(),
+            stored: BTreeMap::new(),
+            opened: 0,
             written: 0,
             seen: BTreeSet::new(),
         };
@@ -153,7 +169,8 @@ impl World {
         pass(Duration::from_millis(200)).await;
     }
 
-    /// Rows move to other shops, and are deleted. Times are in the past and in the future, and half of them are whole seconds.
+    /// Rows move to other shops, and are deleted. Times are in the past and in the future, and half of them are whole
+    /// seconds.
     fn record(&mut self, topic: &str) -> ProduceRecord {
         self.written += 1;
         let Self { dice, written: id, .. } = self;
@@ -179,10 +196,19 @@ impl World {
         self.node.truncate_topic(&me(), &topic, vec![(p(0), start)]).await.expect("it is truncated");
     }
 
+    /// The indexes of another table push the older ones out, and then end with that table.
     async fn evict_indexes(&self) {
-        for column in 0..SQL_INDEXED_COLUMNS_MAX {
-            self.node.sql(&format!("SELECT g FROM items WHERE more->field{column} = 1")).await;
+        self.node.create_table("other", 1).await;
+        let rows = (0..2_000).map(|key| record_at(&key.to_string(), r#"{"a":1}"#, 1));
+        self.node.produce(&me(), &name("other"), request(rows.collect())).await.expect("it is written");
+        for column in 0.. {
+            let before = self.node.queries.stats().key_indexes;
+            self.node.sql(&format!("SELECT * FROM other WHERE a = 0 ORDER BY c{column} LIMIT 1")).await;
+            if self.node.queries.stats().key_indexes <= before {
+                break;
+            }
         }
+        self.node.delete_topic(&me(), &name("other")).await.expect("it is deleted");
     }
 
     async fn fail_over(&mut self) {
@@ -198,40 +224,80 @@ impl World {
         self.cluster.in_sync().await;
     }
 
-    async fn replace_viewer(&mut self) {
+    /// The kill comes while the views write their versions.
+    async fn kill(&mut self) {
+        self.write().await;
+        pass(Duration::from_millis(self.dice.below(3) as u64)).await;
+        self.viewers.clear();
+        self.cluster.power_cut(1);
+        self.cluster.restart(1).await;
+        self.node = self.cluster.node(1).with_sql_memory(SQL_MEMORY_BYTES);
+    }
+
+    async fn replace_viewers(&mut self) {
         if !self.viewers.is_empty() {
             self.viewers.remove(self.dice.below(VIEWERS));
         }
         while self.viewers.len() < VIEWERS {
             let query = if self.dice.falls(50) { *self.dice.pick(&TILES) } else { self.dice.pick(&RELATION_QUERIES).1 };
-            let page = Page::open(&self.node, &format!("LIVE {}", query.replace(['[', ']'], ""))).await;
-            self.viewers.push((query, page));
+            let text = query.replace(['[', ']', '{', '}'], "");
+            self.viewers.push((query, Page::open(&self.node, &format!("LIVE {text}")).await));
+            let count = quick_or_full(3, VIEWERS);
+            if VIEWERS - self.viewers.len() < count {
+                self.opened += 1;
+                let view = format!("v{}", self.opened % count);
+                self.node.sql(&format!("CREATE OR REPLACE MATERIALIZED VIEW {view} AS {text}")).await;
+                self.stored.insert(view, query);
+            }
         }
     }
 
-    /// Compares late in a second, when the versions of that second have come. Some viewers take no lines, and so skip versions.
+    /// Compares in the first half of a second, when the versions of that second have come. Some viewers take no lines,
+    /// and so skip versions.
     async fn check(&mut self, step: usize) {
-        let wait_ms = 2_900 - now_ms(&self.node) % 1_000;
+        let wait_ms = 3_250 - now_ms(&self.node) % 1_000;
         let mut active: Vec<_> = self.viewers.iter_mut().filter(|_| self.dice.falls(85)).collect();
-        join_all(active.iter_mut().map(|(_, page)| page.follow(wait_ms as u64))).await;
-        let now = format!("CAST({} AS TIMESTAMP)", now_ms(&self.node) / 1_000 * 1_000);
+        let following = join_all(active.iter_mut().map(|(_, page)| page.follow(wait_ms as u64)));
+        tokio::join!(following, pass(Duration::from_millis(wait_ms as u64)));
+        let second_ms = now_ms(&self.node) / 1_000 * 1_000;
+        let mut results = Vec::new();
+        for (query, page) in active {
+            let is_sorted = TILES.contains(query) && query.contains("ORDER BY");
+            results.push(("a viewer", *query, page.rows.iter().map(|(_, row)| row.clone()).collect(), is_sorted));
+        }
+        let consumed = join_all(self.stored.keys().map(|view| consumed_rows(&self.node, view))).await;
+        results.extend(self.stored.iter().zip(consumed).map(|((view, query), rows)| (&**view, *query, rows, false)));
         let oracle = self.node.with_sql_memory(1 << 30);
         let [stream, table] = &self.views;
-        for (query, page) in active {
-            let rest = query.strip_prefix("WITH").map_or_else(|| (*query).to_owned(), |rest| format!(",{rest}"));
-            let sql = format!("WITH s AS ({stream}), t AS ({table}) {rest}");
-            let once =
-                oracle.rows(&sql.replace('[', "COALESCE(").replace(']', ", FALSE)").replace("NOW()", &now)).await;
-            let mut once: Vec<_> = once.iter().map(Value::to_string).collect();
-            let mut live: Vec<_> = page.rows.iter().map(|(_, row)| row.to_string()).collect();
-            if !(TILES.contains(query) && query.contains("ORDER BY")) {
-                once.sort_unstable();
-                live.sort_unstable();
+        for (reader, query, rows, is_sorted) in results {
+            let rest = query.strip_prefix("WITH").map_or_else(|| query.to_owned(), |rest| format!(",{rest}"));
+            let sql = format!("WITH s AS ({stream}), t AS ({table}) {rest}").replace('[', "COALESCE(");
+            let found = texts(&rows, is_sorted);
+            let mut once = Vec::new();
+            // A version was computed at the whole second, or after it. No time of a record lies between.
+            for now_ms in [second_ms, second_ms + 1] {
+                let sql = sql
+                    .replace(']', ", FALSE)")
+                    .replace('{', "COALESCE(")
+                    .replace('}', ", NULL)")
+                    .replace("NOW()", &format!("CAST({now_ms} AS TIMESTAMP)"));
+                once = texts(&oracle.rows(&sql).await, is_sorted);
+                if once == found {
+                    break;
+                }
             }
-            assert_eq!(live, once, "seed {}, step {step}: {sql}", self.seed);
+            assert_eq!(found, once, "seed {}, step {step}, {reader}: {sql}", self.seed);
             if !once.is_empty() {
-                self.seen.insert(*query);
+                self.seen.insert(query);
             }
         }
     }
+}
+
+fn texts(rows: &[Value], is_sorted: bool) -> Vec<String> {
+    let mut texts: Vec<_> = rows.iter().map(Value::to_string).collect();
+    if !is_sorted {
+        texts.sort_unstable();
+    }
+    texts
 }

@@ -5,6 +5,7 @@ mod losses;
 mod others;
 mod readers;
 mod seeded;
+mod views;
 
 use levada_access::AccessChange;
 use levada_api::{ApplySql, SqlFile, SqlRequest};

@@ -102,10 +102,10 @@ fn standard_spellings_run_and_each_refusal_names_a_way_round() {
             (&format!("CREATE STREAM u (a INT{})", "[]".repeat(1_000)), "levels"),
             ("SELECT 'a' NOT SIMILAR TO 'b'", "REGEXP_LIKE"),
             ("SELECT CEIL(at TO DAY) FROM t", "write FLOOR"),
-            ("CREATE TABLE u AS SELECT at FROM t", "LIVE"),
-            ("CREATE TABLE u AS SELECT a FROM t ORDER BY at", "LIVE"),
-            ("CREATE TABLE u AS SELECT a, EXPLODE(tags) AS tag FROM t", "LIVE"),
-            ("CREATE TABLE u AS SELECT a FROM t WHERE a > (SELECT AVG(a) FROM t)", "LIVE"),
+            ("CREATE TABLE u AS SELECT at FROM t", "MATERIALIZED VIEW"),
+            ("CREATE TABLE u AS SELECT a FROM t ORDER BY at", "MATERIALIZED VIEW"),
+            ("CREATE TABLE u AS SELECT a, EXPLODE(tags) AS tag FROM t", "MATERIALIZED VIEW"),
+            ("CREATE TABLE u AS SELECT a FROM t WHERE a > (SELECT AVG(a) FROM t)", "MATERIALIZED VIEW"),
         ] {
             let error = node.error(sql).await.to_string();
             assert!(error.contains(words), "{sql}: {error}");

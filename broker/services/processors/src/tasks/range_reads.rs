@@ -10,29 +10,29 @@ use levada_threads::{CpuWork, run_for};
 use crate::task_error::Halt;
 
 /// Most bytes of one read. The publisher commits as many together.
-pub(super) const STEP_BYTES_MAX: usize = 4 << 20;
+pub(crate) const STEP_BYTES_MAX: usize = 4 << 20;
 /// The same for records.
 const STEP_RECORDS_MAX: usize = 50_000;
 
 /// A stored record.
-pub(super) struct Row {
-    pub(super) offset: Offset,
-    pub(super) timestamp: Timestamp,
-    pub(super) record: Record,
+pub(crate) struct Row {
+    pub(crate) offset: Offset,
+    pub(crate) timestamp: Timestamp,
+    pub(crate) record: Record,
 }
 
 /// Reads the committed records in some offsets of a partition.
-pub(super) struct RangeReader<'a> {
-    pub(super) engine: &'a EngineHandle,
-    pub(super) topic: &'a Topic,
-    pub(super) partition: &'a Arc<PartitionHandle>,
+pub(crate) struct RangeReader<'a> {
+    pub(crate) engine: &'a EngineHandle,
+    pub(crate) topic: &'a Topic,
+    pub(crate) partition: &'a Arc<PartitionHandle>,
     /// What is not read yet.
-    pub(super) offsets: Range<Offset>,
+    pub(crate) offsets: Range<Offset>,
 }
 
 impl RangeReader<'_> {
     /// None at the end. The last read can have records after it.
-    pub(super) async fn next_batches(&mut self) -> Result<Option<Fetched>, Halt> {
+    pub(crate) async fn next_batches(&mut self) -> Result<Option<Fetched>, Halt> {
         let from = self.offsets.start.max(self.partition.log_start());
         if from >= self.offsets.end {
             return Ok(None);
@@ -46,14 +46,14 @@ impl RangeReader<'_> {
     }
 
     /// The next records, and whether damage has taken some among them. None at the end.
-    pub(super) async fn next_rows(&mut self, who: &Principal) -> Result<Option<(Vec<Row>, bool)>, Halt> {
+    pub(crate) async fn next_rows(&mut self, who: &Principal) -> Result<Option<(Vec<Row>, bool)>, Halt> {
         let Some(fetched) = self.next_batches().await? else { return Ok(None) };
         let has_gaps = !fetched.gaps.is_empty();
         Ok(Some((self.unpack(who, fetched).await?, has_gaps)))
     }
 
     /// The records of a read, without those after the end.
-    pub(super) async fn unpack(&self, who: &Principal, fetched: Fetched) -> Result<Vec<Row>, Halt> {
+    pub(crate) async fn unpack(&self, who: &Principal, fetched: Fetched) -> Result<Vec<Row>, Halt> {
         let end = self.offsets.end;
         let rows = run_for(who, CpuWork::Unpack, fetched.unpacking_bytes(), move || {
             let mut rows = Vec::new();
@@ -70,7 +70,7 @@ impl RangeReader<'_> {
 }
 
 /// A topic with the present marks of its leaders; none if it does not exist.
-pub(super) async fn fresh_topic(engine: &EngineHandle, name: &TopicName) -> Result<Option<Arc<Topic>>, Halt> {
+pub(crate) async fn fresh_topic(engine: &EngineHandle, name: &TopicName) -> Result<Option<Arc<Topic>>, Halt> {
     let Some(id) = engine.image().topics.get(name).map(|topic| topic.id) else { return Ok(None) };
     let topic = engine.open_topic(id).await.ok_or_else(|| Halt::Backoff(format!("{name} is being opened")))?;
     refresh_marks(topic.state_full().partitions()).await?;

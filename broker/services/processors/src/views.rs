@@ -1,0 +1,76 @@
+//! What the task of a materialized view needs of the queries, which stand above this crate. Not here: that task
+//! (`tasks::view`).
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_metadata::ProcessorSpec;
+use levada_model::{Principal, Timestamp, TopicId};
+use sha2::{Digest, Sha256};
+
+/// The result of a call of [`ViewVersions`].
+pub type ViewFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Runs the queries of materialized views.
+pub trait ViewQueries: Send + Sync {
+    /// The versions of a view, with the permissions of its owner. It computes nothing yet.
+    fn open(self: Arc<Self>, owner: Principal, spec: Arc<ProcessorSpec>, hasher: RowHasher) -> Box<dyn ViewVersions>;
+}
+
+/// The query of one view.
+pub trait ViewVersions: Send {
+    /// The version with all that was committed before the call. After an error it may be called again. The future
+    /// may be dropped only together with `self`.
+    fn next(&mut self) -> ViewFuture<'_, Result<ViewVersion, ViewError>>;
+
+    /// Returns when the last call of [`next`](Self::next) may have another result. The future may be dropped.
+    fn until_due(&mut self) -> ViewFuture<'_, ()>;
+}
+
+/// The result of a view's query at one time.
+pub struct ViewVersion {
+    /// The value of `NOW()`.
+    pub as_of: Timestamp,
+    /// The keys and values that differ from the version before it. A deleted key has no value.
+    pub changes: Vec<(Bytes, Option<Bytes>)>,
+    /// Whether there is no version before it, so that `changes` has all rows.
+    pub is_whole: bool,
+    /// Those of its rows. They may quote records.
+    pub warnings: Vec<String>,
+    /// Whether the clock can change it.
+    pub reads_clock: bool,
+    /// The number of records that were read for it.
+    pub read: u64,
+}
+
+/// Why a view has no new version.
+pub enum ViewError {
+    /// A leader or the object store is missing, or the engine closes.
+    Unavailable(String),
+    /// The cause is in the query, its rows or its memory. The text may quote records.
+    Failed(String),
+}
+
+/// Hashes the rows of a view alike on all nodes and in all releases. The seed is the random id of the view's topic.
+#[derive(Clone, Copy)]
+pub struct RowHasher(pub(crate) TopicId);
+
+/// It is printed as 32 hexadecimal digits.
+pub struct RowHash(u128);
+
+impl RowHasher {
+    /// The first half of the SHA-256 of the seed and the bytes.
+    #[must_use]
+    pub fn hash(self, row: &[u8]) -> RowHash {
+        let digest = Sha256::new().chain_update(self.0.0.as_bytes()).chain_update(row).finalize();
+        RowHash(u128::from_be_bytes(*digest.first_chunk().expect("it has 32 bytes")))
+    }
+}
+
+impl fmt::Display for RowHash {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:032x}", self.0)
+    }
+}
