@@ -234,7 +234,8 @@ impl LiveQuery {
         None
     }
 
-    /// Returns after an arrival, or when the result may have changed. It has a [`clock_turn`] if only the clock has woken it.
+    /// Returns after an arrival, or when the result may have changed. It has a [`clock_turn`] if only the clock has
+    /// woken it.
     async fn until_due(&mut self) -> Option<OwnedSemaphorePermit> {
         let is_writer_behind = self.writer_lag.as_ref().is_some_and(|lag| !lag.is_stopped);
         let writer_at = is_writer_behind.then(|| Instant::now() + WRITER_INTERVAL);
@@ -285,7 +286,8 @@ impl LiveQuery {
         self.share.set(needed, owner, &|| self.service.indexes.drop_oldest())
     }
 
-    /// For one of the [`computed_queries`]. The runs of a principal share each equal document, which one of them compiles.
+    /// For one of the [`computed_queries`]. The runs of a principal share each equal document, which one of them
+    /// compiles.
     fn compiled_stages(&mut self, index: usize) -> Arc<CompiledStages> {
         let Self { service, script, prepared, audience, compiled, .. } = self;
         for query in &computed_queries(prepared, *audience)[compiled.len()..] {
@@ -340,7 +342,8 @@ async fn until_outer_news(outer: Option<&Outer>) {
     }
 }
 
-/// The clock wakes many runs at each whole second. Only a few of them compute at a time, so a write never waits behind all of them.
+/// The clock wakes many runs at each whole second. Only a few of them compute at a time, so a write never waits behind
+/// all of them.
 async fn clock_turn(service: &QueryService, run: &LiveRun, due_at: Option<Instant>) -> OwnedSemaphorePermit {
     let Some(due_at) = due_at else { return pending().await };
     sleep_until(due_at).await;

@@ -1,5 +1,5 @@
-//! The only way from the lines of a named query to the holder of the ticket. Only rows, deletions and the ends of versions without
-//! warnings pass. Each other line is written again as a [`HolderLine`], or dropped.
+//! The only way from the lines of a named query to the holder of the ticket. Only rows, deletions and the ends of
+//! versions without warnings pass. Each other line is written again as a [`HolderLine`], or dropped.
 
 use std::sync::Arc;
 
@@ -163,7 +163,8 @@ impl HolderLines {
     }
 }
 
-/// Whether this is the end of a version that has only its time and the keys of the rows. It does not read that long list.
+/// Whether this is the end of a version that has only its time and the keys of the rows. It does not read that long
+/// list.
 fn has_no_warnings(line: &[u8]) -> bool {
     json::members(str::from_utf8(line).expect("a line is JSON"))
         .any(|(name, value)| name == "warnings" && value == "[]")

@@ -12,7 +12,8 @@ use crate::query::{ClockReading, SECOND_MS};
 /// A run tests so many seconds ahead, and then again. So it also notices a jump of the clock.
 const SECONDS_AHEAD: i64 = 30;
 
-/// `NOW()` of these queries at this time. Kept groups lose their rows in whole seconds, so a query with such groups rounds it down.
+/// `NOW()` of these queries at this time. Kept groups lose their rows in whole seconds, so a query with such groups
+/// rounds it down.
 pub(super) fn now_of(queries: &[Arc<PreparedQuery>], time: Timestamp) -> Timestamp {
     let mut uses = queries.iter().filter(|query| query.keeps_groups).flat_map(|query| &query.plan.live.clock_uses);
     if uses.any(|clock_use| matches!(clock_use.effect, GroupEffect::Expires { .. })) {

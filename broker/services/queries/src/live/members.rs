@@ -1,5 +1,6 @@
-//! The run of a ticket with memberships. It computes only these inner queries. The rest of its plan has their values, and is the same
-//! for all members of a team. So they share an *outer run*, whose versions each of them passes on while its own values hold.
+//! The run of a ticket with memberships. It computes only these inner queries. The rest of its plan has their values,
+//! and is the same for all members of a team. So they share an *outer run*, whose versions each of them passes on while
+//! its own values hold.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ pub(super) struct Outer {
 }
 
 impl LiveQuery {
-    /// The present version of the outer run, if the memberships still have their values after it. None if there is a new plan.
+    /// The present version of the outer run, if the memberships still have their values after it. None if there is a
+    /// new plan.
     #[boxed]
     pub(super) async fn confirm_outer_version(&mut self, has_arrival: bool) -> Result<Option<Present>, QueryCause> {
         // The first plan has no values yet.

@@ -36,7 +36,8 @@ impl OwnedRun {
         Ok(Self { query: LiveQuery::new(service, &member.run, script, statement, Audience::Topic)?, member })
     }
 
-    /// The version with all writes before this call. It computes only if the result may have changed. An error ends the run.
+    /// The version with all writes before this call. It computes only if the result may have changed. An error ends the
+    /// run.
     #[boxed]
     pub(crate) async fn present(&mut self) -> Result<Present, QueryCause> {
         self.member.sync();

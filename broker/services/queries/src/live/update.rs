@@ -65,7 +65,8 @@ impl LiveQuery {
         Ok(())
     }
 
-    /// The last records of a topic can give a name another meaning. Mostly they do not, and the run keeps all that it has.
+    /// The last records of a topic can give a name another meaning. Mostly they do not, and the run keeps all that it
+    /// has.
     #[boxed]
     async fn follow_sample(&mut self) -> Result<(), QueryCause> {
         let prepared = self.plan(&self.script).await?;

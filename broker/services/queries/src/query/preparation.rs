@@ -135,7 +135,8 @@ pub(crate) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
     service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&script.who), script.page_params).as_bytes())
 }
 
-/// Equal for the holders of tickets whose plans differ only in their memberships, and not in the values that these have given.
+/// Equal for the holders of tickets whose plans differ only in their memberships, and not in the values that these have
+/// given.
 pub(crate) fn outer_hash(service: &QueryService, who: &Principal, prepared: &PreparedQuery) -> KeyHash {
     let rest = json!([scope(who), &*prepared.sql, prepared.used_names, prepared.wait, prepared.interval_ms]);
     service.indexes.hasher.hash(format!("{rest}{}", prepared.plan_text()).as_bytes())

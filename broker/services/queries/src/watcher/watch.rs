@@ -20,7 +20,8 @@ pub(crate) struct SourceRead {
     pub(crate) selection: Selection,
     /// The keys of a table that it has asked for or read, unless the selection is [`Selection::All`].
     pub(crate) keys: Vec<KeyHash>,
-    /// The first term of the source's `WHERE`, or the branches of its `OR`. In the query of a ticket, it selects the holder's rows.
+    /// The first term of the source's `WHERE`, or the branches of its `OR`. In the query of a ticket, it selects the
+    /// holder's rows.
     pub(crate) selector: Vec<RoutingTerm>,
     /// Whether it has read only the current rows of a table, which compaction keeps.
     pub(crate) is_current_rows: bool,
