@@ -1,11 +1,16 @@
 //! Tickets: short-lived credentials for a web page, which name what the page may do. They are signed and not stored, so a ticket costs
-//! no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs.
+//! no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs. A long
+//! ticket is `lvt_CLAIMS.RIGHTS.SIGNATURE`, with its queries and writes compressed (RFC 1951). Clients read its end in the claims.
 
 use std::fmt;
+use std::io::{self, Write as _};
 
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::bufread::DeflateDecoder;
+use flate2::write::DeflateEncoder;
 use levada_model::{CredentialId, Login, base64_bytes};
 use serde::{Deserialize, Serialize};
 
@@ -47,17 +52,30 @@ impl TicketKey {
     /// The text of a ticket.
     #[must_use]
     pub fn sign(&self, ticket: &Ticket) -> Secret {
-        let claims = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).expect("plain data has a JSON form"));
-        let signature = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&self.hmac(), claims.as_bytes()));
-        Secret::new(format!("{PREFIX}{claims}.{signature}"))
+        self.sign_parts(&claims_of(ticket))
     }
 
-    /// The ticket in a text, if this key has signed it. Nothing is parsed before the signature is checked.
+    /// The same in the shorter form for many queries, which older nodes reject.
+    #[must_use]
+    pub fn sign_compressed(&self, mut ticket: Ticket) -> Secret {
+        let rights = serde_json::to_vec(&ticket.login.ticket_rights.take()).expect("plain data has a JSON form");
+        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
+        let rights = encoder.write_all(&rights).and_then(|()| encoder.finish()).expect("it writes to memory");
+        self.sign_parts(&format!("{}.{}", claims_of(&ticket), BASE64_URL_SAFE_NO_PAD.encode(rights)))
+    }
+
+    /// The ticket in a text, if this key has signed it. Nothing is parsed or decompressed before the signature is checked.
     #[must_use]
     pub fn verify(&self, text: &str) -> Option<Ticket> {
-        let (claims, signature) = text.strip_prefix(PREFIX)?.split_once('.')?;
-        hmac::verify(&self.hmac(), claims.as_bytes(), &BASE64_URL_SAFE_NO_PAD.decode(signature).ok()?).ok()?;
-        serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
+        let (signed, signature) = text.strip_prefix(PREFIX)?.rsplit_once('.')?;
+        hmac::verify(&self.hmac(), signed.as_bytes(), &BASE64_URL_SAFE_NO_PAD.decode(signature).ok()?).ok()?;
+        let mut parts = signed.split('.').map(|part| BASE64_URL_SAFE_NO_PAD.decode(part).ok());
+        let mut ticket: Ticket = serde_json::from_slice(&parts.next()??).ok()?;
+        if let Some(compressed) = parts.next() {
+            let rights = io::read_to_string(DeflateDecoder::new(&compressed?[..])).ok()?;
+            ticket.login.ticket_rights = serde_json::from_str(&rights).ok()?;
+        }
+        Some(ticket)
     }
 
     /// The keys of a principal's query with these parameters, each as JSON text.
@@ -70,6 +88,11 @@ impl TicketKey {
         QuerySecret::derive(&self.0, &mut [principal, sql].into_iter().chain(params))
     }
 
+    fn sign_parts(&self, parts: &str) -> Secret {
+        let signature = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&self.hmac(), parts.as_bytes()));
+        Secret::new(format!("{PREFIX}{parts}.{signature}"))
+    }
+
     fn hmac(&self) -> hmac::Key {
         hmac::Key::new(hmac::HMAC_SHA256, &self.0)
     }
@@ -79,4 +102,8 @@ impl fmt::Debug for TicketKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TicketKey(…)")
     }
+}
+
+fn claims_of(ticket: &Ticket) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).expect("plain data has a JSON form"))
 }

@@ -22,7 +22,7 @@ pub struct CreateTicket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub subject: Option<String>,
-    /// At most 20 queries that it runs, by their names. A name has 1 to 64 characters of `A-Z a-z 0-9 . _ -`.
+    /// At most 100 queries that it runs, by their names. A name has 1 to 64 characters of `A-Z a-z 0-9 . _ -`.
     #[serde(default, deserialize_with = "named_objects", skip_serializing_if = "BTreeMap::is_empty")]
     pub queries: BTreeMap<String, CreateTicketQuery>,
     /// At most 20 topics to which it writes values, by their names.

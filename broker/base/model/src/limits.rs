@@ -653,7 +653,7 @@ pub const TICKET_LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 /// Most topics of one ticket.
 pub const TICKET_TOPICS_MAX: usize = 20;
 /// Most queries of one ticket.
-pub const TICKET_QUERIES_MAX: usize = 20;
+pub const TICKET_QUERIES_MAX: usize = 100;
 /// Most topics that one ticket writes.
 pub const TICKET_WRITES_MAX: usize = 20;
 /// The keys of omitted records that a persistent query remembers for one partition. With more, all holders of tickets get its warning.
@@ -666,6 +666,8 @@ pub const TICKET_QUERY_NAME_BYTES_MAX: usize = 64;
 pub const TICKET_SUBJECT_BYTES_MAX: usize = 128;
 /// Longest ticket with a subject, queries or writes. A URL with it fits the 8 KiB that nginx allows.
 pub const TICKET_BYTES_MAX: usize = 8_000;
+/// Largest JSON of the queries and writes of one ticket, before they are compressed.
+pub const TICKET_RIGHTS_BYTES_MAX: usize = 48 << 10;
 /// Longest token, JWT or ticket that a client may send.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
 /// How long before the end of its login a WebSocket is notified.

@@ -9,7 +9,7 @@ use levada_api::echo;
 use levada_engine_errors::AccessError;
 use levada_metadata::Command;
 use levada_model::limits::{
-    TICKET_BYTES_MAX, TICKET_LIFETIME_MS_MAX, TICKET_QUERIES_MAX, TICKET_QUERY_NAME_BYTES_MAX,
+    TICKET_BYTES_MAX, TICKET_LIFETIME_MS_MAX, TICKET_QUERIES_MAX, TICKET_QUERY_NAME_BYTES_MAX, TICKET_RIGHTS_BYTES_MAX,
     TICKET_SUBJECT_BYTES_MAX, TICKET_TOPICS_MAX, TICKET_WRITES_MAX,
 };
 use levada_model::{
@@ -23,6 +23,8 @@ use super::access::SPREAD_WAIT_MAX;
 use super::credentials::Issued;
 use crate::engine::Engine;
 use crate::write::produce::{Idempotence, ProduceRecord, ProduceRequest};
+
+const SHORTER_TICKET: &str = "move long queries into views, or make several tickets";
 
 /// What a new ticket allows, and for whom.
 #[derive(Clone, Debug, Default)]
@@ -62,7 +64,8 @@ impl Engine {
             subject.or_else(|| ticket_rights.is_some().then(|| TicketSubject::own_name(u64::from_be_bytes(random()))));
         let has_subject = subject.is_some();
         if has_subject {
-            self.check_subject_level().await?;
+            // An older node would ignore the subject, the queries and the writes.
+            self.check_level(Feature::PageTickets).await?;
         }
         let mut image = context.access.image();
         if image.settings.ticket_key.is_none() {
@@ -82,9 +85,14 @@ impl Engine {
             },
             operator_token: context.access.operator_token_of(who),
         };
-        let secret = image.settings.ticket_key.as_ref().expect("it is never removed").sign(&ticket);
+        let key = image.settings.ticket_key.as_ref().expect("it is never removed");
+        let mut secret = key.sign(&ticket);
         if has_subject && secret.expose().len() > TICKET_BYTES_MAX {
-            return Err(too_long(secret.expose().len()));
+            secret = key.sign_compressed(ticket);
+            if secret.expose().len() > TICKET_BYTES_MAX {
+                return Err(too_long(secret.expose().len()));
+            }
+            self.check_level(Feature::CompressedTickets).await?;
         }
         Ok(Issued { secret, expires })
     }
@@ -129,13 +137,12 @@ impl Engine {
         }
     }
 
-    /// An older node would ignore the subject, the queries and the writes.
-    async fn check_subject_level(&self) -> Result<(), AccessError> {
+    async fn check_level(&self, feature: Feature) -> Result<(), AccessError> {
         let metadata = &self.parts.context.metadata;
-        if !metadata.image().nodes.has(Feature::PageTickets) {
+        if !metadata.image().nodes.has(feature) {
             metadata.catch_up().await?;
         }
-        Ok(metadata.image().nodes.require(Feature::PageTickets)?)
+        Ok(metadata.image().nodes.require(feature)?)
     }
 }
 
@@ -164,9 +171,14 @@ impl TicketScope {
                 format!("1 to {TICKET_SUBJECT_BYTES_MAX} bytes without control characters, and no # at the start");
             return Err(AccessError::invalid(format!("invalid subject: expected {rule}")));
         }
-        // The signed ticket is longer still, so a huge text is rejected before it is copied.
-        let text_bytes = queries.values().map(|query| query.sql.len()).sum();
-        if text_bytes > TICKET_BYTES_MAX { Err(too_long(text_bytes)) } else { Ok(()) }
+        // Each request of a holder decompresses them, and each of its connections keeps them.
+        let bytes = serde_json::to_vec(&self.rights).expect("plain data has a JSON form").len();
+        if bytes > TICKET_RIGHTS_BYTES_MAX {
+            return Err(AccessError::invalid(format!(
+                "the queries and writes have {bytes} bytes, and a ticket allows {TICKET_RIGHTS_BYTES_MAX}: {SHORTER_TICKET}"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -177,6 +189,7 @@ fn has_only_values(request: &ProduceRequest, own_key: Option<&Bytes>, own_header
         acks: _,
         once: Idempotence::No | Idempotence::Key { .. },
         expected_offset: None,
+        conflicts: _,
         keyless_to: None,
         waits_for_next: _,
         checks_repeats: _,
@@ -210,7 +223,6 @@ fn is_subject(name: &str) -> bool {
 
 fn too_long(bytes: usize) -> AccessError {
     AccessError::invalid(format!(
-        "the ticket would have at least {bytes} characters, and a URL allows {TICKET_BYTES_MAX}: move long queries into views, or \
-         make several tickets"
+        "the ticket would have {bytes} characters, and a URL allows {TICKET_BYTES_MAX}: {SHORTER_TICKET}"
     ))
 }

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Method, header};
 use levada_access::{ExternalIdentity, LoginError};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{CountedConnection, Engine, Meter, Permit, PermitPool, Presented, RecentLogin};
-use levada_model::limits::TICKET_BYTES_MAX;
+use levada_model::limits::TICKET_RIGHTS_BYTES_MAX;
 use levada_model::{InletName, Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
@@ -305,7 +305,7 @@ fn may_use_reserve(parts: &Parts) -> bool {
     let length = parts.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     parts.method == Method::POST
         && parts.uri.path() == "/v1/tickets"
-        && length.is_some_and(|length: usize| length <= 2 * TICKET_BYTES_MAX)
+        && length.is_some_and(|length: usize| length <= TICKET_RIGHTS_BYTES_MAX)
         && !parts.headers.contains_key(header::CONTENT_ENCODING)
 }
 

@@ -3,6 +3,7 @@
 mod isolation;
 mod writes;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -137,13 +138,14 @@ async fn a_mistake_in_a_ticket_is_reported_with_its_query_and_its_place() {
     }
 
     // No text is valid, so these are rejected before any query is planned.
-    let many: serde_json::Map<_, _> = (0..21).map(|index| (format!("q{index}"), json!({ "sql": "?" }))).collect();
+    let many: serde_json::Map<_, _> = (0..101).map(|index| (format!("q{index}"), json!({ "sql": "?" }))).collect();
+    let incompressible: String = (0..2_000_u32).map(|n| format!("{:08x}", n.wrapping_mul(0x9e37_79b9))).collect();
     for (request, status, words) in [
         (json!({ "subject": "a" }), 422, "needs 1 to 20 topics"),
-        (json!({ "queries": many }), 422, "21 queries"),
+        (json!({ "queries": many }), 422, "101 queries"),
         (json!({ "queries": { "a b": { "sql": "?" } } }), 422, "invalid name"),
-        (json!({ "queries": { "a": { "sql": "?".repeat(6_500) } } }), 422, "a URL allows 8000"),
-        (json!({ "queries": { "a": { "sql": "?".repeat(500_000) } } }), 422, "a URL allows 8000"),
+        (json!({ "queries": { "a": { "sql": incompressible } } }), 422, "a URL allows 8000"),
+        (json!({ "queries": { "a": { "sql": "?".repeat(500_000) } } }), 422, "a ticket allows 49152"),
         (json!({ "subject": "#1", "topics": ["sales"] }), 422, "invalid subject"),
         (json!({ "writes": { "missing": {} } }), 404, "missing"),
         (json!({ "writes": { "__audit": {} } }), 422, "the broker's own"),
@@ -158,6 +160,31 @@ async fn a_mistake_in_a_ticket_is_reported_with_its_query_and_its_place() {
         [json!({ "queries": { "a": { "sql": "SELECT n FROM sales" } } }), json!({ "writes": { "clicks": {} } })]
     {
         shop.broker.json_as(&monitor, Method::POST, "/v1/tickets", &request).await.expect(403);
+    }
+}
+
+#[tokio::test]
+async fn the_hundred_queries_of_an_application_fit_one_ticket_whose_end_a_client_can_read() {
+    let shop = Shop::start().await;
+    shop.sell(7, 1).await;
+    let queries = (0..100).map(|n| {
+        let sql = format!(
+            "SELECT n + {n} AS total_{n}, CASE WHEN n > {} THEN 'many' ELSE 'few' END AS size, COALESCE(n * {}, 0) AS share \
+             FROM sales WHERE shop = ? AND n BETWEEN 0 AND {} ORDER BY ROWTIME DESC, ROWOFFSET DESC LIMIT 50",
+            n * 7,
+            n * 13,
+            n * 31 + 1
+        );
+        (format!("tile-{n}"), json!({ "sql": sql, "params": [7] }))
+    });
+    let ticket = shop.ticket(json!({ "queries": queries.collect::<serde_json::Map<_, _>>() })).await;
+    assert_eq!(result(get(&shop.broker, "/v1/sql?name=tile-99", &ticket).await)[0]["row"]["total_99"], 100);
+
+    let [claims, rights, signature] = ticket.split('.').collect::<Vec<_>>()[..] else { panic!("{ticket}") };
+    let json = BASE64_URL_SAFE_NO_PAD.decode(&claims["lvt_".len()..]).expect("Base64");
+    assert!(serde_json::from_slice::<Value>(&json).expect("JSON")["login"]["expires"].is_i64());
+    for changed in [format!("{claims}.{signature}"), format!("{claims}.{}.{signature}", &rights[4..])] {
+        get(&shop.broker, "/v1/sql?name=tile-99", &changed).await.expect(401);
     }
 }
 
