@@ -40,8 +40,9 @@ pub(crate) struct OnceJoin {
 pub(crate) enum JoinResult {
     /// A row for each.
     Pairs(PairRules),
-    /// A column that says whether there is one. With `values`, it says whether the left values are `IN` the right ones.
-    Mark { column: String, values: Vec<[Expr; 2]> },
+    /// A column that says whether there is one. With `values`, it says whether the left values are `IN` the right ones. With
+    /// `is_required`, a later condition drops each row for which it is not true.
+    Mark { column: String, values: Vec<[Expr; 2]>, is_required: bool },
     /// A column for each aggregate. With `single`, a second partner is an error at that place.
     Aggregates { calls: Vec<(String, Expr)>, single: Option<Span> },
 }
@@ -75,7 +76,7 @@ pub(crate) enum JoinKey {
 pub(super) fn start(plan: &OnceJoin) -> Result<Box<dyn Operator>, SqlError> {
     Ok(match &plan.result {
         JoinResult::Pairs(rules) => Box::new(pairs::Pairs::new(plan, *rules)?),
-        JoinResult::Mark { column, values } => Box::new(subquery::Subquery::mark(plan, column, values)?),
+        JoinResult::Mark { column, values, .. } => Box::new(subquery::Subquery::mark(plan, column, values)?),
         JoinResult::Aggregates { calls, single } => Box::new(subquery::Subquery::aggregates(plan, calls, *single)?),
     })
 }

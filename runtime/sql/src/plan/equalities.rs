@@ -115,18 +115,31 @@ pub(super) fn is_plain_equality(term: &Expr) -> bool {
     column_mut(&mut term.clone()).is_some()
 }
 
+/// For `value = constant` or `value IN (constants)`: the same term on another value.
+pub(super) fn moved_equality(term: &Expr, value: &Expr, other: &Expr) -> Option<Expr> {
+    let mut moved = term.clone();
+    let compared = compared_mut(&mut moved).filter(|compared| compared.to_string() == value.to_string())?;
+    **compared = other.clone();
+    Some(moved)
+}
+
 /// The column of `column = constant` or `column IN (constants)`.
 fn column_mut(term: &mut Expr) -> Option<&mut Name> {
-    let column = match &mut term.kind {
-        ExprKind::Binary { operator: Operator::Equal, left, right } => match (is_constant(left), is_constant(right)) {
-            (false, true) => left,
-            (true, false) => right,
-            _ => return None,
-        },
-        ExprKind::In { value, list, is_negated: false } => list.iter().all(is_constant).then_some(value)?,
-        _ => return None,
-    };
+    let column = compared_mut(term)?;
     if column.is_plain_read() { read_name(column) } else { None }
+}
+
+/// The value of `value = constant` or `value IN (constants)`.
+fn compared_mut(term: &mut Expr) -> Option<&mut Box<Expr>> {
+    match &mut term.kind {
+        ExprKind::Binary { operator: Operator::Equal, left, right } => match (is_constant(left), is_constant(right)) {
+            (false, true) => Some(left),
+            (true, false) => Some(right),
+            _ => None,
+        },
+        ExprKind::In { value, list, is_negated: false } => list.iter().all(is_constant).then_some(value),
+        _ => None,
+    }
 }
 
 fn read_name(read: &mut Expr) -> Option<&mut Name> {

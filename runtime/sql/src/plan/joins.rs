@@ -105,7 +105,10 @@ pub(super) fn join(
             continue;
         }
         link.warn(names);
-        rows = link.relation([rows, side], reader.wish);
+        if let Some(table) = link.implied_versions().filter(|table| link.selects(*table, names)) {
+            names.planner.note_selected_table([&rows, &side][table]);
+        }
+        rows = link.relation_with_calls([rows, side], reader.wish, names)?;
         (rows, waiting) = link.finish(rows, &needed(&chain.links[index + 1..], &used), names)?;
     }
     conditions.splice(0..0, waiting);

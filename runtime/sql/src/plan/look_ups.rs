@@ -1,20 +1,22 @@
-//! The joins of a bounded query that need only some keys of a stored table, because conditions leave few rows on the other side.
-//! That side is the *driver*. The join itself stays as it is. Not here: how the keys are collected and found (`levada_queries`).
+//! The joins and inner queries of a bounded query that need only some keys of a stored table, because conditions leave few rows on
+//! the other side. That side is the *driver*. The join itself stays as it is. A source with `a = 1 OR b = 2` is the union of two
+//! look-ups. Not here: how the keys are collected and found (`levada_queries`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
 use levada_model::Needs;
 
 use super::advice::reads_clock;
 use super::catalog::Column;
-use super::equalities::before_steps;
+use super::equalities::{before_steps, conditions};
 use super::selectors::keeps_unmatched;
 use super::stages::stage_row;
-use super::types::{QueryPlan, Stage, TopicRead};
+use super::trees;
+use super::types::{QueryPlan, Settings, Stage, TopicRead};
 use crate::binder::bind;
 use crate::coercion::comparison_type;
 use crate::once::{JoinResult, OnceJoin, OnceOperation, Operation};
 use crate::rows::{RoutingColumn, RoutingTerm, RowDecoder, RowJoin, source_rows};
-use crate::syntax::{Expr, PartParser};
+use crate::syntax::{Expr, ExprKind, PartParser};
 use crate::types::Type;
 
 /// A table of which a join needs only the records whose route a record of the driver has too.
@@ -46,7 +48,8 @@ pub(super) fn find_look_ups(plan: &QueryPlan) -> Vec<LookUp> {
     let found = plan.stages.iter().enumerate().filter_map(|(index, stage)| match (&stage.once, &stage.document.join) {
         _ if plan.is_push => None,
         (Some(OnceOperation(Operation::Join(join))), _) => {
-            [1, 0].into_iter().find_map(|side| of_current_rows(plan, stage, join, side))
+            let mut choices = [is_narrow, is_ordered].into_iter().flat_map(|test| [(test, 1), (test, 0)]);
+            choices.find_map(|(can_drive, side)| of_current_rows(plan, stage, join, side, can_drive))
         }
         (_, Some(join)) => of_versions(plan, index, join),
         _ => None,
@@ -54,27 +57,86 @@ pub(super) fn find_look_ups(plan: &QueryPlan) -> Vec<LookUp> {
     found.collect()
 }
 
-/// For a join that has the current rows of a table on this side.
-fn of_current_rows(plan: &QueryPlan, joining: &Stage, join: &OnceJoin, side: usize) -> Option<LookUp> {
-    let JoinResult::Pairs(rules) = &join.result else { return None };
+/// Gives each source of a stage its [union](TopicRead::union), unless it has a single term. In a ticket, that must be the selector.
+pub(super) fn add_unions(Stage { document, reads, .. }: &mut Stage, settings: &Settings<'_>) {
+    let steps_max = if settings.page_params.is_some() { 1 } else { usize::MAX };
+    for read in reads {
+        let [(row, steps)] = source_rows(document, &read.topic)[..] else { continue };
+        let mut choices = Vec::new();
+        for (index, step) in steps.iter().enumerate().take(steps_max) {
+            let ProcessorStep::Select(step) = step else { break };
+            let own = conditions(step).into_iter().filter(|term| matches!(term.kind, ExprKind::Or(_)));
+            choices.extend(own.filter_map(|choice| before_steps(choice, &steps[..index])));
+        }
+        if let Some(union) = choices.iter().find_map(|choice| union_of(choice, row))
+            && RoutingTerm::of(document, &read.topic).is_none()
+        {
+            read.union = union;
+        }
+    }
+}
+
+/// The equalities that a row of this side must meet with some row of the other one, to count for the result.
+pub(super) fn deciding_equalities(join: &OnceJoin, side: usize) -> Vec<&[Expr; 2]> {
+    match &join.result {
+        JoinResult::Pairs(rules) if !keeps_unmatched(rules.kind, side) => join.keys.iter().collect(),
+        JoinResult::Mark { values, is_required: true, .. } => join.keys.iter().chain(values).collect(),
+        // Any value of the inner query can decide between FALSE and NULL.
+        JoinResult::Mark { .. } | JoinResult::Aggregates { .. } if side == 1 => join.keys.iter().collect(),
+        JoinResult::Pairs(_) | JoinResult::Mark { .. } | JoinResult::Aggregates { .. } => Vec::new(),
+    }
+}
+
+/// A term for each column of an `OR`. None unless each branch has one.
+fn union_of(condition: &Expr, row: &ProcessorRow) -> Option<Vec<RoutingTerm>> {
+    let ExprKind::Or(branches) = &condition.kind else {
+        return Some(vec![RoutingTerm::in_condition(condition, row)?]);
+    };
+    let mut union = Vec::<RoutingTerm>::new();
+    for branch in branches {
+        for term in union_of(branch, row)? {
+            match union.iter_mut().find(|known| known.column == term.column) {
+                Some(RoutingTerm { values, .. }) => {
+                    values.extend(term.values);
+                    values.sort_unstable();
+                    values.dedup();
+                }
+                None => union.push(term),
+            }
+        }
+    }
+    Some(union)
+}
+
+/// For a join that has the current rows of a table on this side, or the first records of a stream in an order.
+fn of_current_rows(
+    plan: &QueryPlan,
+    joining: &Stage,
+    join: &OnceJoin,
+    side: usize,
+    can_drive: fn(&QueryPlan, usize) -> bool,
+) -> Option<LookUp> {
     let stage = writer_of(plan, &joining.document.sources[side].topic)?;
     let driver = writer_of(plan, &joining.document.sources[1 - side].topic)?;
     let Stage { document, reads, .. } = &plan.stages[stage];
-    let [read @ TopicRead { is_table: true, .. }] = &reads[..] else { return None };
+    let [read] = &reads[..] else { return None };
+    let takes_keys = if read.is_table {
+        !is_narrow(plan, stage)
+    } else {
+        read.order.is_some() && read.union.is_empty() && RoutingTerm::of(document, &read.topic).is_none()
+    };
     // A table with conditions of its own has their index. In a ticket, these conditions must come first.
-    if keeps_unmatched(rules.kind, side)
-        || !has_only_steps(document)
-        || is_narrow(plan, stage)
-        || !is_narrow(plan, driver)
-    {
+    if !has_only_steps(document) || !takes_keys || !can_drive(plan, driver) {
         return None;
     }
-    let types = join.keys.iter().map(|pair| {
+    let mut pairs = deciding_equalities(join, side);
+    pairs.retain(|pair| !trees::columns(&pair[side]).is_empty());
+    let types = pairs.iter().map(|pair| {
         let [left, right] = [0, 1].map(|side| bind(&pair[side], &mut RowDecoder::new(&join.columns[side])).ok());
         comparison_type(left?.ty(), right?.ty())
     });
     let types: Vec<_> = types.collect::<Option<_>>()?;
-    let [of_table, of_driver] = [side, 1 - side].map(|side| join.keys.iter().map(|pair| pair[side].clone()).collect());
+    let [of_table, of_driver] = [side, 1 - side].map(|side| pairs.iter().map(|pair| pair[side].clone()).collect());
     let (row, steps) = source_rows(document, &read.topic).pop()?;
     let columns: Vec<_> = join.columns[1 - side].iter().map(|(name, ty)| Column::new(name, ty.clone())).collect();
     Some(LookUp {
@@ -100,9 +162,10 @@ fn of_versions(plan: &QueryPlan, stage: usize, join: &ProcessorJoin) -> Option<L
     if !is_plain || right.row.windowed || right.row.timestamp.is_some() {
         return None;
     }
+    let mut streams = reads.iter().filter(|read| !read.is_table);
     let driver = match writer_of(plan, &left.topic) {
-        Some(earlier) if is_narrow(plan, earlier) => Driver::Stage(earlier),
-        None if reads.iter().any(|read| !read.is_table && has_conditions(plan, document, read)) => Driver::Stream,
+        Some(earlier) if is_narrow(plan, earlier) || is_ordered(plan, earlier) => Driver::Stage(earlier),
+        None if streams.any(|read| read.order.is_some() || has_conditions(plan, document, read)) => Driver::Stream,
         _ => return None,
     };
     let compiled = RowJoin::new(join).ok()?;
@@ -141,10 +204,18 @@ fn is_narrow(plan: &QueryPlan, stage: usize) -> bool {
         || earlier.any(|earlier| is_narrow(plan, earlier))
 }
 
+/// Whether the rows of a stage come from a source that is read only as far as a later sort needs.
+fn is_ordered(plan: &QueryPlan, stage: usize) -> bool {
+    let Stage { document, reads, .. } = &plan.stages[stage];
+    let mut earlier = document.sources.iter().filter_map(|source| writer_of(plan, &source.topic));
+    reads.iter().any(|read| read.order.is_some()) || earlier.any(|earlier| is_ordered(plan, earlier))
+}
+
 /// Whether conditions name values or times of a source.
 fn has_conditions(plan: &QueryPlan, document: &ProcessorDocument, read: &TopicRead) -> bool {
     let source = read.source.map(|source| &plan.sources[source]);
     read.range.is_some()
+        || !read.union.is_empty()
         || source.is_some_and(|source| source.keys.is_some() || source.time_from.is_some())
         || RoutingTerm::of(document, &read.topic).is_some()
 }

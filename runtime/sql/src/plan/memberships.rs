@@ -1,20 +1,25 @@
 //! Access by membership in the bounded query of a ticket: `shop IN (SELECT shop FROM members WHERE member = ?)`.
 //!
 //! A join would read the rows of all customers. So the inner query gets a plan of its own, which runs first, and the term becomes
-//! `shop IN (?)` with the list of its values. That is a selector like any other. Not here: how these plans run (`levada_queries`).
+//! `shop IN (?)` with the list of its values. That is a selector like any other. The query then no longer names its member, so
+//! members with equal lists can share it. Not here: the lists of all other spellings, whose joins stay (`selectors`), and how these
+//! plans run (`levada_queries`).
 
-use levada_model::json;
+use std::sync::Arc;
+
+use levada_model::{Feature, Needs, json};
 use serde_json::value::RawValue;
 
 use super::catalog::Catalog;
-use super::planner::Planner;
+use super::equalities::moved_equality;
+use super::planner::{Mode, Planner, Wish};
 use super::types::{QueryPlan, Settings};
 use super::{queries, trees};
 use crate::coercion::comparison_type;
 use crate::conversion::key_text;
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_PARAMETER_DEPTH_MAX;
-use crate::syntax::{Expr, ExprKind, Query, SubqueryKind};
+use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, Source, SourceInput, SubqueryKind};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -23,17 +28,20 @@ struct Memberships<'a> {
     catalog: &'a dyn Catalog,
     settings: &'a Settings<'a>,
     page_params: &'a [usize],
-    /// Those of the statement, and then a list for each of the plans.
+    /// Those of the statement, and then a list for each of the types.
     params: Vec<Box<RawValue>>,
+    types: Vec<Type>,
+    /// Those of the lists, each after the memberships that it has itself.
     plans: Vec<QueryPlan>,
+    needs: Needs,
 }
 
 /// The result of the inner query of one membership.
 pub(super) struct Members<'a> {
     /// A JSON array, or `null` before the query has run.
-    list: &'a str,
-    sql_type: &'a Type,
-    span: Span,
+    pub(super) list: &'a str,
+    pub(super) sql_type: &'a Type,
+    pub(super) span: Span,
 }
 
 /// Plans a `SELECT`. If a ticket accepts it as it is, its inner queries stay joins, which have no limit of values.
@@ -42,58 +50,101 @@ pub(super) fn plan(query: &Query, catalog: &dyn Catalog, settings: &Settings<'_>
     let (Err(_), Some(page_params), None) = (&as_written, settings.page_params, query.emit) else { return as_written };
     // Only the rules of tickets may have rejected it.
     queries::transient(query, catalog, &Settings { page_params: None, ..settings.clone() })?;
-    let mut found = Memberships { catalog, settings, page_params, params: settings.params.to_vec(), plans: Vec::new() };
+    let mut found = Memberships {
+        catalog,
+        settings,
+        page_params,
+        params: settings.params.to_vec(),
+        types: Vec::new(),
+        plans: Vec::new(),
+        needs: Needs::default(),
+    };
     let mut query = query.clone();
     found.take_from_query(&mut query);
     let mut plan = found.plan(&query)?;
     plan.warnings.extend(found.plans.iter().flat_map(|inner| &inner.warnings).cloned());
-    Ok(QueryPlan { memberships: found.plans, ..plan })
+    plan.needs.merge(found.plans.iter().map(|inner| inner.needs).chain([found.needs]).collect());
+    plan.memberships.splice(0..0, found.plans);
+    Ok(plan)
+}
+
+/// Whether JSON keeps the values of this type, so that they can be the list of a membership.
+pub(super) fn can_list(sql_type: &Type) -> bool {
+    sql_type.is_number() || matches!(sql_type, Type::String | Type::Json)
 }
 
 impl Memberships<'_> {
     fn plan(&self, query: &Query) -> Result<QueryPlan, SqlError> {
-        let types: Vec<_> = self.plans.iter().map(|plan| plan.columns[0].sql_type.clone()).collect();
-        queries::transient(
-            query,
-            self.catalog,
-            &Settings { params: &self.params, member_types: &types, ..self.settings.clone() },
-        )
+        let members = self.settings.members.get(self.plans.len()..).unwrap_or_default();
+        let settings = Settings { params: &self.params, members, member_types: &self.types, ..self.settings.clone() };
+        let mut planner = Planner::new(self.catalog, &settings, Mode::Bounded);
+        planner.derives_selectors = true;
+        queries::of_tree(planner.tree(query, Wish::Any, None)?, query, &settings)
     }
 
     /// From the inside, because a membership may depend on another one.
     fn take_from_query(&mut self, query: &mut Query) {
         query.inner_queries_mut().into_iter().for_each(|inner| self.take_from_query(inner));
-        query.condition.iter_mut().for_each(|condition| self.take_from_term(condition));
+        let Some(condition) = &mut query.condition else { return };
+        let mut of_page = trees::conjuncts(condition.clone());
+        of_page.retain(|term| self.has_page_value(term));
+        self.take_from_term(condition, &of_page);
     }
 
-    fn take_from_term(&mut self, term: &mut Expr) {
+    /// `of_page` has the terms with values of the page that each row must meet too.
+    fn take_from_term(&mut self, term: &mut Expr, of_page: &[Expr]) {
         match &mut term.kind {
-            ExprKind::And(terms) | ExprKind::Or(terms) => terms.iter_mut().for_each(|term| self.take_from_term(term)),
+            ExprKind::And(terms) | ExprKind::Or(terms) => {
+                terms.iter_mut().for_each(|term| self.take_from_term(term, of_page));
+            }
             ExprKind::Query(subquery) if subquery.kind == SubqueryKind::In && subquery.operands.len() == 1 => {
                 let Some(plan) = self.plan_inner(&subquery.query) else { return };
+                let value = subquery.operands.remove(0);
+                // Beside JSON, the page's value may be compared in another way than beside the outer column.
+                let of_page = if plan.columns[0].sql_type == Type::Json { &[] } else { of_page };
+                let narrowed = narrowed(&subquery.query, &value, of_page).and_then(|query| self.plan(&query).ok());
                 let list = vec![Expr { kind: ExprKind::Parameter(self.params.len()), span: subquery.query.span }];
-                term.kind = ExprKind::In { value: subquery.operands.remove(0).into(), list, is_negated: false };
-                let values = self.settings.members.get(self.plans.len()).cloned();
-                self.params.push(values.unwrap_or_default());
-                self.plans.push(plan);
+                term.kind = ExprKind::In { value: value.into(), list, is_negated: false };
+                self.add(narrowed.unwrap_or(plan));
             }
             _ => (),
         }
     }
 
-    /// None unless only the ticket decides its values, a ticket accepts it alone, and JSON keeps the type of its column.
-    fn plan_inner(&self, query: &Query) -> Option<QueryPlan> {
-        let parts = query.all_queries().into_iter().flat_map(Query::expressions).flat_map(Expr::parts);
-        let params: Vec<_> = parts
-            .filter_map(|part| if let ExprKind::Parameter(index) = part.kind { Some(index) } else { None })
-            .collect();
-        if params.is_empty() || params.iter().any(|index| self.page_params.contains(index)) {
+    fn add(&mut self, mut plan: QueryPlan) {
+        self.plans.append(&mut plan.memberships);
+        self.params.push(self.settings.members.get(self.plans.len()).cloned().unwrap_or_default());
+        self.types.push(plan.columns[0].sql_type.clone());
+        self.plans.push(plan);
+    }
+
+    /// None unless the ticket decides its values, a ticket accepts it alone, and JSON keeps the type of its column. The page may
+    /// choose among these values, in `WHERE`.
+    fn plan_inner(&mut self, query: &Query) -> Option<QueryPlan> {
+        let mut has_ticket_value = false;
+        let mut has_page_value = false;
+        for query in query.all_queries() {
+            for expr in query.expressions() {
+                let is_condition = query.condition.as_ref().is_some_and(|condition| std::ptr::eq(condition, expr));
+                if self.has_page_value(expr) && !is_condition {
+                    return None;
+                }
+                has_page_value |= self.has_page_value(expr);
+                has_ticket_value |= parameters(expr).any(|index| !self.page_params.contains(&index));
+            }
+        }
+        if !has_ticket_value {
             return None;
         }
-        let plan = self.plan(query).ok()?;
-        let sql_type = &plan.columns.first()?.sql_type;
-        let is_plain = sql_type.is_number() || matches!(sql_type, Type::String | Type::Json);
-        (is_plain && !plan.is_push).then_some(plan)
+        let plan = self.plan(query).ok().filter(|plan| !plan.is_push)?;
+        if has_page_value {
+            self.needs.add(Feature::CurrentRows);
+        }
+        can_list(&plan.columns.first()?.sql_type).then_some(plan)
+    }
+
+    fn has_page_value(&self, expr: &Expr) -> bool {
+        parameters(expr).any(|index| self.page_params.contains(&index))
     }
 }
 
@@ -134,4 +185,26 @@ impl<'a> Members<'a> {
         };
         Ok(key.into_join_key())
     }
+}
+
+/// The indexes of the `?` in an expression, without those of its inner queries.
+fn parameters(expr: &Expr) -> impl Iterator<Item = usize> {
+    expr.parts()
+        .into_iter()
+        .filter_map(|part| if let ExprKind::Parameter(index) = part.kind { Some(index) } else { None })
+}
+
+/// The inner query of `value IN (SELECT …)` with only the values that the page asks for, if one of its terms is an equality on
+/// `value`. A page that shows one room then reads only that room.
+fn narrowed(inner: &Arc<Query>, value: &Expr, of_page: &[Expr]) -> Option<Query> {
+    let span = inner.span;
+    let column = Expr::column("member", span);
+    let condition = of_page.iter().find_map(|term| moved_equality(term, value, &column))?;
+    let from = Source {
+        alias: Some(Name::exact("members")),
+        columns: vec![Name::exact("member")],
+        ..Source::new(SourceInput::Query(inner.clone()), span)
+    };
+    let items = vec![SelectItem::Value { value: column, alias: None }];
+    Some(Query { span, items, from: Some(from), condition: Some(condition), ..Query::default() })
 }

@@ -1,6 +1,7 @@
 //! From a whole query to its tree of relations and its stages, for each kind of query. Not here: their sinks, and what `WITH` sets.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
@@ -11,7 +12,7 @@ use super::clock_uses::LivePlan;
 use super::meanings::ColumnMeanings;
 use super::notes::Notes;
 use super::relation::{Operation, Relation};
-use super::selectors::TicketValues;
+use super::selectors::{Selected, TicketValues};
 use super::shape::Kind;
 use super::stages::Stages;
 use super::temporal;
@@ -55,12 +56,16 @@ pub(super) struct Planner<'a> {
     pub(super) notes: Notes,
     /// Set for the query of a ticket.
     pub(super) ticket: Option<TicketValues>,
+    /// Whether a source of a ticket may get its selector from an equality with the holder's rows, or from outside of its groups.
+    pub(super) derives_selectors: bool,
+    /// The indexes of the tables that have a ticket's selector, and that a stream joins. They show their current rows.
+    pub(super) selected_tables: RefCell<BTreeSet<usize>>,
     warnings: RefCell<Vec<String>>,
 }
 
 /// The tree of a query, and its result.
 pub(super) struct Tree {
-    relation: Relation,
+    pub(super) relation: Relation,
     mode: Mode,
     span: Span,
     pub(super) sources: Vec<QuerySource>,
@@ -79,6 +84,8 @@ pub(super) struct Tree {
     pub(super) format: RowFormat,
     /// After so many rows the query ends.
     pub(super) limit: Option<u64>,
+    /// See [`QueryPlan::memberships`](super::QueryPlan::memberships).
+    pub(super) memberships: Vec<Tree>,
     pub(super) needs: Needs,
     pub(super) views: Vec<String>,
     pub(super) warnings: Vec<String>,
@@ -96,6 +103,8 @@ impl<'a> Planner<'a> {
             temporal_joins: RefCell::default(),
             notes: Notes::default(),
             ticket: None,
+            derives_selectors: false,
+            selected_tables: RefCell::default(),
             warnings: RefCell::default(),
         }
     }
@@ -112,6 +121,13 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Notes a table with a selector whose rows of earlier times a stream would see. Such a row may have left the customer since then.
+    pub(super) fn note_selected_table(&self, table: &Relation) {
+        if self.mode == Mode::Bounded {
+            self.selected_tables.borrow_mut().extend(table.sources());
+        }
+    }
+
     /// `target` has the columns of the declared stream that gets the rows.
     pub(super) fn tree(self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
         self.build(query, wish, target).map_err(|error| error.or_at(query.span))
@@ -122,6 +138,7 @@ impl<'a> Planner<'a> {
         self.wish = wish;
         self.notes.needs.get_mut().merge(query.needs);
         self.ticket = self.settings.page_params.map(|page_params| TicketValues::new(query, page_params));
+        let known_tables = self.selected_tables.get_mut().len();
         let mut select = self.resolve(&Arc::new(query.clone()))?;
         select.add_partition_columns()?;
         target.map(|columns| select.fit_into(columns)).transpose()?;
@@ -131,8 +148,16 @@ impl<'a> Planner<'a> {
         let has_new_text_key = select.makes_key();
         let mut relation = select.build(wish)?;
         temporal::check_joins(&relation, &self)?;
+        let mut memberships = Vec::new();
         if let Some(ticket) = &self.ticket {
-            relation = ticket.select_first(relation, &self.sources.borrow(), self.mode)?;
+            let selected = ticket.select_first(&relation, &self);
+            // Only the whole tree shows which tables have a selector. Their joins are then built again.
+            if self.selected_tables.borrow().len() > known_tables {
+                return self.again().build(query, wish, target);
+            }
+            let Selected { rows, lists } = selected?;
+            relation = rows;
+            memberships.extend(lists.into_iter().map(|list| self.membership(list, query.span)));
         }
         let shape = &relation.shape;
         let is_table = shape.kind == Kind::Table || (shape.kind == Kind::Growing && wish != Wish::Stream);
@@ -167,7 +192,41 @@ impl<'a> Planner<'a> {
             is_table,
             format,
             limit,
+            memberships,
         })
+    }
+
+    /// A new planner for the same query, which knows the selected tables.
+    fn again(&self) -> Self {
+        Self {
+            derives_selectors: self.derives_selectors,
+            selected_tables: self.selected_tables.clone(),
+            ..Self::new(self.catalog, self.settings, self.mode)
+        }
+    }
+
+    /// The tree of a part of the query that runs first, and gives the values of a selector.
+    fn membership(&self, relation: Relation, span: Span) -> Tree {
+        Tree {
+            mode: self.mode,
+            span,
+            sources: self.sources.borrow().clone(),
+            columns: relation.columns.clone(),
+            open_fields: Vec::new(),
+            meanings: ColumnMeanings::default(),
+            is_table: relation.shape.is_table(),
+            key: Vec::new(),
+            key_format: relation.shape.key_format,
+            has_new_key: false,
+            is_windowed: false,
+            format: RowFormat::default(),
+            limit: None,
+            memberships: Vec::new(),
+            needs: Needs::default(),
+            views: Vec::new(),
+            warnings: Vec::new(),
+            relation,
+        }
     }
 }
 

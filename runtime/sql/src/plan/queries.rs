@@ -5,6 +5,7 @@ use levada_model::{ProcessorName, Timestamp};
 
 use super::catalog::{self, Catalog, Column, Declaration, in_key_order};
 use super::clock_uses::LivePlan;
+use super::look_ups;
 use super::planner::{Mode, Planner, Tree, Wish};
 use super::properties::{self, OF_QUERIES, Properties};
 use super::schemas::{self, Choice};
@@ -17,17 +18,26 @@ use crate::syntax::{Name, Property, Query};
 
 /// A bounded query, or a push query.
 pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<QueryPlan, SqlError> {
-    let is_push = query.emit.is_some();
-    let (mode, wish) = if is_push { (Mode::Push, Wish::Live) } else { (Mode::Bounded, Wish::Any) };
+    let (mode, wish) = if query.emit.is_some() { (Mode::Push, Wish::Live) } else { (Mode::Bounded, Wish::Any) };
     let tree = Planner::new(catalog, settings, mode).tree(query, wish, None)?;
+    of_tree(tree, query, settings)
+}
+
+/// The same for its tree, or for that of one of its memberships.
+pub(super) fn of_tree(tree: Tree, query: &Query, settings: &Settings<'_>) -> Result<QueryPlan, SqlError> {
+    let is_push = query.emit.is_some();
     let starts = [if is_push && !tree.is_table { "latest" } else { "earliest" }, "earliest"];
     let mut stages = tree.stages("query", starts.map(|start| settings.start.as_deref().unwrap_or(start)))?;
     apply(Properties::default(), settings.idle_ms.filter(|_| is_push), &mut stages)?;
     check(&stages, query.span)?;
+    if !is_push {
+        stages.iter_mut().for_each(|stage| look_ups::add_unions(stage, settings));
+    }
     let allows_cursor = is_push && tree.allows_cursor();
     let live = if settings.is_live { tree.live_plan(Timestamp(settings.now_ms)) } else { LivePlan::default() };
     let is_sorted = tree.is_sorted();
-    let Tree { sources, columns, open_fields, is_table, limit, views, warnings, .. } = tree;
+    let Tree { sources, columns, open_fields, is_table, limit, memberships, views, warnings, .. } = tree;
+    let memberships = memberships.into_iter().map(|inner| of_tree(inner, query, settings));
     Ok(QueryPlan {
         stages,
         sources,
@@ -38,7 +48,7 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
         is_push,
         limit,
         allows_cursor,
-        memberships: Vec::new(),
+        memberships: memberships.collect::<Result<_, _>>()?,
         needs: tree.needs,
         now: Timestamp(settings.now_ms),
         live,
@@ -140,7 +150,7 @@ pub(super) fn persistent(
     span: Span,
 ) -> Result<PersistentQuery, SqlError> {
     let mut stages = tree.stages(name, [start(properties, settings); 2])?;
-    let Tree { sources, views, warnings, .. } = tree;
+    let Tree { sources, needs, views, warnings, .. } = tree;
     if let Some(source) = sources.iter().find(|source| source.topic == target.topic) {
         let detail = format!("the query would read its own rows from the topic {}: write another topic", target.topic);
         return Err(SqlError::invalid(source.span, detail));
@@ -164,7 +174,7 @@ pub(super) fn persistent(
         last.relations.insert_str(0, &schemas::describe(schemas));
     }
     apply(properties, settings.idle_ms, &mut stages)?;
-    check(&stages, span).and(Ok(PersistentQuery { stages, sources, views, warnings }))
+    check(&stages, span).and(Ok(PersistentQuery { stages, sources, needs, views, warnings, view: None }))
 }
 
 /// Gives each property to the stages that can use it. It is an error if there are none.

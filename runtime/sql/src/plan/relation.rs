@@ -77,6 +77,8 @@ pub(super) struct Scan {
     pub(super) read: TopicRead,
     /// Whether its stored records count also for a push query that shows only new rows.
     pub(super) needs_history: bool,
+    /// Whether it is a table of which each join sees the current rows, also that of a stream.
+    pub(super) is_current: bool,
 }
 
 #[derive(Clone)]
@@ -85,6 +87,8 @@ pub(super) struct Aggregate {
     pub(super) calls: SqlAggregate,
     pub(super) window: Option<ProcessorWindow>,
     pub(super) emit: Option<EmitWord>,
+    /// Its select list. The columns there are those before the step that computes its input.
+    pub(super) items: Vec<SelectItem>,
     /// Whether it has no `GROUP BY` and no window.
     pub(super) has_one_row: bool,
 }
@@ -234,10 +238,7 @@ impl Relation {
 
     /// The scan of the source that the text names first. None without `FROM`.
     pub(super) fn first_scan(&self) -> Option<&Scan> {
-        self.inputs_first().into_iter().find_map(|relation| match &relation.operation {
-            Operation::Scan(scan) if scan.read.source == Some(0) => Some(&**scan),
-            _ => None,
-        })
+        self.scans().find(|scan| scan.read.source == Some(0))
     }
 
     /// See [`Scan::needs_history`].
@@ -246,6 +247,31 @@ impl Relation {
             scan.needs_history = true;
         }
         self.inputs.iter_mut().for_each(Self::include_history);
+    }
+
+    /// See [`Scan::is_current`].
+    pub(super) fn use_current_rows(&mut self) {
+        if let Operation::Scan(scan) = &mut self.operation {
+            scan.is_current = scan.read.is_table;
+        }
+        self.inputs.iter_mut().for_each(Self::use_current_rows);
+    }
+
+    /// Whether a stream that joins these rows on their key gets those of its own time.
+    pub(super) fn has_versions(&self) -> bool {
+        self.is_stored() && self.scans().all(|scan| !scan.is_current)
+    }
+
+    /// The indexes of the query's sources that it reads.
+    pub(super) fn sources(&self) -> impl Iterator<Item = usize> {
+        self.scans().filter_map(|scan| scan.read.source)
+    }
+
+    fn scans(&self) -> impl Iterator<Item = &Scan> {
+        self.inputs_first().into_iter().filter_map(|relation| match &relation.operation {
+            Operation::Scan(scan) => Some(&**scan),
+            _ => None,
+        })
     }
 
     /// If a column is a rank with a limit: that limit.

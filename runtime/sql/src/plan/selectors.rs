@@ -2,27 +2,38 @@
 //!
 //! Each source tests the ticket's terms before anything else reads its rows, and one of them first: its *selector*. So a row that the
 //! selector excludes causes no warning and no error, and no value of the page meets a row that the ticket excludes. Not here: the
-//! queries for which that is not enough (`check`).
+//! queries for which that is not enough (`check`), and the selectors that follow from a join with the holder's rows (`partners`).
 
 mod check;
+mod partners;
 
 use std::cmp::Reverse;
 
 use levada_api::JoinKindWord;
 
+use self::partners::{Derived, Partners};
+use super::catalog::Column;
 use super::equalities::{is_plain_equality, named_item};
-use super::planner::Mode;
+use super::planner::Planner;
 use super::relation::{Operation, Relation};
 use super::trees::{self, rewrite};
 use super::types::QuerySource;
 use crate::error::{Span, SqlError};
 use crate::once::JoinResult;
 use crate::syntax::{Expr, ExprKind, Operator, Query, SelectItem};
+use crate::types::Type;
 
 /// The places of the `?` in the query of a ticket. The value of each keeps its place in the plan.
 pub(super) struct TicketValues {
     of_ticket: Vec<Span>,
     of_page: Vec<Span>,
+}
+
+/// A tree whose sources test the ticket's terms first.
+pub(super) struct Selected {
+    pub(super) rows: Relation,
+    /// The rows that must be computed before it, in this order. Each has one column, with the values of a selector.
+    pub(super) lists: Vec<Relation>,
 }
 
 /// How likely a term of the ticket is the one that selects the rows of one customer.
@@ -36,7 +47,11 @@ struct Strength {
 struct Selection<'a> {
     values: &'a TicketValues,
     sources: &'a [QuerySource],
-    mode: Mode,
+    planner: &'a Planner<'a>,
+    /// The selectors that earlier passes have found for the sides of joins.
+    derived: &'a [Derived],
+    /// For each join, its sides whose rows count only with a partner.
+    partners: Vec<Partners>,
     /// That of each source's selector.
     strengths: Vec<Strength>,
     /// The places of all parts of the terms that a source tests, and that could be its selector.
@@ -56,17 +71,38 @@ impl TicketValues {
         values
     }
 
-    /// The same rows from a tree whose sources test the ticket's terms first.
-    pub(super) fn select_first(
-        &self,
-        result: Relation,
-        sources: &[QuerySource],
-        mode: Mode,
-    ) -> Result<Relation, SqlError> {
-        let strengths = vec![Strength::default(); sources.len()];
-        let mut selection = Selection { values: self, sources, mode, strengths, tested: Vec::new() };
-        let result = selection.copy_to_sources(result, Vec::new());
-        selection.check(&result).and(Ok(result))
+    /// The same rows. It stops as soon as it has [noted a table](Planner::note_selected_table), because that outdates the tree.
+    pub(super) fn select_first(&self, result: &Relation, planner: &Planner<'_>) -> Result<Selected, SqlError> {
+        let sources = planner.sources.borrow().clone();
+        let known_tables = planner.selected_tables.borrow().len();
+        let mut derived = Vec::new();
+        let mut lists = Vec::new();
+        loop {
+            let mut selection = Selection {
+                values: self,
+                sources: &sources,
+                planner,
+                derived: &derived,
+                partners: Vec::new(),
+                strengths: vec![Strength::default(); sources.len()],
+                tested: Vec::new(),
+            };
+            let rows = selection.copy_to_sources(result.clone(), Vec::new());
+            let Err(error) = selection.check(&rows) else { return Ok(Selected { rows, lists }) };
+            if !planner.derives_selectors || planner.selected_tables.borrow().len() > known_tables {
+                return Err(error);
+            }
+            let next = selection.derive(&rows, &mut lists)?.ok_or(error)?;
+            derived.push(next);
+        }
+    }
+
+    /// Whether a term on the rows of one table may select those of a customer. Without a `?` of the ticket, a literal names it.
+    pub(super) fn selects(&self, term: &Expr) -> bool {
+        if self.of_ticket.is_empty() {
+            return self.strength_of(term).is_some_and(|strength| strength.is_equality);
+        }
+        has_part_at(term, &self.of_ticket) && !trees::columns(term).is_empty()
     }
 
     pub(super) fn has_page_value(&self, expr: &Expr) -> bool {
@@ -83,6 +119,34 @@ impl TicketValues {
         }
         let is_equality = self.find_equality(term).is_some();
         Some(Strength { is_equality, has_ticket_value: has_part_at(term, &self.of_ticket) })
+    }
+
+    /// The selector that follows from an `OR` of several `AND`, such as a conversation: `sender = ? OR recipient = ?` from
+    /// `(sender = ? AND recipient = 'bo') OR (sender = 'bo' AND recipient = ?)`, and from `? IN (sender, recipient)`. It
+    /// has no place in the text.
+    fn implied_selector(&self, term: &Expr) -> Option<Expr> {
+        let branches = match &term.kind {
+            ExprKind::Or(branches) => branches.clone(),
+            ExprKind::In { value, list, is_negated: false } if trees::is_constant(value) => {
+                list.iter().map(|column| trees::equal(column.clone(), (**value).clone())).collect()
+            }
+            _ => return None,
+        };
+        if self.strength_of(term).is_some() {
+            return None;
+        }
+        let mut equalities = Vec::<Expr>::new();
+        for branch in branches {
+            let mut own = trees::conjuncts(branch);
+            own.retain(|part| is_plain_equality(part) && !self.has_page_value(part));
+            // The value that the first branch names is probably the customer in the others too.
+            let customer = equalities.first().map(constants_of);
+            let best = own.into_iter().min_by_key(|part| {
+                (!has_part_at(part, &self.of_ticket), customer.as_ref() != Some(&constants_of(part)))
+            });
+            equalities.push(best?);
+        }
+        Some(Expr { kind: ExprKind::Or(equalities), span: Span::default() })
     }
 
     /// The first `=`, `IN` or `LIKE` in a term that compares a row with values which the page does not choose.
@@ -104,6 +168,9 @@ impl TicketValues {
 impl Selection<'_> {
     /// `terms` are tested on these rows later. They also stay in that place.
     fn copy_to_sources(&mut self, mut rows: Relation, mut terms: Vec<Expr>) -> Relation {
+        if let Operation::Filter(conditions) = &rows.operation {
+            terms.extend(conditions.iter().filter_map(|term| self.values.implied_selector(term)));
+        }
         match &mut rows.operation {
             Operation::Scan(scan) => {
                 let source = scan.read.source.expect("a scan is for one source");
@@ -121,12 +188,73 @@ impl Selection<'_> {
             }
             Operation::Filter(conditions) => terms.extend_from_slice(conditions),
             Operation::Project(items) => terms.retain_mut(|term| rename_to_input(term, items)),
+            Operation::Aggregate(aggregate) if aggregate.window.is_none() && self.takes_terms(&rows.inputs[0]) => {
+                // An item that is a plain column is a key of the groups. Two texts of JSON can be one group.
+                terms.retain_mut(|term| {
+                    !self.values.has_page_value(term)
+                        && !has_json(term, &rows.columns)
+                        && rename_to_input(term, &aggregate.items)
+                });
+                let Relation { operation: Operation::Project(_), inputs, .. } = &mut rows.inputs[0] else {
+                    return self.copy_to_inputs(rows, &[]);
+                };
+                let input = inputs.remove(0);
+                terms.retain(|term| input.has_columns_of(term) && !matches!(input.operation, Operation::Call(_)));
+                inputs.push(self.copy_to_sources(input, terms));
+                return rows;
+            }
             _ => (),
         }
-        let of_inputs: Vec<_> = (0..rows.inputs.len()).map(|input| self.terms_of_input(&rows, input, &terms)).collect();
+        self.copy_to_inputs(rows, &terms)
+    }
+
+    fn copy_to_inputs(&mut self, mut rows: Relation, terms: &[Expr]) -> Relation {
+        self.note_selected_table(&rows, terms);
+        let partners = Partners::of_join(&rows, terms);
+        let mut of_inputs: Vec<_> =
+            (0..rows.inputs.len()).map(|input| self.terms_of_input(&rows, input, terms)).collect();
+        if self.planner.derives_selectors
+            && let Some(of_inner) = of_inputs.get_mut(1)
+        {
+            of_inner.extend(self.tested_members(&rows));
+        }
+        for derived in self.derived.iter().filter(|derived| derived.place.is_in(&rows)) {
+            of_inputs[derived.place.side].extend_from_slice(&derived.terms);
+        }
         let inputs = std::mem::take(&mut rows.inputs).into_iter().zip(of_inputs);
         rows.inputs = inputs.map(|(input, terms)| self.copy_to_sources(input, terms)).collect();
+        self.narrow_by_page(&mut rows, &partners, terms);
+        self.partners.extend(partners);
         rows
+    }
+
+    /// For a stream that looks up a table with a selector, inside or outside of the join.
+    fn note_selected_table(&self, rows: &Relation, terms: &[Expr]) {
+        let Some(table) = self.implied_versions(rows) else { return };
+        if terms.iter().any(|term| table.has_columns_of(term) && self.values.selects(term))
+            || self.has_own_selector(table)
+        {
+            self.planner.note_selected_table(table);
+        }
+    }
+
+    /// Whether the input of groups or partitions gets the terms on their key. These must not take the place of its own selector.
+    fn takes_terms(&self, input: &Relation) -> bool {
+        self.planner.derives_selectors && !self.has_own_selector(input)
+    }
+
+    fn has_own_selector(&self, rows: &Relation) -> bool {
+        rows.inputs_first().into_iter().any(|rows| match &rows.operation {
+            Operation::Filter(conditions) => conditions.iter().any(|term| self.values.selects(term)),
+            _ => false,
+        })
+    }
+
+    /// The table of a join that gives a stream the rows of its own times, although the text does not ask for them.
+    fn implied_versions<'r>(&self, rows: &'r Relation) -> Option<&'r Relation> {
+        let Operation::Join(join) = &rows.operation else { return None };
+        let is_stated = self.planner.temporal_joins.borrow().contains(&join.span);
+        (join.reads_table == [false, true] && !is_stated).then(|| &rows.inputs[1])
     }
 
     /// The terms on some rows that one of their inputs can test, without another result.
@@ -136,6 +264,11 @@ impl Selection<'_> {
             Operation::Filter(_) | Operation::Project(_) | Operation::Call(_) | Operation::Union { .. } => {
                 return terms.to_vec();
             }
+            Operation::Sort(sort) if sort.limit.is_none() && sort.offset == 0 => {
+                return self.terms_of_partitions(rows, &[], terms);
+            }
+            Operation::Rank(call, _) => return self.terms_of_partitions(rows, std::slice::from_ref(call), terms),
+            Operation::Over { calls, .. } => return self.terms_of_partitions(rows, calls, terms),
             // An early record of the stream gets the first row of its key, which would be another row after a filter.
             Operation::Join(_) if looks_up && index == 1 => return Vec::new(),
             Operation::Join(join) => join.kind,
@@ -152,13 +285,30 @@ impl Selection<'_> {
         own.cloned().collect()
     }
 
+    /// The ticket's terms that accept or reject whole partitions of these calls with `OVER`. A plain sort has no calls.
+    fn terms_of_partitions(&self, rows: &Relation, calls: &[(String, Expr)], terms: &[Expr]) -> Vec<Expr> {
+        let own = terms.iter().filter(|term| {
+            let is_of_partitions = trees::columns(term).iter().all(|name| {
+                calls.iter().all(|(_, call)| {
+                    let ExprKind::Over(call) = &call.kind else { return false };
+                    call.window.partition_by.iter().filter_map(Expr::as_column).any(|key| key.text == name.text)
+                })
+            });
+            is_of_partitions && !self.values.has_page_value(term) && !has_json(term, &rows.columns)
+        });
+        if self.takes_terms(&rows.inputs[0]) { own.cloned().collect() } else { Vec::new() }
+    }
+
     /// Each filter is a step, and a step reads a column only for the rows that have passed the earlier steps.
     fn filter_source(&mut self, scan: Relation, source: usize, terms: Vec<Expr>) -> Relation {
         let values = self.values;
         let (mut of_page, mut of_ticket): (Vec<_>, Vec<_>) =
             terms.into_iter().partition(|it| values.has_page_value(it));
         of_page.sort_by_key(|term| !is_plain_equality(term));
-        of_ticket.sort_by_cached_key(|term| Reverse((values.strength_of(term), is_plain_equality(term))));
+        of_ticket.sort_by_cached_key(|term| {
+            let is_written = term.span != Span::default();
+            Reverse((values.strength_of(term), is_plain_equality(term), is_written))
+        });
         let candidates = of_ticket.iter().filter(|term| values.strength_of(term).is_some());
         self.tested.extend(candidates.flat_map(Expr::parts).map(|part| part.span));
         self.strengths[source] = of_ticket.first().and_then(|term| values.strength_of(term)).unwrap_or_default();
@@ -176,6 +326,17 @@ impl Relation {
 /// Whether the rows of a join's side stay without a partner.
 pub(super) fn keeps_unmatched(kind: JoinKindWord, side: usize) -> bool {
     matches!((kind, side), (JoinKindWord::Full, _) | (JoinKindWord::Left, 0) | (JoinKindWord::Right, 1))
+}
+
+/// Whether a term uses one of these columns that has the type `JSON`.
+fn has_json(term: &Expr, columns: &[Column]) -> bool {
+    let used = trees::columns(term);
+    columns.iter().any(|column| column.sql_type == Type::Json && used.iter().any(|name| name.text == column.name))
+}
+
+/// The texts of the values with which a plain equality compares its column.
+fn constants_of(equality: &Expr) -> Vec<String> {
+    equality.children().into_iter().filter(|value| trees::is_constant(value)).map(Expr::to_string).collect()
 }
 
 fn has_part_at(expr: &Expr, places: &[Span]) -> bool {

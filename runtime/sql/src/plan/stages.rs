@@ -180,7 +180,7 @@ impl<'a> Stages<'a> {
     }
 
     fn aggregate(&mut self, draft: Draft, aggregate: &Aggregate) -> Result<Draft, SqlError> {
-        let Aggregate { group_by, calls, window, emit, has_one_row } = aggregate.clone();
+        let Aggregate { group_by, calls, window, emit, has_one_row, .. } = aggregate.clone();
         let mut draft = self.for_groups(draft, calls.subtract, None)?;
         let aggregate = Some(ProcessorAggregate { sql: Some(calls), ..ProcessorAggregate::default() });
         draft.document = ProcessorDocument { group_by: Some(group_by), aggregate, window, emit, ..draft.document };

@@ -1,5 +1,7 @@
-//! `FOR SYSTEM_TIME AS OF`. A stream that is joined with a stored table gets the row of its record's time anyway. So these words
-//! change no plan, and are only checked against it.
+//! The words that say which rows of a table a join sees. A stream that is joined with a stored table gets the row of its record's
+//! time unless the table has `FOR CURRENT ROWS`. So `FOR SYSTEM_TIME AS OF` changes no plan, and is only checked against it.
+
+use levada_model::Feature;
 
 use super::catalog::{self, Catalog};
 use super::names::Names;
@@ -9,7 +11,7 @@ use crate::error::SqlError;
 use crate::syntax::{Expr, ExprKind, Join, Name, Query, SelectItem, Source, SourceInput};
 
 const RULE: &str = "FOR SYSTEM_TIME AS OF needs a stream that is joined with a stored table, on the table's key: write FROM stream s JOIN \
-                    table FOR SYSTEM_TIME AS OF s.time t ON …, or remove these words for the current rows";
+                    table FOR SYSTEM_TIME AS OF s.time t ON …, or write FOR CURRENT ROWS instead";
 
 pub(super) fn reject_first(query: &Query) -> Result<(), SqlError> {
     match query.from.as_ref().and_then(|from| from.as_of.as_ref()) {
@@ -18,7 +20,20 @@ pub(super) fn reject_first(query: &Query) -> Result<(), SqlError> {
     }
 }
 
-/// Checks the time of a join that has these words, and notes the join for [`check_joins`].
+/// Marks the tables in the rows of a source that has `FOR CURRENT ROWS`.
+pub(super) fn apply_current_rows(source: &Source, rows: &mut Relation, planner: &Planner<'_>) -> Result<(), SqlError> {
+    let Some(span) = source.current_rows else { return Ok(()) };
+    if rows.shape.kind.is_stream() {
+        let detail = "these rows are a stream, and only a table has current rows: write FOR CURRENT ROWS after the table that \
+                      the stream joins";
+        return Err(SqlError::invalid(span, detail));
+    }
+    planner.need(Feature::CurrentRows);
+    rows.use_current_rows();
+    Ok(())
+}
+
+/// Checks the time of a join that has `FOR SYSTEM_TIME AS OF`, and notes the join for [`check_joins`].
 pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) -> Result<(), SqlError> {
     let Some(time) = &clause.source.as_of else { return Ok(()) };
     let planner = names.planner;
@@ -38,7 +53,7 @@ pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) ->
 
 /// In the tree of a whole query, each join with these words must look up the rows of a table.
 pub(super) fn check_joins(result: &Relation, planner: &Planner<'_>) -> Result<(), SqlError> {
-    for span in planner.temporal_joins.take() {
+    for span in planner.temporal_joins.borrow().iter().copied() {
         let mut relations = result.inputs_first().into_iter();
         let join = relations.find(|it| matches!(&it.operation, Operation::Join(join) if join.span == span));
         if !join.is_some_and(|join| !join.inputs[0].shape.is_table() && join.inputs[1].shape.is_table()) {

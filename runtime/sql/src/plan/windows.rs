@@ -233,6 +233,7 @@ fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlErro
     *source = Source {
         alias: own_name(source).cloned(),
         as_of: source.as_of.take(),
+        current_rows: source.current_rows,
         ..Source::new(SourceInput::Query(Arc::new(query)), span)
     };
     Ok(())

@@ -40,6 +40,8 @@ pub(crate) struct Source {
     pub(crate) columns: Vec<Name>,
     /// What follows `FOR SYSTEM_TIME AS OF`.
     pub(crate) as_of: Option<Box<Expr>>,
+    /// The place of `FOR CURRENT ROWS`.
+    pub(crate) current_rows: Option<Span>,
     /// The function around it. The planner first writes that out.
     pub(crate) window: Option<Box<SourceWindow>>,
 }
@@ -75,7 +77,7 @@ pub(crate) enum JoinCondition {
 
 impl Source {
     pub(crate) fn new(input: SourceInput, span: Span) -> Self {
-        Self { input, span, alias: None, columns: Vec::new(), as_of: None, window: None }
+        Self { input, span, alias: None, columns: Vec::new(), as_of: None, current_rows: None, window: None }
     }
 
     pub(crate) fn stored(name: Name) -> Self {
@@ -140,7 +142,7 @@ impl Parser<'_> {
             return self.table_function();
         }
         let mut source = if self.is_at_source_window() { self.source_with_window()? } else { self.rows_of_source()? };
-        source.as_of = self.system_time()?;
+        self.time_of_rows(&mut source)?;
         self.check_alias()?;
         if let Some(alias) = self.alias()? {
             source.alias = Some(alias);
@@ -148,10 +150,22 @@ impl Parser<'_> {
                 source.columns = self.names_in_parentheses()?;
             }
         }
-        if source.as_of.is_none() {
-            source.as_of = self.system_time()?;
+        if source.as_of.is_none() && source.current_rows.is_none() {
+            self.time_of_rows(&mut source)?;
         }
         Ok(source)
+    }
+
+    /// The words that say which rows of a table a join sees.
+    fn time_of_rows(&mut self, source: &mut Source) -> Result<(), SqlError> {
+        let start = self.peek().span;
+        if self.take("FOR CURRENT") {
+            self.expect("ROWS")?;
+            source.current_rows = Some(self.since(start));
+        } else {
+            source.as_of = self.system_time()?;
+        }
+        Ok(())
     }
 
     fn system_time(&mut self) -> Result<Option<Box<Expr>>, SqlError> {

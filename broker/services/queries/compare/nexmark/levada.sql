@@ -103,7 +103,7 @@ SELECT bidder, UNIX_TIMESTAMP(NOW()) / 10000 AS clock_window, COUNT(*) AS bids F
 
 -- the bids, joined with a small table
 CREATE STREAM q13 AS
-SELECT b.auction, b.bidder, b.price, b.ts, l.text FROM bid b JOIN label l ON l.id = b.auction % 10000;
+SELECT b.auction, b.bidder, b.price, b.ts, l.text FROM bid b JOIN label FOR SYSTEM_TIME AS OF b.ts l ON l.id = b.auction % 10000;
 
 -- a filter and computed columns
 CREATE STREAM q14 AS

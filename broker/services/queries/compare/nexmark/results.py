@@ -74,7 +74,7 @@ class Results:
         condition = "TRUE" if has_last_round else f"epoch_ms(ts) < {self.events.last_round_ms}"
         for name in query.sources:
             self.duckdb.execute(f"CREATE OR REPLACE VIEW {name} AS FROM all_{name} WHERE {condition}")
-        select = re.sub(r" WITHIN 1 \w+", "", DUCKDB_FORMS.get(query.name, query).body)
+        select = re.sub(r" WITHIN 1 \w+| FOR SYSTEM_TIME AS OF b\.ts", "", DUCKDB_FORMS.get(query.name, query).body)
         self.duckdb.execute(f"CREATE OR REPLACE TABLE expected AS {select}")
 
     def _compare(self, query: Statement, select: str) -> None:

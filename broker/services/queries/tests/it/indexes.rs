@@ -12,6 +12,7 @@ use levada_sql::limits::SQL_KEYS_MAX;
 use serde_json::{Value, json};
 
 use crate::key_index::in_partition;
+use crate::live::Page;
 use crate::support::{Cluster, Node, on_one_node, record_at, rows_of, sql_request, warnings_of};
 
 /// A whole minute.
@@ -25,7 +26,7 @@ const DECLARATIONS: &str = "
     CREATE TABLE minutes WITH (KAFKA_TOPIC='w') AS
         SELECT shop, COUNT(*) AS n FROM visits WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY shop";
 /// An index can use the conditions in brackets. `$S` is a shop, and `$T` a time.
-const QUERIES: [&str; 14] = [
+const QUERIES: [&str; 21] = [
     "SELECT ROWOFFSET AS at, ROWTIME AS time, ROWKEY AS k, ts FROM hits WHERE [shop IN ($S, 1)]",
     "SELECT shop, COUNT(*) AS n FROM hits WHERE [ts BETWEEN $T AND $T + 90000] GROUP BY shop",
     "SELECT product FROM (SELECT product, ts AS at FROM hits WHERE [shop = $S]) h WHERE [$T <= at]",
@@ -40,6 +41,13 @@ const QUERIES: [&str; 14] = [
     "SELECT o.product, q.price FROM o JOIN p ON o.product = p.ROWKEY JOIN products q ON p.price = q.id WHERE [o.shop = $S]",
     "SELECT * FROM minutes WHERE [WINDOWSTART >= $T]",
     "SELECT * FROM minutes WHERE [shop = $S] AND [WINDOWEND BETWEEN $T AND $T + 200000]",
+    "SELECT o.id, (SELECT MAX(price) FROM products p WHERE p.id = o.product) AS price FROM orders o WHERE [o.shop = $S]",
+    "SELECT o.id FROM orders o WHERE [o.shop = $S] AND NOT EXISTS (SELECT 1 FROM products p WHERE p.price = o.product)",
+    "SELECT id FROM orders WHERE [shop = $S] AND product IN (SELECT price FROM products)",
+    "SELECT id FROM products WHERE price IN (SELECT product FROM orders WHERE [shop = $S])",
+    "SELECT h.product, p.price FROM hits h LEFT JOIN products FOR CURRENT ROWS p ON h.product = p.id WHERE [h.shop = $S]",
+    "SELECT id FROM orders WHERE [shop = $S OR product IN (1, 2) OR (shop = 0 AND product > 9)]",
+    "SELECT ROWOFFSET AS at, ROWKEY AS k FROM hits WHERE [shop = $S OR product IN (1, 2)]",
 ];
 
 async fn declare(node: &Node, partitions: u32) {
@@ -169,6 +177,75 @@ fn indexed_queries_equal_scans_after_aborts_truncation_compaction_eviction_and_f
     }
 }
 
+/// Each of 20 shops has five orders, and each order has a product of its own.
+async fn write_shops(node: &Node) {
+    declare(node, 1).await;
+    let orders = (0..100).map(|n| record_at(&n.to_string(), &json!({"shop": n % 20, "product": n}).to_string(), 1));
+    produce(node, "o", orders.collect()).await;
+    produce(node, "s", (0..100).map(|n| hit(n % 20, n, 1)).collect()).await;
+    produce(node, "p", (0..100).map(|n| product(n, n, 1)).collect()).await;
+}
+
+#[test]
+fn an_inner_query_reads_as_many_rows_as_the_same_join() {
+    on_one_node(async |node| {
+        write_shops(&node).await;
+        let own = "FROM products p WHERE p.price = o.product";
+        for sql in [
+            "SELECT p.id FROM orders o LEFT JOIN products p ON p.price = o.product WHERE [o.shop = 7]".to_owned(),
+            format!("SELECT (SELECT COUNT(*) {own}) AS n FROM orders o WHERE [o.shop = 7]"),
+            format!("SELECT (SELECT id {own} ORDER BY id LIMIT 1) AS n FROM orders o WHERE [o.shop = 7]"),
+            format!("SELECT EXISTS (SELECT 1 {own}) AS n FROM orders o WHERE [o.shop = 7]"),
+            format!("SELECT id FROM orders o WHERE [o.shop = 7] AND id NOT IN (SELECT p.id + 1 {own})"),
+            "SELECT id FROM orders WHERE [shop = 7] AND product IN (SELECT price FROM products)".to_owned(),
+            "SELECT id FROM products WHERE price IN (SELECT product FROM orders WHERE [shop = 7])".to_owned(),
+            "SELECT id FROM products p WHERE EXISTS (SELECT 1 FROM orders WHERE [shop = 7] AND product = p.price)"
+                .to_owned(),
+        ] {
+            assert_eq!(compare(&node, &sql).await, [10, 200], "{sql}");
+        }
+        // One NULL among the other products makes each result NULL.
+        node.sql("INSERT INTO products VALUES (100, NULL)").await;
+        let sql = "SELECT id FROM orders WHERE shop = 7 AND product + 500 NOT IN (SELECT price FROM products)";
+        assert_eq!(node.rows(sql).await, [] as [Value; 0]);
+    });
+}
+
+#[test]
+fn an_or_reads_the_union_of_its_look_ups_and_only_their_rows_start_a_computation() {
+    for (source, topic) in [("orders", "o"), ("hits", "s")] {
+        on_one_node(async |node| {
+            write_shops(&node).await;
+            // The product 7 meets both terms.
+            let sql = format!("SELECT product FROM {source} WHERE [shop = 7 OR product IN (7, 8)]");
+            assert_eq!(compare(&node, &sql).await, [6, 100], "{sql}");
+            assert_eq!(
+                json!(node.rows(&with_index(&sql)).await)[1],
+                json!({"product": 8}),
+                "the records keep their order"
+            );
+
+            let mut page = Page::open(&node, &format!("LIVE {}", with_index(&sql))).await;
+            for (key, row, rows) in [
+                ("200", json!({"shop": 1, "product": 1}), None),
+                ("201", json!({"shop": 7, "product": 1}), Some(7)),
+                ("202", json!({"shop": 1, "product": 8}), Some(8)),
+                ("202", json!({"shop": 1, "product": 1}), (source == "orders").then_some(7)),
+            ] {
+                let before = computations(&node).await;
+                node.write(topic, &[(key, &row.to_string(), 2)]).await;
+                page.follow(2_000).await;
+                let has_computed = computations(&node).await > before;
+                assert_eq!(has_computed.then_some(page.rows.len()), rows, "{source}: {row}");
+            }
+        });
+    }
+}
+
+async fn computations(node: &Node) -> u64 {
+    node.queries.running(&me()).await.0[0].live.expect("it is live").computations
+}
+
 /// The records that the logs of a topic have given.
 fn log_reads(node: &Node, topic: &str) -> u64 {
     node.processors.engine().topic(&name(topic)).expect("it exists").records_read().get()
@@ -218,7 +295,8 @@ fn a_wrong_value_in_another_column_warns_only_the_queries_that_select_its_record
         declare(&node, 1).await;
         node.write("s", &[("", r#"{"shop":1,"product":"x"}"#, 1), ("", r#"{"shop":2,"product":7}"#, 1)]).await;
         node.write("p", &[("7", r#"{"price":"x"}"#, 1)]).await;
-        let sql = "SELECT p.price FROM hits h JOIN products p ON h.product = p.id WHERE h.product > 0 AND h.shop =";
+        let sql = "SELECT p.price FROM hits h JOIN products FOR SYSTEM_TIME AS OF h.ROWTIME p ON h.product = p.id \
+                   WHERE h.product > 0 AND h.shop =";
         for (shop, column) in [(1, "for product"), (2, "for price")] {
             let lines = node.sql(&format!("{sql} {shop}")).await;
             assert!(matches!(warnings_of(&lines)[..], [only] if only.contains(column)), "{lines:?}");

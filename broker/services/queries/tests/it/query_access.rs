@@ -12,7 +12,8 @@ use serde_json::json;
 use crate::support::{Node, on_one_node, rows_of, sql_request, warnings_of};
 
 /// After its first run, indexes have copies of its records.
-const QUERY: &str = "SELECT up(t.w) AS u FROM orders o JOIN t ON o.k = t.ROWKEY WHERE o.k = 'a'";
+const QUERY: &str =
+    "SELECT up(t.w) AS u FROM orders o JOIN t FOR SYSTEM_TIME AS OF o.ROWTIME ON o.k = t.ROWKEY WHERE o.k = 'a'";
 /// All that the query needs. The stream `orders` is the topic `s`.
 const NEEDED: [(ResourceKind, &str); 3] =
     [(ResourceKind::Topic, "s"), (ResourceKind::Topic, "t"), (ResourceKind::Module, "m")];

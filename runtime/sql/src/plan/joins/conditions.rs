@@ -25,6 +25,11 @@ impl SourceSet {
         Self(self.0 | other.0)
     }
 
+    /// The lowest index.
+    pub(super) fn first(self) -> usize {
+        self.0.trailing_zeros() as usize
+    }
+
     pub(super) fn includes(self, other: Self) -> bool {
         self.with(other) == self
     }
@@ -34,7 +39,12 @@ impl SourceSet {
         Self::of(value, names).is_some_and(|used| self.includes(used))
     }
 
-    /// The same for a condition that needs several of these sources.
+    /// The same for a value that may call modules.
+    pub(in crate::plan) fn has_columns_of(self, value: &Expr, names: &Names<'_>) -> bool {
+        Self::of_columns(value, names).is_some_and(|used| self.includes(used))
+    }
+
+    /// As [`can_compute`](Self::can_compute), for a condition that needs several of these sources.
     pub(super) fn can_join(self, condition: &Expr, names: &Names<'_>) -> bool {
         Self::of(condition, names).is_some_and(|used| self.includes(used) && used.0.count_ones() > 1)
     }
@@ -61,7 +71,11 @@ impl SourceSet {
     }
 
     fn of(value: &Expr, names: &Names<'_>) -> Option<Self> {
-        if names.find_module_call(value).is_some() || trees::has_subquery(value) {
+        if names.find_module_call(value).is_some() { None } else { Self::of_columns(value, names) }
+    }
+
+    fn of_columns(value: &Expr, names: &Names<'_>) -> Option<Self> {
+        if trees::has_subquery(value) {
             return None;
         }
         let columns = trees::columns(value);

@@ -3,6 +3,7 @@
 //! A join follows its inputs if it has a key by which an operator finds the partners of a row. A bounded query can have any other
 //! join too, because it can collect all rows of one side first.
 
+mod calls;
 mod errors;
 mod relations;
 
@@ -50,14 +51,18 @@ pub(super) struct Link {
 pub(super) struct Side {
     pub(super) sources: SourceSet,
     pub(super) shape: Shape,
-    /// See [`Relation::is_stored`].
-    is_stored: bool,
+    /// See [`Relation::has_versions`].
+    has_versions: bool,
+    /// Whether it is one stored source that shows only its current rows.
+    pub(super) is_current: bool,
     /// Set if the join key is the side's own key: the bounds of its window that belong to the join key.
     own_key: Option<Vec<WindowBoundWord>>,
     /// The column whose time its rows get, because the span of the join is about that column.
     new_time: Option<Expr>,
     /// How much the time of a source's record can be before that of the joined row.
     spread_ms: u64,
+    /// Whether its join key may call modules.
+    may_call: bool,
 }
 
 /// An equality of `ON`, with the value of the earlier rows first.
@@ -92,7 +97,9 @@ impl Side {
             shape.key.retain(|part| !part.values.iter().any(|value| names.is_row_key(value)));
         }
         let sources = SourceSet::only(index);
-        Self { sources, shape, is_stored: rows.is_stored(), own_key: None, new_time: None, spread_ms: 0 }
+        let has_versions = rows.has_versions();
+        let is_current = rows.is_stored() && !has_versions;
+        Self { sources, shape, has_versions, is_current, own_key: None, new_time: None, spread_ms: 0, may_call: false }
     }
 
     pub(super) fn is_stream(&self) -> bool {
@@ -100,7 +107,7 @@ impl Side {
     }
 
     pub(super) fn is_stored_table(&self) -> bool {
-        self.is_stored && self.shape.is_table()
+        (self.has_versions || self.is_current) && self.shape.is_table()
     }
 
     /// None unless the pairs have the whole key of a table on this side. One bound tells the windows of a key apart.
@@ -159,7 +166,7 @@ impl Link {
         }
         let has_windows = once.sides.iter().any(|side| side.shape.window.is_some());
         Ok(match once.clone().follow(Wish::Any, names).ok() {
-            Some(link) if !has_windows && (link.looks_up() || link.sides.iter().all(|side| side.is_stored)) => link,
+            Some(link) if !has_windows && (link.looks_up() || link.sides.iter().all(|side| side.has_versions)) => link,
             following => once.with_once_shape(following),
         })
     }
@@ -170,10 +177,12 @@ impl Link {
         Side {
             sources: left.sources.with(right.sources),
             shape: self.shape.clone(),
-            is_stored: !self.is_once() && left.is_stored && right.is_stored,
+            has_versions: !self.is_once() && left.has_versions && right.has_versions,
+            is_current: false,
             own_key: None,
             new_time: None,
             spread_ms: left.spread_ms + before_ms.max(after_ms),
+            may_call: false,
         }
     }
 
@@ -215,7 +224,7 @@ impl Link {
         let needs_stream = continues && (wish == Wish::Stream || self.clause.grace_ms.is_some());
         let looks_up = self.sides[usize::from(is_swapped)].shape.kind.sees_own_time(needs_stream)
             && tables != [false, false]
-            && self.sides[usize::from(!is_swapped)].is_stored;
+            && self.sides[usize::from(!is_swapped)].has_versions;
         self.method = Method::Follows { is_swapped, looks_up };
         self.can_follow = true;
         self.sides.iter_mut().zip(own_keys).for_each(|(side, own_key)| side.own_key = own_key);
@@ -370,9 +379,10 @@ impl Link {
         self.follows() && self.tables()[side]
     }
 
-    /// Whether it takes a stream and gives none, in a way that only a bounded query has. The stream should look up its tables first.
+    /// Whether it takes a stream and gives none, in a way that only a bounded query has, or because it wants the current rows. The
+    /// stream should look up its other tables first.
     pub(super) fn needs_end_of_stream(&self) -> bool {
-        self.sides[0].is_stream() && !self.shape.kind.is_stream() && !self.can_follow
+        self.sides[0].is_stream() && !self.shape.kind.is_stream() && (!self.can_follow || self.sides[1].is_current)
     }
 
     /// Whether the rows of a side stay without a partner.
@@ -393,6 +403,6 @@ impl Link {
 fn equality(condition: &Expr, [earlier, next]: &[Side; 2], names: &Names<'_>) -> Option<[Expr; 2]> {
     let ExprKind::Binary { operator: Operator::Equal, left, right } = &condition.kind else { return None };
     let mut orders = [[left, right], [right, left]].into_iter();
-    let pair = orders.find(|[a, b]| earlier.sources.can_compute(a, names) && next.sources.can_compute(b, names))?;
+    let pair = orders.find(|[a, b]| earlier.can_have_key(a, names) && next.can_have_key(b, names))?;
     Some(pair.map(|value| (**value).clone()))
 }

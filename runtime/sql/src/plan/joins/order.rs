@@ -11,6 +11,7 @@ use super::{JoinClause, Reader};
 use crate::error::SqlError;
 use crate::plan::names::Names;
 use crate::plan::planner::{Mode, Wish};
+use crate::plan::trees;
 use crate::syntax::{Expr, ExprKind, Operator};
 
 /// The sources in the order of the text.
@@ -74,12 +75,17 @@ impl Sources<'_> {
     pub(super) fn chain(&self, conditions: &mut Vec<Expr>) -> Result<Chain, SqlError> {
         let mode = self.names.planner.mode;
         let written = self.as_written(conditions);
+        let has_call = written.iter().flat_map(|chain| &chain.links).any(|link| link.has_call_in_key(self.names));
+        let has_current_rows = self.sides.iter().any(|side| side.is_current);
         let is_good = written.as_ref().is_ok_and(|chain| match mode {
-            Mode::Persistent => true,
+            _ if has_current_rows => false,
+            Mode::Persistent => !has_call,
             Mode::Push => !chain.links[1..].iter().any(|link| link.looks_up() && link.tables()[0]),
             Mode::Bounded => false,
         });
-        let mut chain = match if is_good { None } else { self.reordered(conditions) } {
+        let reordered = if is_good { None } else { self.reordered(conditions) };
+        // No key of a reordered inner join has a call. A join without a key would call the module for each pair of rows.
+        let mut chain = match reordered.filter(|(chain, _)| !has_call || chain.links.iter().all(Link::has_equality)) {
             Some((chain, rest)) => {
                 *conditions = rest;
                 chain
@@ -141,7 +147,7 @@ impl Sources<'_> {
                 if !self.is_optional(next) {
                     let both = joined.with(SourceSet::only(next));
                     clause.conditions = rest.extract_if(.., |it| both.can_join(it, self.names)).collect();
-                } else if joined.includes(SourceSet::before(next)) {
+                } else if self.may_follow(joined, next) {
                     clause.conditions = clause.conditions.into_iter().flat_map(without_common_parts).collect();
                 } else {
                     continue;
@@ -160,7 +166,17 @@ impl Sources<'_> {
 
     fn link(&self, chain: &Chain, next: usize, clause: JoinClause, later: &[Expr]) -> Result<Link, SqlError> {
         let earlier = chain.links.last().map_or_else(|| self.sides[chain.first].clone(), Link::as_side);
-        Link::new(clause, next, [earlier, self.sides[next].clone()], later, self.reader.wish, self.names)
+        Link::with_calls(clause, next, [earlier, self.sides[next].clone()], later, self.reader.wish, self.names)
+    }
+
+    /// Whether the right side of a `LEFT JOIN` can follow these sources. Of those before it in the text, it passes only tables with
+    /// current rows that its `ON` does not use, because no stream is left after them.
+    fn may_follow(&self, joined: SourceSet, next: usize) -> bool {
+        let columns = self.clauses[next - 1].conditions.iter().flat_map(trees::columns);
+        let used: Vec<_> = columns.filter_map(|name| self.names.origin(name)?.source).collect();
+        (0..next).all(|earlier| {
+            joined.includes(SourceSet::only(earlier)) || (self.sides[earlier].is_current && !used.contains(&earlier))
+        })
     }
 
     /// Whether it is the right side of a `LEFT JOIN`.

@@ -11,7 +11,7 @@ use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Operation, Relation, Scan};
 use crate::plan::shape::Shape;
 use crate::plan::types::TopicRead;
-use crate::plan::{bounds, expectations, joins, lateral, schemas, trees};
+use crate::plan::{bounds, expectations, joins, lateral, schemas, temporal, trees};
 use crate::syntax::{Expr, ExprKind, JoinCondition, Name, Operator, Source, SourceInput};
 
 impl Select<'_> {
@@ -65,7 +65,8 @@ impl Select<'_> {
     pub(super) fn source_rows(&mut self, wish: Wish) -> Result<Relation, SqlError> {
         let is_join = self.names.is_join();
         let mut sources = Vec::new();
-        for index in 0..self.inner.len() {
+        let query = self.query.clone();
+        for (index, source) in query.sources().enumerate() {
             let is_timed = self.joins.iter().skip(index.saturating_sub(1)).any(|join| join.clause.within_ms.is_some());
             let wish = match () {
                 () if is_timed => Wish::Stream,
@@ -74,12 +75,14 @@ impl Select<'_> {
                 () if is_join && (index > 0 || wish == Wish::Table) => Wish::Any,
                 () => wish,
             };
-            sources.push(match self.inner[index].take() {
+            let mut rows = match self.inner[index].take() {
                 Some(inner) => inner.build(&self.wanted_of(index, wish))?,
                 // Its join computes the rows of a function.
                 None if self.names.sources[index].stored.is_none() => Relation::one_row(),
                 None => self.scan(index)?,
-            });
+            };
+            temporal::apply_current_rows(source, &mut rows, self.names.planner)?;
+            sources.push(rows);
         }
         if !is_join {
             let Some(mut rows) = sources.pop() else {
@@ -194,8 +197,11 @@ impl Select<'_> {
             is_table: declaration.is_table(),
             source: Some(stored.index),
             range: None,
+            order: None,
+            union: Vec::new(),
         };
-        let scan = Scan { name: declaration.name.clone(), row, read, needs_history: false };
+        let is_current = planner.selected_tables.borrow().contains(&stored.index);
+        let scan = Scan { name: declaration.name.clone(), row, read, needs_history: false, is_current };
         let shape = Shape::of_declaration(declaration, source.span)?;
         let columns = source.columns.iter().map(|it| Column::new(&it.name, it.sql_type.clone())).collect();
         Ok(Relation { operation: Operation::Scan(Box::new(scan)), inputs: Vec::new(), columns, shape })

@@ -78,7 +78,7 @@ impl Select<'_> {
 
     pub(super) fn add_subqueries(&mut self, mut rows: Relation, wish: Wish) -> Result<Relation, SqlError> {
         while self.find_subquery(false).is_some() {
-            rows = self.narrow(rows, &mut |_, _| Ok(false))?;
+            rows = self.narrow_for_subquery(rows)?;
             let expr = self.find_subquery(false).expect("it has only new names").clone();
             let ExprKind::Query(subquery) = &expr.kind else { unreachable!("it was found as one") };
             let inner = self.names.take_subquery(subquery).ok_or_else(|| {
@@ -156,7 +156,8 @@ impl Select<'_> {
             _ => {
                 let values =
                     tested.iter().zip(&partners.values).map(|(left, right)| [left.clone(), right.clone()]).collect();
-                let result = JoinResult::Mark { column: prefix.to_owned(), values };
+                let is_required = has_value(&self.conditions, expr);
+                let result = JoinResult::Mark { column: prefix.to_owned(), values, is_required };
                 (result, vec![Column::new(prefix, Type::Boolean)], Expr::column(prefix, span))
             }
         };
@@ -437,7 +438,7 @@ impl Select<'_> {
 /// Whether the columns are the key of a stored table, so that a stream can look them up.
 fn is_stored_key(members: &Relation) -> bool {
     let columns = members.columns.iter().map(|column| column.name.clone()).collect();
-    members.is_stored()
+    members.has_versions()
         && members.shape.window.is_none()
         && members.shape.is_table()
         && members.shape.key_columns() == Some(columns)

@@ -9,12 +9,12 @@ use crate::plan::trees;
 use crate::syntax::{Expr, Name, SelectItem, parse_expression};
 
 const TOO_LATE: &str = "the query works on the rows of all customers before it tests this value, so the holder of the ticket \
-    could learn about them: select the rows with `column = ?` in the WHERE of their source, joined by AND, or store the \
-    result with CREATE … AS SELECT and select from that";
+    could learn about them: select the rows with `column = ?` or `(buyer = ? OR seller = ?)` in the WHERE of their source, \
+    joined by AND, or store the result with CREATE … AS SELECT and select from that";
 
 impl Selection<'_> {
     pub(super) fn check(&self, result: &Relation) -> Result<(), SqlError> {
-        let strongest = self.strengths.iter().copied().max().unwrap_or_default();
+        let strongest = self.strongest();
         let mut late = None;
         if !(strongest.is_equality && strongest.has_ticket_value) {
             late = self.values.of_ticket.iter().copied().find(|span| !self.tested.contains(span));
@@ -26,6 +26,10 @@ impl Selection<'_> {
             Some(span) => Err(SqlError::invalid(span, TOO_LATE)),
             None => self.check_sources(result, strongest),
         }
+    }
+
+    pub(super) fn strongest(&self) -> Strength {
+        self.strengths.iter().copied().max().unwrap_or_default()
     }
 
     /// The place of a condition of this relation that may select a customer.
@@ -47,13 +51,19 @@ impl Selection<'_> {
     }
 
     /// Each source needs a selector like the strongest one, unless the selected rows only look it up.
-    fn check_sources(&self, rows: &Relation, needed: Strength) -> Result<(), SqlError> {
+    pub(super) fn check_sources(&self, rows: &Relation, needed: Strength) -> Result<(), SqlError> {
         if let Some(index) = source_of(rows).filter(|index| self.strengths[*index] < needed) {
             let source = &self.sources[index];
             let value = if needed.has_ticket_value { "?" } else { "value" };
+            let by_join = match self.planner.mode {
+                Mode::Bounded => {
+                    " or by an equality with selected rows, as in `room IN (SELECT room FROM members WHERE member = ?)`,"
+                }
+                Mode::Push | Mode::Persistent => "",
+            };
             let detail = format!(
                 "the query reads the rows of all customers in {}, so the holder of the ticket could learn about them: \
-                 select its rows with `column = {value}` too, if need be in an inner query, or store the result with \
+                 select its rows with `column = {value}` too, if need be in an inner query,{by_join} or store the result with \
                  CREATE … AS SELECT and select from that",
                 Name::exact(&source.name)
             );
@@ -66,12 +76,12 @@ impl Selection<'_> {
     }
 
     /// Whether a side of a join is a table that all customers have in common, and of which the other side only finds some rows.
-    fn looks_up(&self, rows: &Relation, side: usize, needed: Strength) -> bool {
+    pub(super) fn looks_up(&self, rows: &Relation, side: usize, needed: Strength) -> bool {
         let finds_rows = match &rows.operation {
             // Two topics have no common order. So a row that moves to another customer would get that customer's new partners for a
             // moment, unless it names its partner itself.
             Operation::Join(join) => {
-                let is_named = join.on[1 - side].is_some() || self.mode == Mode::Bounded;
+                let is_named = join.on[1 - side].is_some() || self.planner.mode == Mode::Bounded;
                 join.on[side].is_none() && is_named && !keeps_unmatched(join.kind, side)
             }
             Operation::OnceJoin(join) => {
@@ -107,7 +117,7 @@ fn source_of(rows: &Relation) -> Option<usize> {
     if let Operation::Scan(scan) = &rows.operation { scan.read.source } else { None }
 }
 
-fn value_of(item: &SelectItem) -> Option<&Expr> {
+pub(super) fn value_of(item: &SelectItem) -> Option<&Expr> {
     match item {
         SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
         SelectItem::All { .. } => None,

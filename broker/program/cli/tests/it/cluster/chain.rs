@@ -143,7 +143,7 @@ async fn back_up_under_load(broker: &Broker, orders: &mut Orders) -> Backup {
 async fn compare(broker: &Broker) {
     let server = &broker.server;
     let seed = seed();
-    let joined = "FROM orders o JOIN customers c ON o.customer = c.id";
+    let joined = "FROM orders o JOIN customers FOR SYSTEM_TIME AS OF o.ROWTIME c ON o.customer = c.id";
     let located = server.select(&format!("o.id, o.customer, c.city, LEN(c.address) {joined} ORDER BY 1"));
     assert_eq!(server.select("id, customer, city, letters FROM located ORDER BY 1"), located, "seed {seed}");
 

@@ -28,6 +28,28 @@ const QUERIES: [(&str, &str); 10] = [
     ("failing", "SELECT shop FROM loose WHERE LEN(REPEAT('x', CAST(size AS INT))) = ?"),
 ];
 
+/// The spellings of a membership, which no push query has. The orders are the holder's own rows.
+const MEMBERSHIPS: [(&str, &str); 12] = [
+    ("in-tested", "SELECT n FROM sales s WHERE ? IN (SELECT o.shop FROM orders o WHERE o.shop = s.shop)"),
+    (
+        "in-padded",
+        "SELECT s.n FROM sales s LEFT JOIN orders o ON o.shop = s.shop AND o.shop = ? WHERE o.shop IS NOT NULL",
+    ),
+    ("listed", "SELECT n FROM sales WHERE shop IN (SELECT shop FROM orders WHERE shop = ?)"),
+    ("in-pair", "SELECT n FROM sales WHERE (shop, shop) IN (SELECT shop, shop + 0 FROM orders WHERE shop = ?)"),
+    ("in-join", "SELECT s.n FROM sales s JOIN orders o ON o.shop = s.shop WHERE o.shop = ?"),
+    ("in-exists", "SELECT n FROM sales s WHERE EXISTS (SELECT 1 FROM orders o WHERE o.shop = s.shop AND o.shop = ?)"),
+    ("in-value", "SELECT n FROM sales WHERE shop = (SELECT shop FROM orders WHERE shop = ?)"),
+    ("in-self", "SELECT a.n FROM orders a JOIN orders b ON a.shop = b.shop WHERE b.shop = ?"),
+    ("in-hops", "SELECT s.n FROM sales s JOIN orders a USING (shop) JOIN orders b ON a.id = b.id WHERE b.shop = ?"),
+    ("in-outer", "SELECT SUM(s.n) AS n FROM orders o LEFT JOIN sales s ON s.shop = o.shop WHERE o.shop = ?"),
+    ("in-inner", "SELECT (SELECT SUM(s.n) FROM sales s WHERE s.shop = o.shop) AS n FROM orders o WHERE o.shop = ?"),
+    (
+        "in-groups",
+        "SELECT g.n FROM orders o JOIN (SELECT shop, SUM(n) AS n FROM sales GROUP BY shop) g USING (shop) WHERE o.shop = ?",
+    ),
+];
+
 /// The first customer's shop for each `?`.
 fn params_of(sql: &str) -> Value {
     sql.matches('?').map(|_| 7).collect()
@@ -48,6 +70,9 @@ async fn prepare() -> (Shop, String) {
             format!("live-{name}"),
             json!({ "sql": format!("{sql} EMIT CHANGES"), "params": params_of(sql), "from": "earliest" }),
         );
+    }
+    for (name, sql) in MEMBERSHIPS {
+        queries.insert(name.to_owned(), json!({ "sql": sql, "params": params_of(sql) }));
     }
     let ticket =
         shop.ticket(json!({ "subject": "ana", "queries": queries, "writes": { "clicks": { "key": "ana" } } })).await;
@@ -128,7 +153,7 @@ async fn no_route_shows_the_records_of_another_customer() {
 async fn no_line_of_a_named_query_describes_an_excluded_row() {
     let (shop, ticket) = prepare().await;
     let broker = &shop.broker;
-    for (name, sql) in QUERIES {
+    for (name, sql) in QUERIES.into_iter().chain(MEMBERSHIPS) {
         let path = format!("/v1/sql?name={name}");
         for media in ["application/json", "text/event-stream"] {
             let answer = broker.send(from_page(broker, Method::GET, &path, &ticket).header("accept", media)).await;
@@ -151,6 +176,24 @@ async fn no_line_of_a_named_query_describes_an_excluded_row() {
         }
         if name == "keyed" {
             assert_eq!(lines[0]["key"], "[7]");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_page_chooses_only_among_its_own_rows() {
+    let (shop, _) = prepare().await;
+    for sql in [
+        "SELECT n FROM sales WHERE shop IN (SELECT shop FROM orders WHERE shop + 0 = ? AND shop = ?)",
+        "SELECT n FROM sales WHERE shop IN (SELECT shop FROM orders WHERE shop = ?) AND shop = ?",
+        "SELECT s.n FROM sales s JOIN orders o ON o.shop = s.shop WHERE o.shop = ? AND s.shop = ?",
+    ] {
+        let query = json!({ "sql": sql, "params": [7, null], "page_params": [2] });
+        let ticket = shop.ticket(json!({ "queries": { "q": query } })).await;
+        for (value, expected) in [(7, &["row", "end"][..]), (8, &["end"])] {
+            let lines = result(get(&shop.broker, &format!("/v1/sql?name=q&params=[{value}]"), &ticket).await);
+            assert_reveals_nothing(sql, &lines.to_string());
+            assert!(lines.as_array().expect("lines").iter().map(|line| &line["type"]).eq(expected), "{sql}: {lines}");
         }
     }
 }
@@ -215,7 +258,7 @@ async fn no_frame_shows_the_records_of_another_customer() {
 #[tokio::test]
 async fn no_version_of_a_live_query_shows_the_records_of_another_customer() {
     let (shop, _) = prepare().await;
-    for (name, sql) in QUERIES {
+    for (name, sql) in QUERIES.into_iter().chain(MEMBERSHIPS) {
         let query = json!({ "sql": format!("LIVE {sql}"), "params": params_of(sql) });
         let ticket = shop.ticket(json!({ "subject": "ana", "queries": { name: query } })).await;
         let mut socket = open_socket(&shop.broker, &ticket).await;

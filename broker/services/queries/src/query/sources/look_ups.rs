@@ -52,6 +52,9 @@ impl Sources {
         keys: Option<RoutingTerm>,
         bytes_max: usize,
     ) -> Result<(), QueryCause> {
+        if let Some(stream) = self.sources.iter().position(|source| source.awaits_keys && source.is_table_of(table)) {
+            return self.look_up_stream(stream, keys).await;
+        }
         let parts: Vec<_> = (0..self.parts.len()).filter(|part| self.source_of(*part).is_table_of(table)).collect();
         if let [part] = parts[..]
             && let Part { source, kind: PartKind::AwaitedScan } = self.parts[part]
@@ -61,7 +64,11 @@ impl Sources {
             return Ok(());
         }
         let Some(keys) = keys else { return Ok(()) };
-        let Some(versions) = self.find_versions(&parts, &keys, bytes_max).await? else { return Ok(()) };
+        let Some(topic) = parts.first().map(|part| &self.source_of(*part).topic) else { return Ok(()) };
+        let selection = RecordSelection::of_versions(&self.service.engine, topic, &keys);
+        let versions = self.find_versions(&parts, &keys, &selection, bytes_max).await?;
+        self.passed += selection.passed();
+        let Some(versions) = versions else { return Ok(()) };
         self.read += versions.values().map(|found| found.batch.record_count() as u64).sum::<u64>();
         for index in parts {
             if let PartKind::Partition(part) = &mut self.parts[index].kind
@@ -82,21 +89,21 @@ impl Sources {
         &self,
         parts: &[usize],
         keys: &RoutingTerm,
+        selection: &Arc<RecordSelection>,
         mut bytes_max: usize,
     ) -> Result<Option<BTreeMap<PartitionIndex, Versions>>, QueryCause> {
-        let Some(topic) = parts.first().map(|part| &self.source_of(*part).topic) else { return Ok(None) };
-        let selection = RecordSelection::of_versions(&self.service.engine, topic, keys);
+        let topic = &self.source_of(parts[0]).topic;
         let mut versions = BTreeMap::new();
         for index in parts {
             let (InputRole::Right, Some(part)) = (self.source_of(*index).role, self.parts[*index].partition()) else {
                 continue;
             };
-            let mut found = self.read_versions(part, &selection, bytes_max).await?;
+            let mut found = self.read_versions(part, selection, bytes_max).await?;
             if let Some(Versions { batch, .. }) = &found
                 && self.has_compacted(&part.reader, batch).await?
             {
-                self.service.indexes.forget_partition(self.principal(), &selection, &part.reader).await;
-                found = self.read_versions(part, &selection, bytes_max).await?;
+                self.service.indexes.forget_partition(selection, &part.reader).await;
+                found = self.read_versions(part, selection, bytes_max).await?;
             }
             let Some(found) = found else { return Ok(None) };
             bytes_max -= batch_bytes(&found.batch);
@@ -126,7 +133,7 @@ impl Sources {
             }
         }
         let stamps: Vec<_> = batch.records().flatten().map(|record| (record.offset, record.timestamp)).collect();
-        let are_behind = indexes.are_behind(self.principal(), selection, &part.reader, &stamps).await;
+        let are_behind = indexes.are_behind(selection, &part.reader, &stamps).await;
         Ok(Some(Versions { batch, are_behind }))
     }
 

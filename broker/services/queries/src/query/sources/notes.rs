@@ -118,7 +118,7 @@ impl Sources {
         let mut ends = Vec::new();
         let Source { notes, selection, .. } = &mut self.sources[self.parts[part].source];
         let Some((notes, batch)) = notes.as_mut().zip(batch) else { return ends };
-        let is_table = matches!(selection, RowSelection::Term(term) if term.column.row().kind == RowKindWord::Table);
+        let is_table = selection.terms().iter().any(|term| term.column.row().kind == RowKindWord::Table);
         if is_table && notes.keys.len() <= KEYS_MAX {
             notes.add_keys(&self.service, &self.permissions.who, batch).await;
         }
@@ -155,8 +155,14 @@ impl Source {
         let is_tail = matches!(self.begin, Begin::Stream(StartPosition::Tail(_), ..));
         let (selection, keys) = match &self.selection {
             RowSelection::Keys(wanted) => (Selection::OnlyKeys, wanted.iter().map(|key| hasher.hash(key)).collect()),
-            RowSelection::Term(term) if !is_tail && keys.len() <= KEYS_MAX => (Selection::Term(term.clone()), keys),
-            RowSelection::Term(_) | RowSelection::All => (Selection::All, Vec::new()),
+            RowSelection::Term(_) | RowSelection::Union(_) if !is_tail && keys.len() <= KEYS_MAX => {
+                (Selection::Terms(self.selection.terms().to_vec()), keys)
+            }
+            RowSelection::Term(_) | RowSelection::Union(_) | RowSelection::All => (Selection::All, Vec::new()),
+        };
+        let selector = match &self.selection {
+            RowSelection::Union(terms) => terms.clone(),
+            RowSelection::All | RowSelection::Keys(_) | RowSelection::Term(_) => selector.into_iter().collect(),
         };
         let is_current_rows = matches!(self.begin, Begin::CurrentRows | Begin::LookedUpRows);
         Some(SourceRead { topic: self.topic.id(), selection, keys, selector, is_current_rows })

@@ -62,8 +62,12 @@ fn rows_before_1970_count_wherever_no_window_needs_their_time() {
         )
         .await;
         node.write("people", &[("a", r#"{"born":"1965-03-01"}"#, 7), ("b", r#"{"born":"1985-03-01"}"#, 8)]).await;
-        let sources =
-            ["people p", "latest p", "people p JOIN towns t ON p.id = t.id", "latest p JOIN towns t ON p.id = t.id"];
+        let sources = [
+            "people p",
+            "latest p",
+            "people p JOIN towns FOR SYSTEM_TIME AS OF p.ROWTIME t ON p.id = t.id",
+            "latest p JOIN towns t ON p.id = t.id",
+        ];
         for (source, name) in sources.into_iter().zip(["a", "b", "c", "d"]) {
             let query = format!("SELECT COUNT(*) AS n, MIN(p.ROWTIME) AS first FROM {source}");
             let lines = node.sql(&query).await;

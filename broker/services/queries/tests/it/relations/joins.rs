@@ -74,7 +74,13 @@ fn only_a_real_stream_sees_the_rows_of_its_time_and_explain_says_so() {
         ] {
             for sources in [format!("({rows}) x LEFT JOIN tier t"), format!("tier t RIGHT JOIN ({rows}) x")] {
                 let sql = format!("SELECT t.name AS v FROM {sources} ON t.id = x.id ORDER BY x.id");
-                assert_eq!(values(&node, &sql).await, expected, "{sql}");
+                let lines = node.sql(&sql).await;
+                assert_eq!(rows_of(&lines).iter().map(|row| row["v"].clone()).collect::<Value>(), expected, "{sql}");
+                let warnings = warnings_of(&lines);
+                assert_eq!(warnings.len(), usize::from(expected[0] == "old"), "{sql}");
+                for words in ["in the join with t,", "FOR CURRENT ROWS", "FOR SYSTEM_TIME AS OF"] {
+                    assert!(warnings.iter().all(|warning| warning.contains(words)), "{warnings:?}");
+                }
                 let plan = plan_of(&node, &sql).await;
                 let last_join = plan.lines().rfind(|line| line.trim_start().starts_with("Join")).expect("a join");
                 let rule =
@@ -84,6 +90,52 @@ fn only_a_real_stream_sees_the_rows_of_its_time_and_explain_says_so() {
         }
         let chain = "SELECT t.name AS v FROM acc a LEFT JOIN card c ON c.acc = a.id LEFT JOIN tier t ON t.id = a.id ORDER BY a.id";
         assert_eq!(values(&node, chain).await, current);
+    });
+}
+
+#[test]
+fn each_table_shows_the_rows_that_its_words_ask_for_in_all_kinds_of_queries() {
+    on_one_node(async |node| {
+        node.sql(CHANGES).await;
+        node.sql("CREATE VIEW tiers AS SELECT * FROM tier FOR CURRENT ROWS").await;
+        let current = "tier FOR CURRENT ROWS t ON t.id = p.acc";
+        let earlier = "acc FOR SYSTEM_TIME AS OF p.ROWTIME a ON a.id = p.acc";
+        for (value, sources, expected) in [
+            ("name", format!("pay p JOIN {current}"), json!(["new"])),
+            ("name", "pay p LEFT JOIN tier t FOR CURRENT ROWS ON t.id = p.acc".to_owned(), json!(["new", null])),
+            ("name", "tier FOR CURRENT ROWS t JOIN pay p ON t.id = p.acc".to_owned(), json!(["new"])),
+            ("name", "pay p JOIN (SELECT * FROM tier) FOR CURRENT ROWS t ON t.id = p.acc".to_owned(), json!(["new"])),
+            ("name", "pay p JOIN tiers t ON t.id = p.acc".to_owned(), json!(["new"])),
+            ("v", "pay WHERE acc IN (SELECT id FROM tier FOR CURRENT ROWS)".to_owned(), json!([5])),
+            ("CONCAT(name, bal)", format!("pay p JOIN {earlier} JOIN {current}"), json!(["new10"])),
+            ("CONCAT(name, bal)", format!("pay p JOIN {current} JOIN {earlier}"), json!(["new10"])),
+            ("CONCAT(name, bal)", format!("pay p JOIN {current} LEFT JOIN {earlier}"), json!(["new10"])),
+        ] {
+            let sql = format!("SELECT {value} AS v FROM {sources}");
+            let lines = node.sql(&sql).await;
+            assert_eq!((sorted(rows_of(&lines)), warnings_of(&lines)), (expected.clone(), vec![]), "{sql}");
+            node.sql(&format!("CREATE TABLE stored AS {sql}")).await;
+            assert_eq!(sorted(node.rows("SELECT v FROM stored").await), expected, "stored: {sql}");
+            node.sql("DROP TABLE stored DELETE TOPIC").await;
+        }
+
+        let sql = format!("SELECT name AS v FROM pay p JOIN {current}");
+        let mut viewer = node.subscribe(&me(), sql_request(&format!("{sql} EMIT CHANGES"))).await;
+        viewer.until("caught_up").await;
+        node.sql("INSERT INTO tier VALUES (1, 'renamed')").await;
+        assert_eq!(sorted(rows_of(&viewer.lines_within(3_000).await)), json!(["renamed"]));
+        for (sql, words) in [
+            (format!("CREATE STREAM stored AS {sql}"), "CREATE TABLE"),
+            ("SELECT v FROM pay FOR CURRENT ROWS".to_owned(), "only a table has current rows"),
+        ] {
+            let error = node.error(&sql).await.to_string();
+            assert!(error.contains(words), "{sql}: {error}");
+        }
+        // Neither word is reserved.
+        node.sql(
+            "CREATE TABLE current (id INT PRIMARY KEY); SELECT for.id FROM current for JOIN current rows USING (id)",
+        )
+        .await;
     });
 }
 

@@ -77,7 +77,10 @@ fn keys_in_another_format_have_a_warning_at_the_declaration_and_where_they_are_c
             let join = format!("SELECT customer FROM o JOIN c{number} ON customer = id");
             assert_warns(&node, &format!("CREATE STREAM out{number} AS {join}"), words).await;
             let value = if sql_type == "INT" { "7" } else { "'7'" };
-            for query in [join, format!("SELECT id FROM c{number} WHERE id = {value}")] {
+            for query in [
+                join.replace(" ON ", " FOR SYSTEM_TIME AS OF o.ROWTIME ON "),
+                format!("SELECT id FROM c{number} WHERE id = {value}"),
+            ] {
                 let lines = node.sql(&query).await;
                 let warnings = warnings_of(&lines);
                 assert_eq!(warnings.is_empty(), words.is_empty(), "{key}: {query}: {warnings:?}");

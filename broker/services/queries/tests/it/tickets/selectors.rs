@@ -2,6 +2,7 @@
 //! page. Each `?` is 7, the holder's shop.
 
 mod dashboards;
+mod memberships;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,6 +98,8 @@ fn a_bad_value_of_another_customer_causes_no_warning_and_no_error() {
         "SELECT n FROM s WHERE n > 0 AND CAST(shop AS STRING) = '7'",
         "SELECT n FROM s WHERE n >= $ AND shop BETWEEN ? AND ?",
         "SELECT n FROM s WHERE n > 0 AND (shop = ? OR seller = ?)",
+        "SELECT n FROM s WHERE (n = $ AND shop = ?) OR (size = $ AND seller = ?)",
+        "SELECT n FROM orders WHERE (shop = ? AND n > 0) OR (shop = 9 AND n < 0)",
         "SELECT n FROM s WHERE LEN(REPEAT('x', size * $)) > 0 AND shop < 8",
         "SELECT n FROM positive WHERE n = $ AND ABS(owner) = ?",
         "SELECT n FROM (SELECT shop, n FROM s UNION ALL SELECT shop, n + 1 FROM s WHERE n > 1) WHERE shop = ?",
@@ -163,12 +166,17 @@ fn a_query_that_works_on_the_rows_of_all_customers_is_rejected_at_its_place() {
         ("SELECT SUM(n) FILTER (WHERE shop = ?) AS n FROM s", "?)"),
         ("SELECT shop, SUM(n) AS n FROM s GROUP BY shop HAVING shop = ?", "?"),
         ("SELECT shop, SUM(n) AS n FROM s GROUP BY shop HAVING shop = 7", "SELECT"),
+        ("SELECT n FROM s WHERE (shop = ? AND n > 0) OR seller = $", "? AND"),
+        ("SELECT n FROM (SELECT * FROM s ORDER BY n LIMIT 5) WHERE shop = ?", "?"),
+        ("SELECT s.n FROM s JOIN orders FOR SYSTEM_TIME AS OF s.ROWTIME o ON s.product = o.id WHERE o.shop = ?", "?"),
+        ("SELECT n FROM s WHERE shop = ? UNION ALL SELECT n FROM s WHERE n > 0", "s WHERE n"),
+    ];
+    let only_as_push_queries = [
         ("SELECT n FROM totals WHERE shop = ?", "?"),
         ("SELECT b.n FROM orders a JOIN orders b ON a.product = b.id WHERE a.shop = ?", "orders b"),
         ("SELECT s.n FROM s JOIN orders o ON s.product = o.id WHERE o.shop = ?", "?"),
         ("SELECT s.n FROM s JOIN (SELECT id FROM orders WHERE shop = ?) o ON s.product = o.id", "s JOIN"),
         ("SELECT b.n FROM s a JOIN s b WITHIN 1 HOUR ON a.n = b.n WHERE a.shop = ? AND b.seller = 1", "s b"),
-        ("SELECT n FROM s WHERE shop = ? UNION ALL SELECT n FROM s WHERE n > 0", "s WHERE n"),
         (
             "SELECT s.n FROM s JOIN (SELECT id FROM products WHERE size = $) p ON s.product = p.id WHERE shop = ?",
             "products",
@@ -177,8 +185,11 @@ fn a_query_that_works_on_the_rows_of_all_customers_is_rejected_at_its_place() {
     on_one_node(async |node| {
         declare(&node).await;
         let mut faults = BTreeMap::new();
-        for (bounded, place) in cases {
-            for text in [bounded.to_owned(), format!("{bounded} EMIT CHANGES")] {
+        for (cases, endings) in [(&cases[..], &["", " EMIT CHANGES"][..]), (&only_as_push_queries, &[" EMIT CHANGES"])]
+        {
+            let texts =
+                cases.iter().flat_map(|(text, place)| endings.iter().map(move |end| (format!("{text}{end}"), place)));
+            for (text, place) in texts {
                 let error = node.queries.check_ticket_query(&me(), &ticket_query(&text)).await.err();
                 let found = error.as_ref().and_then(|error| error.position).map(|it| &text[it.column as usize - 1..]);
                 let has_remedy = error.as_ref().is_some_and(|error| error.to_string().contains("`column = "));

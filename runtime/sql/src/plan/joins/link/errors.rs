@@ -17,7 +17,7 @@ impl Link {
             "in a query that continues, a CROSS JOIN needs an equality, also with one row: select a constant such as 1 AS one in both \
              sides, GROUP BY it in an aggregate, and join ON it; or run the query once"
         } else {
-            "a query that continues needs an equality between both sides, without OR and without modules: write ON a.id = b.id, or run \
+            "a query that continues needs an equality between both sides, without OR: write ON a.id = b.id, or run \
              it once"
         };
         SqlError::invalid(self.condition_span(), detail)
@@ -52,10 +52,13 @@ impl Link {
         let clause = &self.clause;
         let tables = self.tables();
         let has_computed_table =
-            (0..2).any(|side| tables[side] && !self.sides[side].is_stored) && mode != Mode::Bounded;
+            (0..2).any(|side| tables[side] && !self.sides[side].has_versions) && mode != Mode::Bounded;
         let detail = match (tables.iter().filter(|is_table| !**is_table).count(), clause.within_ms, clause.grace_ms) {
             (0 | 1, Some(_), _) => "only a join of two streams has WITHIN: remove it",
             (0, _, Some(_)) => "a join of two tables has no GRACE PERIOD: remove it",
+            (1, _, Some(_)) if self.sides.iter().any(|side| side.is_current) && mode != Mode::Bounded => {
+                "a join with the current rows follows all their changes: remove GRACE PERIOD"
+            }
             (1, _, Some(_)) if has_computed_table => {
                 "a join with an inner query follows all its changes: remove GRACE PERIOD"
             }

@@ -15,9 +15,32 @@ use crate::plan::trees;
 use crate::syntax::{Expr, Name};
 
 impl Link {
-    /// Warns if it cannot see the current rows although it has no stream, and if its state grows without an end.
+    /// The side of the table, if a stream gets the rows of its own times although the text does not ask for them.
+    pub(in crate::plan::joins) fn implied_versions(&self) -> Option<usize> {
+        match self.method {
+            Method::Follows { is_swapped, looks_up: true } if self.clause.source.as_of.is_none() => {
+                Some(usize::from(!is_swapped))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether `ON` has a selector of a ticket for this side.
+    pub(in crate::plan::joins) fn selects(&self, side: usize, names: &Names<'_>) -> bool {
+        let mut own = self.conditions.iter().filter(|term| self.sides[side].sources.can_compute(term, names));
+        names.planner.ticket.as_ref().is_some_and(|ticket| own.any(|term| ticket.selects(term)))
+    }
+
+    /// Warns if it does not see the current rows where a user expects them, and if its state grows without an end.
     pub(in crate::plan::joins) fn warn(&self, names: &Names<'_>) {
         let alias = Name::exact(&names.sources[self.next].alias);
+        if let (Some(side), Mode::Bounded) = (self.implied_versions(), names.planner.mode) {
+            let table = Name::exact(&names.sources[self.sides[side].sources.first()].alias);
+            names.planner.warn(format!(
+                "in the join with {table}, each record gets the table's row of its own time, which compaction can remove: after the \
+                 table, write FOR CURRENT ROWS, or keep these rows with FOR SYSTEM_TIME AS OF and the time of the stream before it"
+            ));
+        }
         if self.looks_up() && !self.sides.iter().any(Side::is_stream) {
             names.planner.warn(format!(
                 "in the join with {alias}, each row gets the table's row of its own time, but the same query run once gets the current \

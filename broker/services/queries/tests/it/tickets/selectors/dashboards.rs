@@ -150,7 +150,15 @@ fn an_inner_query_that_does_not_select_a_customer_is_no_membership() {
             &format!("{MEMBERSHIP} EMIT CHANGES"),
             "shop IN (SELECT shop + $ FROM members WHERE member = ?)",
             "shop IN (SELECT shop FROM members WHERE member = ? OR shop > 0)",
-            "shop IN (SELECT shop FROM members WHERE member = ? AND id = product)",
+            "shop IN (SELECT shop FROM members WHERE member = ? OR shop = $)",
+            "shop IN (SELECT shop FROM members WHERE member = ? UNION ALL SELECT $)",
+            "NOT EXISTS (SELECT 1 FROM members m WHERE m.member = ? AND m.shop = s.shop)",
+            "EXISTS (SELECT 1 FROM members m WHERE m.member = ? AND m.shop = s.shop) OR n > 0",
+            "EXISTS (SELECT 1 FROM members m WHERE m.member = ? AND m.shop + $ = s.shop)",
+            "EXISTS (SELECT 1 FROM members m WHERE m.member = ? AND m.shop < s.shop)",
+            "shop = (SELECT MAX(shop) + $ FROM members WHERE member = ?)",
+            "? NOT IN (SELECT member FROM members m WHERE m.shop = s.shop)",
+            "shop <> (SELECT shop FROM members WHERE member = ?)",
         ] {
             let query = ticket_query(&format!("SELECT n FROM s WHERE {rest}"));
             let error = node.queries.check_ticket_query(&me(), &query).await.expect_err(rest);
