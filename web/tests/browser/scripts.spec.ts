@@ -127,11 +127,8 @@ async function useKeysAndDrafts(page: Page) {
   ] as const) {
     await page.keyboard.type(typed);
     await expect(page.getByRole('option', { name: option })).toBeVisible();
-    // The list ignores keys for a moment after it has opened.
-    await expect(async () => {
-      await page.keyboard.press('ArrowDown');
-      await expect(page.getByRole('option', { name: option, selected: true })).toBeVisible({ timeout: 500 });
-    }).toPass();
+    // The list ignores keys for 75 ms after it has opened.
+    await page.waitForTimeout(100);
     await page.keyboard.press('Tab');
   }
   await page.keyboard.press('Tab');

@@ -54,8 +54,7 @@
           };
     }
     if (!topic || uses.length > 0) return undefined;
-    const { sink, outputs } = writtenTopics(name, inputs);
-    const written = [sink, ...Object.values(outputs)];
+    const written = writtenTopics(name, inputs).topics;
     const topics = `${written.length > 1 ? 'topics' : 'topic'} ${formatList(written)}`;
     return {
       label: 'Create the processor',

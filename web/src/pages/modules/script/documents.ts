@@ -33,7 +33,8 @@ export function writtenTopics(name: string, { world, script }: Pick<Parts, 'worl
   const named =
     world === 'stateful' || world === 'transform' ? script.matchAll(/\bto:\s*['"]([\w-]+)['"]/g) : [];
   const sink = `${name}-out`;
-  return { sink, outputs: Object.fromEntries(Array.from(named, ([, to = '']) => [to, `${sink}-${to}`])) };
+  const outputs = Object.fromEntries(Array.from(named, ([, to = '']) => [to, { topic: `${sink}-${to}` }]));
+  return { sink, outputs, topics: [sink, ...Object.values(outputs).map(({ topic }) => topic)] };
 }
 
 /** The document of a new processor with the module `name`. */

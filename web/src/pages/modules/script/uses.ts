@@ -69,8 +69,7 @@ export class Publisher {
   }
 
   async #createProcessor(name: string, inputs: ScriptInputs): Promise<string> {
-    const { sink, outputs } = writtenTopics(name, inputs);
-    const missing = [sink, ...Object.values(outputs)].filter((topic) => !this.#topics.has(topic));
+    const missing = writtenTopics(name, inputs).topics.filter((topic) => !this.#topics.has(topic));
     if (await exists(readProcessor(name))) throw new ApiError(describeTaken('processor', name));
     for (const topic of missing)
       if (await exists(readTopic(topic))) throw new ApiError(describeTaken('topic', topic));
