@@ -84,8 +84,12 @@ impl Sources<'_> {
             Mode::Bounded => false,
         });
         let reordered = if is_good { None } else { self.reordered(conditions) };
-        // No key of a reordered inner join has a call. A join without a key would call the module for each pair of rows.
-        let mut chain = match reordered.filter(|(chain, _)| !has_call || chain.links.iter().all(Link::has_equality)) {
+        // No key of a reordered inner join has a call. A join without a key calls the module for each pair of rows, which is worth
+        // it only if the order decides which rows of a table a stream sees.
+        let reordered = reordered.filter(|(chain, _)| {
+            !has_call || chain.links.iter().all(Link::has_equality) || (mode == Mode::Bounded && chain.looks_up())
+        });
+        let mut chain = match reordered {
             Some((chain, rest)) => {
                 *conditions = rest;
                 chain
