@@ -42,12 +42,12 @@ mod value;
 pub use aggregates::{AggregateFaults, AggregatePlan, GroupState, SqlAggregator};
 pub use error::{Position, Span, SqlError, SqlErrorKind};
 pub use faults::{Fault, FaultKind, Faults};
-pub use formats::KeyColumns;
+pub use formats::{KeyColumns, ViewLayout};
 pub use functions::{FunctionInfo, FunctionKind, functions};
 pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};
 pub use over::{OverPlan, OverRows};
 pub use rows::{
-    Columns, GroupRow, GroupRows, Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm, RowCall, RowChain,
+    Columns, GroupRow, GroupRows, Rank, Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm, RowCall, RowChain,
     RowJoin, RowOutcome, RowOutput, RowProgram, RowRejection, keeps_places, read_columns, source_rows,
 };
 pub use types::Type;

@@ -18,11 +18,13 @@ mod lateral;
 mod lineage;
 mod lists;
 mod look_ups;
+mod materialized;
 mod meanings;
 mod memberships;
 mod module_calls;
 mod names;
 mod notes;
+mod orders;
 mod outputs;
 mod planner;
 mod properties;
@@ -58,15 +60,17 @@ pub use expectations::FieldPath;
 pub use lineage::term_at_source;
 pub use look_ups::{Driver, LookUp};
 pub use meanings::ColumnMeanings;
+pub use orders::ReadOrder;
 pub use ranges::TimeRange;
 pub use review::{Review, review};
 pub use sample::Sample;
 pub use texts::with_values;
 pub use types::{
-    CreatePlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan, QuerySource, Settings,
-    Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
+    CreatePlan, MaterializedPlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan,
+    QuerySource, Settings, Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
 };
 pub use used_columns::{copied_path, lost_columns, normalize_columns};
+pub use writes::{ChangePlan, RowEdit};
 
 use levada_api::EmitWord;
 
@@ -91,10 +95,7 @@ pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<Str
 }
 
 fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
-    if let StatementKind::InsertQuery { name, .. }
-    | StatementKind::InsertValues { name, .. }
-    | StatementKind::Delete { name, .. } = &statement.kind
-    {
+    if let StatementKind::InsertQuery { name, .. } | StatementKind::InsertValues { name, .. } = &statement.kind {
         views::reject_as_target(name, catalog)?;
     }
     Ok(match &statement.kind {
@@ -107,6 +108,9 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
             }
             narrow_reads(&mut plan);
             Plan::Query(plan.into())
+        }
+        StatementKind::Create(create) if let Some(key) = &create.view_key => {
+            Plan::Create(materialized::create(create, key, catalog, settings)?.into())
         }
         StatementKind::Create(create) => {
             let plan = declarations::create(create, catalog, settings);
@@ -123,7 +127,10 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
             plan.map_err(|error| suggest_view(error, Some(&**query), catalog, settings))?
         }
         StatementKind::InsertValues { name, columns, rows } => writes::insert(name, columns, rows, catalog, settings)?,
-        StatementKind::Delete { name, condition } => writes::delete(name, condition, catalog, settings)?,
+        StatementKind::Update { name, columns, query } => {
+            writes::update(statement, (name, columns, query), catalog, settings)?
+        }
+        StatementKind::Delete { name, query } => writes::delete(statement, (name, query), catalog, settings)?,
         &StatementKind::Drop { kind, ref name, may_be_missing, delete_topic } => {
             let found = declarations::dropped(kind, name, may_be_missing, catalog)?;
             let exists = found.is_some();
@@ -164,7 +171,7 @@ fn suggest_view(
         && Planner::new(catalog, settings, Mode::Persistent).tree(query, Wish::Any, None).is_err()
         && memberships::plan(&Query { emit: None, ..query.clone() }, catalog, settings).is_ok()
     {
-        error.detail.push_str(". Or write CREATE VIEW, and keep its rows up to date with LIVE SELECT");
+        error.detail.push_str(". Or write CREATE MATERIALIZED VIEW, which stores any query that runs once");
     }
     error
 }
@@ -172,6 +179,7 @@ fn suggest_view(
 /// Lets a query and its memberships read only the times and the keys that they need.
 fn narrow_reads(plan: &mut QueryPlan) {
     ranges::add_ranges(plan);
+    orders::add_orders(plan);
     plan.look_ups = look_ups::find_look_ups(plan);
     plan.memberships.iter_mut().for_each(narrow_reads);
 }
@@ -182,6 +190,7 @@ fn explain(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>
         Plan::CreateView(view) => Some(view.query.stages),
         Plan::Create(create) => create.query.map(|query| query.stages),
         Plan::InsertQuery { query, .. } => Some(query.stages),
+        Plan::Change(change) => Some(change.query.stages),
         _ => None,
     };
     stages.ok_or_else(|| {

@@ -855,6 +855,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/groups/{group}/assignor": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Set the assignor of a group
+         * @description It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist. For Kafka's
+         *     tools, this is the group's setting `consumer.assignor`.
+         */
+        put: operations["set_group_assignor"];
+        post?: never;
+        /** Let the members of a group choose its assignor again */
+        delete: operations["reset_group_assignor"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/groups/{group}/members": {
         parameters: {
             query?: never;
@@ -3522,7 +3544,7 @@ export interface components {
              * @description How long it is valid; 10 minutes if it is absent, at most a day.
              */
             lifetime_ms?: number;
-            /** @description At most 20 queries that it runs, by their names. A name has 1 to 64 characters of `A-Z a-z 0-9 . _ -`. */
+            /** @description At most 100 queries that it runs, by their names. A name has 1 to 64 characters of `A-Z a-z 0-9 . _ -`. */
             queries?: {
                 [key: string]: components["schemas"]["CreateTicketQuery"];
             };
@@ -3724,6 +3746,28 @@ export interface components {
             /** @description The value, if it is other text. */
             value_text?: string;
         };
+        /** @description A record that came too late for at least one window in a dry run. */
+        DryRunLateRecord: {
+            /** @description Its group key. */
+            key: string;
+            /**
+             * Format: int64
+             * @description Its offset.
+             */
+            offset: number;
+            /**
+             * Format: int32
+             * @description Its partition.
+             */
+            partition: number;
+            /**
+             * Format: int64
+             * @description Its event time, in milliseconds since 1970.
+             */
+            time: number;
+            /** @description Its topic. */
+            topic: string;
+        };
         /** @description A line that a module has logged in the dry run of a processor. */
         DryRunLogLine: {
             /** @description How much it matters. */
@@ -3824,6 +3868,8 @@ export interface components {
              *     request are numbered in partition 0.
              */
             record?: components["schemas"]["ReadRecord"];
+            /** @description Only of a partitioner, for a record of a topic: its key, and where it is stored. */
+            stored?: components["schemas"]["DryRunStoredRecord"];
             /** @description Only of a transform: the output that the record names. */
             to?: string;
         };
@@ -3846,8 +3892,8 @@ export interface components {
                 [key: string]: unknown;
             };
             /**
-             * @description The text of a script that runs in place of the stateful module. That module and the sink need not exist, but you must be
-             *     allowed to upload the module. This excludes `compare_with` and `rules`.
+             * @description The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and the outputs
+             *     need not exist, but you must be allowed to upload the module. This excludes `compare_with` and `rules`.
              */
             script?: string;
             /**
@@ -3908,6 +3954,23 @@ export interface components {
              * @description The version.
              */
             version: number;
+        };
+        /** @description The key of a record, and where it is stored. A record without a key has neither `key` nor `key_base64`. */
+        DryRunStoredRecord: {
+            /** @description The key, if it is text. */
+            key?: string;
+            /** @description The key, if it is not text. */
+            key_base64?: string;
+            /**
+             * Format: int64
+             * @description Its offset.
+             */
+            offset: number;
+            /**
+             * Format: int32
+             * @description Its partition.
+             */
+            partition: number;
         };
         /** @description A topic in a dry run of an assignor. */
         DryRunTopic: {
@@ -5409,7 +5472,7 @@ export interface components {
         };
         /** @description All templates. */
         ModuleTemplateList: {
-            /** @description One for each world and language. Go has only `transform` and `stateful`. */
+            /** @description One for each world and language. */
             templates: components["schemas"]["ModuleTemplate"][];
         };
         /** @description The limits of a module's CPU time, in milliseconds. */
@@ -5927,7 +5990,7 @@ export interface components {
         PlannedChange: {
             /** @description What happens. */
             action: components["schemas"]["ChangeAction"];
-            /** @description Such as `stream`, `table`, `view`, `function`, or `query` for an `INSERT`. */
+            /** @description Such as `stream`, `table`, `view`, `materialized view`, `function`, or `query` for an `INSERT`. */
             kind: string;
             /** @description Which rows are lost. That needs a confirmation with the name. */
             losses: string[];
@@ -6196,6 +6259,8 @@ export interface components {
             dropped_late: number;
             /** @description Records and timers that failed. */
             failed: components["schemas"]["DryRunFailure"][];
+            /** @description The records that came too late for at least one window; absent if there are none. */
+            late?: components["schemas"]["DryRunLateRecord"][];
             /** @description The last lines that each module has logged; absent if there are none. */
             logs?: components["schemas"]["DryRunLogLine"][];
             /**
@@ -6218,6 +6283,11 @@ export interface components {
              *     ended early.
              */
             state?: components["schemas"]["StateEntry"][];
+            /**
+             * Format: int64
+             * @description The highest stream time of all tasks at the end, in milliseconds since 1970; absent if there is none.
+             */
+            stream_time?: number;
             /** @description True if the dry run ended early at a limit, such as 32 MiB of results or 100000 events of a stateful module. */
             truncated: boolean;
             /** @description Why records are skipped, ignored or late, as the processor would report it; absent if there is nothing to say. */
@@ -6356,6 +6426,8 @@ export interface components {
         };
         /** @description A persistent query. A pause, a resume, a reset or a deletion of one stage applies to all. */
         ProcessorQuery: {
+            /** @description Whether it is a materialized view; absent if it is not. Its document then has only the sources and the sink. */
+            materialized?: boolean;
             /** @description The streams, tables and views that it reads. */
             reads: string[];
             /** @description Its processors, in the order in which rows pass them. The last one has the name of the query. */
@@ -8214,6 +8286,20 @@ export interface components {
              * @description How much longer a window accepts records, in stream time; 0 if it is absent.
              */
             grace_ms?: number;
+        };
+        /**
+         * @description The assignor of a group, in place of those that its members want.
+         * @example {
+         *       "assignor": "range"
+         *     }
+         */
+        SetGroupAssignor: {
+            /** @description How the partitions are assigned. */
+            assignor: components["schemas"]["AssignorWord"];
+            /** @description The config of the assignor, if it is a module. */
+            assignor_config?: {
+                [key: string]: unknown;
+            };
         };
         /** @description The offset to commit for one partition. */
         SetGroupOffset: {
@@ -16012,6 +16098,218 @@ export interface operations {
             };
             /** @description `group-not-empty`: members are active */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    set_group_assignor: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The group's name; the same rule as for topics */
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SetGroupAssignor"];
+            };
+        };
+        responses: {
+            /** @description Set, durably */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body-too-large`, or the code of another limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported-media-type`, `unsupported-encoding` */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid-field`; `invalid-module-config`: the assignor does not accept its config */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    reset_group_assignor: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The group's name; the same rule as for topics */
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The group has no assignor of its own, durably */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -24148,7 +24446,10 @@ export interface operations {
                 /** @description CSV only: return the rows also if the result may lack records or values */
                 allow_incomplete?: boolean;
             };
-            header?: never;
+            header?: {
+                /** @description Only for `UPDATE`: change the row once, also if the request is sent again. The key is refused if the statement selects several rows, or the request has another change */
+                "Idempotency-Key"?: string | null;
+            };
             path?: never;
             cookie?: never;
         };

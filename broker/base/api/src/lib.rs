@@ -61,7 +61,8 @@ pub use groups::{
     AssignorConfig, AssignorFallback, AssignorWord, CommitGroup, CommittedGroup, DeadLetters, GroupDescription,
     GroupGap, GroupHeartbeat, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets, GroupPartition, GroupPlace,
     GroupRecords, GroupStart, GroupState, GroupSummary, JoinGroup, JoinedGroup, MemberState, OffsetPlace, OffsetReset,
-    ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult,
+    ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupAssignor, SetGroupOffset, SetGroupOffsets,
+    SetGroupOffsetsResult,
 };
 pub use inlets::{
     Inlet, InletChallenge, InletCounts, InletDecoder, InletDeliveries, InletDelivery, InletHealth, InletList,
@@ -73,16 +74,16 @@ pub use login::{
 };
 pub use modules::{
     AlterModule, DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide,
-    DryRunTopic, DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel, ModuleLogLine,
-    ModuleStats, ModuleTemplate, ModuleTemplateList, ModuleTimeLimits, ModuleTrial, ModuleUse, ModuleUseKind,
-    ModuleVersion, PutModule, TrialState, VerdictWord, WitFile, WitPackage, WorldWord,
+    DryRunStoredRecord, DryRunTopic, DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel,
+    ModuleLogLine, ModuleStats, ModuleTemplate, ModuleTemplateList, ModuleTimeLimits, ModuleTrial, ModuleUse,
+    ModuleUseKind, ModuleVersion, PutModule, TrialState, VerdictWord, WitFile, WitPackage, WorldWord,
 };
 pub use problem::{FieldError, Members, Problem, echo};
 pub use processors::{
-    AfterSteps, CallStep, ClockWord, CountAggregate, DryRunFailure, DryRunLogLine, DryRunProcessor, EmitWord,
-    ExplainedModule, ExplainedRecord, FilterStep, FurtherCall, GroupBy, GuaranteeWord, HoppingWindow, JoinKindWord,
-    JoinSide, JsonField, JsonKey, KeyFormatWord, KeyWord, LateRecords, MapStep, OnError, Pointers, Processor,
-    ProcessorAggregate, ProcessorDocument, ProcessorDryRun, ProcessorFailure, ProcessorInput, ProcessorJoin,
+    AfterSteps, CallStep, ClockWord, CountAggregate, DryRunFailure, DryRunLateRecord, DryRunLogLine, DryRunProcessor,
+    EmitWord, ExplainedModule, ExplainedRecord, FilterStep, FurtherCall, GroupBy, GuaranteeWord, HoppingWindow,
+    JoinKindWord, JoinSide, JsonField, JsonKey, KeyFormatWord, KeyWord, LateRecords, MapStep, OnError, Pointers,
+    Processor, ProcessorAggregate, ProcessorDocument, ProcessorDryRun, ProcessorFailure, ProcessorInput, ProcessorJoin,
     ProcessorList, ProcessorLog, ProcessorLogLine, ProcessorOutput, ProcessorOver, ProcessorQuery, ProcessorRank,
     ProcessorReset, ProcessorRow, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStateful, ProcessorStep,
     ProcessorTable, ProcessorTask, ProcessorTime, ProcessorWindow, RebuildPhase, RebuildStatus, RecordPartWord,

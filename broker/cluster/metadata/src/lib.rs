@@ -62,7 +62,7 @@ pub use registry_change::{RegistryChange, RegistryRefusal};
 pub use restored_topic::{RestoredPartition, RestoredTopicSpec};
 pub use results::{Flaw, ResultImage, ResultMark, SourceStart};
 pub use serialized::{SerializedError, decode_result, encode_result};
-pub use sql::{AfterSpec, InputSpec, QuerySpec, SqlSpec};
+pub use sql::{AfterSpec, InputSpec, QuerySpec, SqlSpec, ViewSpec};
 pub use state::{ResetImage, Restored, SourcePosition, StateImage, StateLayout};
 pub use store::{FinishedBackup, StoreChange, StoreImage};
 pub use store_health::{BAD_OBJECTS_MAX, BadObject, HealthChange, ObjectKind, StoreHealth, WholeCheck};

@@ -31,7 +31,7 @@ pub use log_threads::LogThreads;
 pub use node_clock::{CLOCK_SKEW_MS_MAX, NodeClock};
 pub use partition::{
     Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionLimit, CompactionPause,
-    FetchPosition, FetchReply, Fetcher, LeaderMarks, MappedBatches, NewAppend, Partition, PartitionKey, PartitionSpec,
-    PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange, WaitingReader, WaitingReaders,
-    remedy,
+    Conflicts, FetchPosition, FetchReply, Fetcher, LeaderMarks, MappedBatches, NewAppend, Partition, PartitionKey,
+    PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange, WaitingReader,
+    WaitingReaders, remedy,
 };

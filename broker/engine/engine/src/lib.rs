@@ -75,7 +75,9 @@ pub use levada_metadata::{
     SchemaImage, StartPosition,
 };
 pub use levada_node_context::{DiskReport, EngineStore, Watermarks};
-pub use levada_partition::{Durations, FenceError, Isolation, PartitionError, PartitionUnavailable, SyncStats};
+pub use levada_partition::{
+    Conflicts, Durations, FenceError, Isolation, PartitionError, PartitionUnavailable, SyncStats,
+};
 pub use levada_peers::{
     JOIN_SECRET_CALLS, PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL,
     STANDING_CALL, TLS_CALL_PREFIX,
@@ -117,10 +119,11 @@ pub use levada_module_registry::{
 pub use levada_node_context::{ANSWER_WAIT_MAX, ExpectedCommit};
 pub use levada_reads::Sections;
 pub use levada_running_coordinators::{Queues, Transactions, highest_reset_epoch, split_reset_epoch, with_reset_epoch};
-pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
+pub use levada_topic_catalog::{
+    AcceptedAppend, PartitionHandle, Topic, TopicState, Turn, leader_deadline, refresh_marks,
+};
 pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle, PreparedSchemas};
 pub use services::service::{BackupStep, HeldProcessors, Service};
 pub use topics::TopicChanges;
 pub use write::dead_letters::{DeadLetterError, Origin, RecordLocation};
-pub use write::produce::choose_partitions;

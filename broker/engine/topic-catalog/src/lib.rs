@@ -18,6 +18,7 @@ mod queued;
 mod routes;
 mod serving;
 mod truncation;
+mod turns;
 mod visits;
 mod watch;
 
@@ -30,5 +31,6 @@ pub use passes::PassQueue;
 pub use queries::{SearchDepth, refresh_marks};
 pub use routes::Routes;
 pub use serving::KEY_HOLD;
+pub use turns::{Turn, TurnCall, Turns};
 pub use visits::Visits;
 pub use watch::{MovedMarks, WatchMarks};

@@ -21,6 +21,7 @@ mod stats;
 mod stored_queries;
 mod task_error;
 mod types;
+mod views;
 
 // What a document does with records.
 mod operator;
@@ -89,3 +90,4 @@ pub use stored_queries::{column_faults, has_wrong_rows, stored_meanings};
 pub use types::{
     FailedRecord, Omission, ProcessorInfo, ProcessorProgress, ProcessorReset, ProcessorState, ResetOutcome,
 };
+pub use views::{RowHash, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};

@@ -7,6 +7,7 @@
 
 mod calls;
 mod catalog;
+mod changes;
 mod dry_run;
 mod error;
 mod feed;
@@ -32,7 +33,9 @@ mod service;
 mod shapes;
 mod statements;
 mod stored_params;
+mod tombstones;
 mod versions;
+mod views;
 mod waiting;
 mod watcher;
 mod weak_map;

@@ -148,6 +148,15 @@ features! {
     ClockComparisons = 17, "the comparison of clocks";
     InletContext = 17, "the preset svix and the option keep_members of inlets";
     InletHealth = 17, "the health of inlets in their list";
+    Updates = 17, "UPDATE, and DELETE with any condition";
+    MaterializedViews = 17, "materialized views";
+    CurrentRows = 17, "joins with the current rows of a table";
+    FunctionPlaces = 17, "functions of modules around aggregates, in UNNEST and in the keys of joins";
+    SqlTimeNumbers = 17, "numbers as times in lists, rows and dates";
+    CompressedTickets = 17, "tickets with compressed queries";
+    SqlSha256 = 17, "SHA256";
+    SqlSizedTypes = 17, "INT64 and FLOAT64";
+    AssignorVersions = 17, "groups that follow the active version of their assignor";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.
