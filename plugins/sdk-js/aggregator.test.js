@@ -100,6 +100,13 @@ test('an accumulator that would come back changed fails its record, also if a la
   assert.throws(() => empty.result(groups([{ key: 'a', accumulators: [0] }])), { val: /result\.mean/ });
 });
 
+test('a step may change an accumulator of numbers that the step before has taken from a constant', () => {
+  for (const start of [{ 0: 1 }, [1]]) {
+    const add = (totals, { value }) => (value ? Object.assign(totals, { 0: totals[0] + value }) : start);
+    assert.equal(fold(started({ add }), [{ key: 'a', places: [0, 1, 1, 0, 1] }], ['0', '5'])[0][0], 6);
+  }
+});
+
 test('groups do not share what zero returns, which need not be JSON', () => {
   const zero = { min: Infinity, all: [] };
   const add = (totals, { value }) => Object.assign(totals, { min: Math.min(totals.min, value), count: totals.all.push(value) });

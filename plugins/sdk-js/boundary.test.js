@@ -27,6 +27,11 @@ test('a module declares the parts that its function reads, and no others', () =>
     ['(...all) => all[0].timestamp', 'timestamp value'],
     ['function () { return arguments[0].headers; }', 'headers value'],
     ['(record, config) => record[config.part]', 'headers key place timestamp value'],
+    ['({ value, ...rest }) => ({ emit: [{ value: rest }] })', 'headers key place timestamp value'],
+    ['(r) => ({ emit: [{ value: { ...r, z: 1 } }] })', 'headers key place timestamp value'],
+    ['(r) => JSON.stringify(r)', 'headers key place timestamp value'],
+    ['(r) => ({ emit: [{ ...r, value: { ...r.value } }] })', 'value'],
+    ['({ value, ...rest }) => ({ emit: [{ ...rest, value }] })', 'value'],
     ['(record) => helper(record, other.text)', 'value'],
   ]) {
     assert.equal(declared(filter({ keep: (0, eval)(`(${source})`) })), fields, source);
@@ -60,7 +65,7 @@ test('a result that would change fails, and names its place', () => {
   circle.own = circle;
   for (const [record, reason] of [
     [{ value: { none: null, list: [1, NaN] } }, 'NaN as emit[1].value.list[1]'],
-    [{ key: 'a', value: [undefined] }, 'undefined as emit[1].value[0]'],
+    [{ key: 'a', value: [undefined, NaN] }, 'NaN as emit[1].value[1]'],
     [{ value: { at: new Date(NaN) } }, 'the date is invalid'],
     [{ value: { bytes: new Uint8Array(1) } }, 'Uint8Array as emit[1].value.bytes'],
     [{ value: { error: new Error('a') } }, 'Error as emit[1].value.error'],
@@ -80,8 +85,8 @@ test('a result that would change fails, and names its place', () => {
 });
 
 test('a result with one usual form in JSON passes', () => {
-  const value = { left: undefined, at: new Date(0), point: new (class { x = -0; })(), none: null, half: '\ud83d' };
-  const expected = { at: '1970-01-01T00:00:00.000Z', point: { x: 0 }, none: null, half: '\ud83d' };
+  const value = { left: undefined, at: new Date(0), point: new (class { x = -0; })(), list: [undefined], half: '\ud83d' };
+  const expected = { at: '1970-01-01T00:00:00.000Z', point: { x: 0 }, list: [null], half: '\ud83d' };
   assert.deepEqual(verdictOf({ emit: [{ value, timestamp: new Date(7) }] }), { emit: [{ value: expected, timestamp: 7 }] });
 });
 

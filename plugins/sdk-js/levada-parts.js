@@ -12,6 +12,9 @@ const TOKEN = /\/\/.*|\/\*[^]*?\*\/|'(?:\\.|[^\\'])*'|"(?:\\.|[^\\"])*"|[\w$]+|\
 const MEMBER = /^\s*\??\.\s*([\w$]+)/;
 // What stands before and after a value whose content is not read.
 const [TEST_BEFORE, TEST_AFTER] = [/!\s*$/, /^\s*(?:&&|[=!]=|\?(?![?.]))/];
+// What stands before a record that is used as a whole. A copy in a list is an emitted record, which gets the other parts anyway.
+const WHOLE_BEFORE = /(?:(?<!\[\s*\{\s*)\.\.\.|\bvalue\s*:|\b(?:stringify|keys|values|entries)\()\s*$/;
+const ALL_PARTS = ['key', 'value', 'headers', 'timestamp', 'topic'];
 const GUESS = new RegExp(String.raw`(?<!\bvalue\??)\.(${NAMES})\b|[{,]\s*(${NAMES})\s*(?=[,}=]|:\s*[\w$]+\s*[,}=])`, 'g');
 
 // The interpreter sets these. A built module has only the text of its functions.
@@ -59,6 +62,7 @@ function splitList(tokens) {
 function readBinding([first, ...tokens], member, source, reads) {
   if (first !== '{') return /^[\w$]+$/.test(first) ? readVariable(first, member, source, reads) : (reads.isOpen = true);
   for (const [name, colon, ...target] of splitList(tokens)) {
+    if (name === '.') readVariable(target[1], member, source, reads);
     if (!/^[\w$]+$/.test(name)) Object.assign(reads, { isOpen: true, isCopied: true });
     else if (member === undefined) reads.names.add(name);
     else if (name === member) readBinding(colon === ':' ? target : [name], undefined, source, reads);
@@ -70,7 +74,7 @@ function readVariable(variable, member, source, reads) {
   // The declaration is one of these.
   let otherUses = 0;
   for (const { index } of source.matchAll(uses)) {
-    const before = source.slice(Math.max(0, index - 8), index);
+    const before = source.slice(Math.max(0, index - 40), index);
     let after = source.slice(index + variable.length, index + variable.length + 200);
     let found = MEMBER.exec(after);
     if (found && member !== undefined) {
@@ -82,8 +86,9 @@ function readVariable(variable, member, source, reads) {
     const isTested = TEST_BEFORE.test(before) || TEST_AFTER.test(after) || (/\bif\s*\($/.test(before) && after.startsWith(')'));
     if (found) reads.names.add(found[1]);
     else if (isIndexed || !isTested) otherUses++;
-    if (isIndexed) reads.guesses.push('key', 'value', 'headers', 'timestamp', 'topic');
-    if (!found && before.endsWith('...')) reads.isCopied = true;
+    const isWhole = !found && !isTested && otherUses > 1 && WHOLE_BEFORE.test(before);
+    if (isIndexed || isWhole) reads.guesses.push(...ALL_PARTS);
+    if (isWhole || (!found && before.endsWith('...'))) reads.isCopied = true;
   }
   if (otherUses > 1) reads.isOpen = true;
 }

@@ -3,7 +3,7 @@
 // - A *result* goes to readers, such as the value of an emitted record. It may have anything that has one usual form in JSON.
 // - A *state* comes back to the module, as an accumulator does. It may have only what comes back the same.
 //
-// In both, a member that is undefined is left out, and -0 is 0.
+// In both, a member that is undefined is left out, and -0 is 0. In a result, an item that is undefined is null.
 
 import { script } from './levada-parts.js';
 
@@ -21,11 +21,18 @@ const SEARCHED_ITEMS_MAX = 8;
 const PLACE = ['topic', 'partition', 'offset'];
 const IRREGULAR = Symbol('irregular');
 const { isArray } = Array;
-const { isFinite } = Number;
+const { isFinite, isSafeInteger } = Number;
 const { getPrototypeOf, keys, values } = Object;
-const { stringify } = JSON;
+const { parse, stringify } = JSON;
 const OBJECT = Object.prototype;
 const ARRAY = Array.prototype;
+
+// Stands for a key that is not UTF-8. It equals no text, and an emitted record may pass it on. Any other use fails.
+export const BINARY_KEY = new Proxy({}, { get: failBinaryKey });
+
+export function failBinaryKey() {
+  throw new Error('the key is not UTF-8: read keyBytes instead');
+}
 
 // A function of the module has returned something that the broker cannot take unchanged.
 export class Misfit extends Error {
@@ -66,19 +73,19 @@ export function kindOf(value) {
 
 // Parses JSON without rounding an integer. The broker restores the digits of fractions, such as those of 1.50.
 export function fromJson(json) {
-  return hasLargeNumber(json) ? JSON.parse(json, exactNumber) : JSON.parse(json);
+  return hasLargeNumber(json) ? parse(json, exactNumber) : parse(json);
 }
 
 // Parses what `stateJson` has written.
 export function stateFromJson(json) {
-  return hasLargeNumber(json) ? JSON.parse(json, storedValue) : JSON.parse(json);
+  return hasLargeNumber(json) ? parse(json, storedValue) : parse(json);
 }
 
 // Parses the events of a stateful module, which have both records and states.
 export function eventsFromJson(json) {
-  if (!hasLargeNumber(json)) return JSON.parse(json);
-  const stored = JSON.parse(json, storedValue);
-  return JSON.parse(json, exactNumber).map((event, index) => ('state' in event ? { ...event, state: stored[index].state } : event));
+  if (!hasLargeNumber(json)) return parse(json);
+  const stored = parse(json, storedValue);
+  return parse(json, exactNumber).map((event, index) => ('state' in event ? { ...event, state: stored[index].state } : event));
 }
 
 function hasLargeNumber(json) {
@@ -110,9 +117,9 @@ export function stateJson(value, name) {
   return checkedJson(value, 'state', name);
 }
 
-// Returns a state as it would come back from the broker. The copy shares nothing with other values.
-export function storedState(value, name) {
-  const copy = regularCopy(value, 0);
+// Returns a state as it would come back from the broker. It shares nothing with other values, and neither did the `earlier` state.
+export function storedState(value, name, earlier) {
+  const copy = regularCopy(value, 0, earlier);
   return copy === IRREGULAR ? stateFromJson(stateJson(value, name)) : copy;
 }
 
@@ -138,11 +145,11 @@ function checkedJson(value, kind, name) {
 
 // Whether the JSON of a value has more nulls than the value's own members explain.
 function hasOtherNulls(json, value) {
-  // `includes` takes four times as long.
-  if (json.replace('null', '').length === json.length) return false;
+  // `includes` and `indexOf` take much longer.
+  let count = (json.length - json.replaceAll('null', '').length) / 4;
+  if (count === 0) return false;
   if (value === null || value.toJSON || isArray(value)) return true;
   const items = values(value);
-  let count = json.split('null').length - 1;
   for (let at = items.indexOf(null); at >= 0; at = items.indexOf(null, at + 1)) count--;
   return count !== 0;
 }
@@ -166,8 +173,13 @@ Date.prototype.toJSON = function toJSON(name) {
 
 if (JSON.rawJSON) Object.defineProperty(BigInt.prototype, 'toJSON', { value: bigIntToJson, writable: true, configurable: true });
 
+// The last large integer that the module itself has written. With these, `JSON.parse(JSON.stringify(value))` is an exact copy.
+let ownDigits;
+JSON.parse = (json, reviver) => parse(json, reviver ?? (ownDigits && String(json).includes(ownDigits) ? exactNumber : undefined));
+
 function bigIntToJson() {
   const digits = String(this);
+  if (!writing && !isSafeInteger(Number(this))) ownDigits = digits;
   // Without its mark, it would come back as the Number with these digits.
   return writing === 'state' && String(Number(this)) === digits ? { [BIGINT]: [digits, LARGE] } : JSON.rawJSON(digits);
 }
@@ -188,7 +200,7 @@ function check(value, isState, depth, name) {
     for (let index = 0; index < items.length; index++) {
       const item = items[index];
       if (isFinite(item) || item === null || typeof item === 'string' || typeof item === 'boolean') continue;
-      if (item === undefined && !isList) continue;
+      if (item === undefined && !(isList && isState)) continue;
       try {
         check(item, isState, depth + 1);
       } catch (error) {
@@ -220,8 +232,8 @@ function hasNamedMembers(array, isState) {
   return array.length <= (isState ? SEARCHED_ITEMS_MAX : 0) && values(array).length > array.length;
 }
 
-// A faster way than through JSON, for plain objects, arrays, texts, finite numbers, booleans and null.
-function regularCopy(value, depth) {
+// A faster way than through JSON, for plain objects, arrays, texts, finite numbers, booleans and null. `owned` may need no copy.
+function regularCopy(value, depth, owned) {
   if (typeof value !== 'object') {
     if (isFinite(value)) return value + 0;
     return typeof value === 'string' || typeof value === 'boolean' ? value : IRREGULAR;
@@ -229,8 +241,12 @@ function regularCopy(value, depth) {
   if (value === null) return value;
   const isObject = getPrototypeOf(value) === OBJECT;
   if (depth > DEPTH_MAX || !(isObject || isPlainArray(value, true))) return IRREGULAR;
+  const items = isObject ? values(value) : value;
+  // These functions are much faster than the loop. A zero may be -0, and `every` skips holes.
+  const hasOnlyNumbers = items.every(isFinite) && !items.includes(0) && (isObject || !items.includes(undefined));
+  if (hasOnlyNumbers && value === owned) return value;
   const copy = isObject ? { ...value } : [...value];
-  const items = isObject ? values(copy) : copy;
+  if (hasOnlyNumbers) return copy;
   let names;
   for (let index = 0, { length } = items; index < length; index++) {
     const item = items[index];
@@ -272,9 +288,11 @@ export function isKept(result, keep) {
   return true;
 }
 
-// A Uint32Array would make a partition of anything.
+// A Uint32Array would make a partition of anything. A boolean can choose only between two.
 export function checkedPartition(result, count) {
-  const partition = typeof result === 'bigint' || (typeof result === 'string' && /^\d+$/.test(result)) ? Number(result) : result;
+  const type = typeof result;
+  const isNumeric = type === 'bigint' || (type === 'string' && /^\d+$/.test(result)) || (type === 'boolean' && count <= 2);
+  const partition = isNumeric ? Number(result) : result;
   if (isIndex(partition) && partition < count) return partition;
   throw new Misfit(result, `expected the number of a partition, from 0 to ${count - 1}`);
 }
@@ -329,10 +347,11 @@ export function reactionJson(reaction, input, isTombstone) {
     const other = names.find((name) => !['state', 'timer', 'emit'].includes(name) && reaction[name] !== undefined);
     if (other !== undefined) throw new Misfit(reaction[other], rule, other);
   }
-  let json = state === undefined ? '' : `"state":${checkedJson(state, 'state', 'state')}`;
-  if (timer !== undefined) json += `${json && ','}"timer":${timer === null ? timer : millisecondsOf(timer, 'timer')}`;
-  if (emit !== undefined && emit !== null) json += `${json && ','}"emit":[${recordsJson(emit, input, isTombstone)}]`;
-  return `{${json}}`;
+  const json = state === undefined ? '{' : '{"state":' + checkedJson(state, 'state', 'state');
+  let rest = '';
+  if (timer !== undefined) rest = ',"timer":' + (isSafeInteger(timer) || timer === null ? timer : millisecondsOf(timer, 'timer'));
+  if (emit !== undefined && emit !== null) rest += `,"emit":[${recordsJson(emit, input, isTombstone)}]`;
+  return json + (state === undefined ? rest.slice(1) : rest) + '}';
 }
 
 function recordsJson(records, input, isTombstone) {
@@ -383,6 +402,7 @@ function recordJson(record, input, isTombstone) {
       case 'key':
       case 'keyBytes':
       case 'key_base64': {
+        if (part === BINARY_KEY) break;
         const member = part === null ? '"key":null' : partMember('key', name, part);
         if (key && member !== key) throw new Misfit(part, 'the record has its key in another form too', `.${name}`);
         key = member;
@@ -457,10 +477,9 @@ export function wellFormed(text) {
 
 // A timer must not fire early, so only its fraction is rounded, and up.
 function millisecondsOf(time, name) {
-  if (Number.isSafeInteger(time)) return time;
   const number = typeof time === 'number' || typeof time === 'bigint' || time instanceof Date ? Number(time) : NaN;
   const whole = name === 'timer' ? Math.ceil(number) : number;
-  if (Number.isSafeInteger(whole)) return whole;
+  if (isSafeInteger(whole)) return whole;
   throw new Misfit(time, 'expected a valid Date, or whole milliseconds since 1970', `.${name}`);
 }
 

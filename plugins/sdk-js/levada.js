@@ -22,8 +22,8 @@
 
 import { findReads } from './levada-parts.js';
 import {
-  checkedAssignment, checkedPartition, eventsFromJson, fromJson, isKept, kindOf, Misfit, reactionJson, resultJson, stateFromJson,
-  stateJson, storedState, unshared, verdictJson, wellFormed,
+  BINARY_KEY, checkedAssignment, checkedPartition, eventsFromJson, failBinaryKey, fromJson, isKept, kindOf, Misfit, reactionJson,
+  resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
 } from './levada-values.js';
 
 const LAYOUT_VERSION = 1;
@@ -346,17 +346,21 @@ function isRawField(field) {
 
 function transformModule(options, name, judge) {
   const reads = findReads(options[name]);
-  // A key that is not UTF-8 fails a record of a module that declares keys. So after a mere guess, a getter asks for the key.
+  // After a mere guess, a getter asks for the key.
   if (hostRecords && !reads.isCopied) reads.guesses = reads.guesses.filter((part) => part !== 'key');
   const fields = fieldsOf(options, 'value', JSON_FIELDS, reads);
   const isRaw = fields.some(isRawField);
+  // A key that is not UTF-8 fails its record if the module declares keys, even if the function only passes it on.
+  const asksForKeys = hostRecords && fields.includes('key') && !options.fields?.includes('key');
   const Record = reads.isOpen && recordPrototype(fields, (part) => hostRecords && LATE_PARTS[part]?.());
   // The broker accepts any value if the module declares none.
-  const { module, run } = createModule(options, fields.filter((field) => !isRawField(field) && !(isRaw && field === 'value')));
+  const isDeclared = (field) => !isRawField(field) && !(isRaw && field === 'value') && !(asksForKeys && field === 'key');
+  const { module, run } = createModule(options, fields.filter(isDeclared));
   const transformJson = (json, timeMs, seed) =>
     run(name, (config) => {
       const records = fromJson(json);
       if (isRaw) addRawParts(records, fields);
+      if (asksForKeys) for (let index = 0; index < records.length; index++) records[index].key = keyOf(index);
       if (Record) for (let index = 0; index < records.length; index++) Object.setPrototypeOf(records[index], Record);
       return judge(records, config, callOf(timeMs, seed));
     }, String(seed), json);
@@ -365,11 +369,16 @@ function transformModule(options, name, judge) {
 
 // The parts of its current record that a transform can get during the call.
 const LATE_PARTS = {
-  key: () => [keyText(hostRecords.key(current) ?? null)],
+  key: () => [keyOf(current)],
   keyBytes: () => [hostRecords.key(current) ?? null],
   valueBytes: () => [hostRecords.value(current) ?? null],
   text: () => [hostRecords.text(current) ?? undefined],
 };
+
+function keyOf(index) {
+  const bytes = hostRecords.key(index);
+  return bytes ? unlessInvalid(text, bytes) ?? BINARY_KEY : null;
+}
 
 function isTombstone(record) {
   return hostRecords ? !hostRecords.value(current) : record.value === undefined;
@@ -452,7 +461,9 @@ function createModule(options, fields) {
 // The message of an error, and the line of the module where it was thrown. Without such a line, that on which `origin` begins.
 export function failure(error, origin) {
   let text = error instanceof Error && error.name !== 'Error' ? String(error) : String(error?.message ?? shown(error));
-  if (/^TypeError: .*convert bigint/i.test(text)) text += '; a large integer is a BigInt, so convert with Number(x) or BigInt(x)';
+  if (error instanceof TypeError && /convert bigint/i.test(text)) {
+    text += '; a large integer is a BigInt, so write BigInt(x) * 2n, or round it with Number(x)';
+  }
   // A line of the stack is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
   const stack = `${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`;
   const frames = [...stack.matchAll(/([^\s/(]+):(\d+):(\d+)\)?$/gm)];
@@ -485,7 +496,7 @@ function keyText(bytes) {
   try {
     return bytes && text(bytes);
   } catch {
-    throw new Error('the key is not UTF-8: read keyBytes instead');
+    failBinaryKey();
   }
 }
 
@@ -707,13 +718,14 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       const value = values[current = index];
       // A record may be in several groups, and a step may change its value. So only the first gets the parsed one.
       if (value) values[index] = null;
+      const earlier = state;
       state = step(state, value ? { __proto__: Record, index, value } : { __proto__: Record, index }, group, config);
       // A number stays one, which is much faster.
       const isNumber = typeof state === 'number' && state - state === 0;
       const isLast = at + 4 === end;
       if (eachRecord || isLast) answers[written++] = isNumber ? state : stateJson(state, 'accumulator');
       // The next step gets what it would get in another call.
-      if (!isLast) state = isNumber ? state + 0 : storedState(state, 'accumulator');
+      if (!isLast) state = isNumber ? state + 0 : storedState(state, 'accumulator', earlier);
     }
   }
   return answers;

@@ -180,6 +180,8 @@ test('a result of the wrong form fails, and names the right form', ({ mock }) =>
   const [placing, assigning, changing] = [partitioner, assignor, transform].map((kind) => kind(options));
   for (const { module } of [placing, assigning, changing]) module.init('{}');
   assert.throws(() => changing.transformJson.transformJson('[{}]', 0n, 0n), { val: /expected 'pass'/ });
+  result = true;
+  assert.deepEqual([...placing.partitioner.partition(keys(['a']), 2)], [1]);
   const lists = [[[0, 1]], [[{ topic: 0, partition: 0.5 }]], [[{ topic: 'orders', partition: 0 }]]];
   for (result of [undefined, null, NaN, 'PT', '', true, 1.5, -1, 3, ...lists]) {
     assert.throws(() => placing.partitioner.partition(keys(['a']), 3), { val: /the number of a partition/ });

@@ -77,7 +77,8 @@ function definedFunction(name, body, sdk) {
   if (own === undefined && declared.length === 0 && /\bthrow\b/.test(body)) return undefined;
   // Any other body must not run here, without its arguments.
   const word = RegExp.escape(own ?? '');
-  const isFunction = own === DEFAULT_EXPORT || (own && new RegExp(String.raw`function\s+${word}\b|${word}\s*=[^;]*?(?:function|=>)`).test(code));
+  const definition = new RegExp(String.raw`function\s+${word}\b|${word}\s*=[^;]*?(?:function|=>)`);
+  const isFunction = own === DEFAULT_EXPORT || (own && definition.test(code));
   const defined = isFunction && evaluate(`${code}\n;return ${own}`, sdk, { isStrict: false });
   if (typeof defined === 'function') return defined;
   throw `the body returns nothing: write \`return …\`, or define a function with the name ${name} (script.js:1)`;

@@ -78,6 +78,17 @@ fn every_cut_of_the_input_gives_the_same_results() {
         }
     }
     a_fraction_fails_an_assignment(&*interpreter);
+    a_binary_key_passes_but_is_no_text(&*interpreter);
+}
+
+fn a_binary_key_passes_but_is_no_text(interpreter: &dyn ModuleVersion) {
+    let record = Record { key: Some(vec![0xff].into()), value: Some("1".into()), headers: Vec::new() };
+    let [absent, passed, read] = ["{ value }", "{ key, value }", "{ value: key.length }"].map(|emitted| {
+        let text = format!("transform({{ transform: ({{ key, value }}) => ({{ emit: [{emitted}] }}) }})");
+        run(transform, &*interpreter.with_script(&text).expect("a valid script"), std::slice::from_ref(&record), 0)
+    });
+    assert!(passed == absent && passed.failures.is_empty(), "{passed:?}");
+    assert!(read.failures[0].1.contains("read keyBytes instead (script.js:1)"), "{read:?}");
 }
 
 /// An assignor has no batches.
