@@ -54,15 +54,14 @@ struct OmittedKeys {
 
 /// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is shown wherever
 /// the result is read.
-const FATES: [(&str, Fate); 9] = [
+const FATES: [(&str, Fate); 7] = [
     ("late", Fate::Late),
     ("skipped", Fate::Skipped),
     ("failed", Fate::Failed),
     ("lost", Fate::Lost),
     (GAVE_NULL, Fate::Misread),
-    ("with a time", Fate::Misread),
-    ("with a text", Fate::Misread),
-    ("with Debezium's", Fate::Misread),
+    // Each doubt about a value.
+    ("with ", Fate::Misread),
     (TAKEN_BACK, Fate::Misread),
 ];
 
@@ -74,7 +73,7 @@ pub(crate) enum Fate {
     Skipped,
     Failed,
     Lost,
-    /// A value was NULL or had a doubtful time, so a condition may have dropped the record, or an aggregate may lack its value.
+    /// A value was NULL or doubtful, so a condition may have dropped the record, or an aggregate may lack its value.
     /// Or the source has lost the record since.
     Misread,
 }

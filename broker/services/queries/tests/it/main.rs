@@ -1,9 +1,12 @@
 //! Tests of statements, queries and look-ups, on simulated disks and in simulated time.
 
+mod orders;
 mod persistent;
 mod support;
 
 mod bounded;
+mod cases;
+mod changes;
 mod cold;
 mod doubts;
 mod dry_runs;

@@ -117,8 +117,12 @@ impl Node {
     }
 
     pub(crate) async fn subscribe(&self, who: &Principal, request: SqlRequest) -> Subscription {
-        let lines = self.queries.run(who, request).await.expect("the query starts");
-        Subscription { lines, received: VecDeque::new(), cursor: None }
+        self.try_subscribe(who, request).await.expect("the query starts")
+    }
+
+    pub(crate) async fn try_subscribe(&self, who: &Principal, request: SqlRequest) -> Result<Subscription, QueryError> {
+        let lines = self.queries.run(who, request).await?;
+        Ok(Subscription { lines, received: VecDeque::new(), cursor: None })
     }
 
     /// A topic that keeps its records, whatever their times are.

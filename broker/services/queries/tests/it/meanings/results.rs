@@ -1,4 +1,4 @@
-//! What a stored result keeps of its query, what `CREATE` warns of, and what a query of an earlier release says about itself.
+//! What a stored result keeps of its query, and what a query of an earlier release says about itself.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use levada_processors::{ProcessorError, StatementChange};
 use levada_queries::QueryCause;
 use serde_json::{Value, json};
 
-use super::check;
+use crate::cases::check;
 use crate::support::{Cluster, Node, on_one_node, warnings_of};
 
 const SALES: &str = "CREATE STREAM sales (shop INT, item INT, n INT); INSERT INTO sales VALUES (1, 20, 3)";
@@ -65,12 +65,12 @@ fn key_columns_keep_their_selected_places_and_the_key_keeps_its_order() {
         }
         check(
             &node,
-            r#"SELECT shop AS v FROM (SELECT * FROM a UNION SELECT * FROM b UNION SELECT * FROM copy) ⇒ [1]
-            SELECT ROWKEY AS v FROM b WHERE shop = 1 AND item = 20 ⇒ ["[20,1]"]
-            SELECT a.n + b.n AS v FROM a JOIN b ON a.shop = b.shop AND a.item = b.item ⇒ [6]
-            INSERT INTO keyed VALUES (2, 4, 30); SELECT ARRAY[shop, n, item] AS v FROM keyed ORDER BY shop ⇒ [[1,3,20],[2,4,30]]
-            INSERT INTO b VALUES (2, 30, 4) ⇒ [] ! overwrites this
-            SELECT n AS v FROM b WHERE shop = 2 AND item = 30 ⇒ [4]"#,
+            r#"SELECT shop AS v FROM (SELECT * FROM a UNION SELECT * FROM b UNION SELECT * FROM copy); -- rows: [1]
+            SELECT ROWKEY AS v FROM b WHERE shop = 1 AND item = 20; -- rows: ["[20,1]"]
+            SELECT a.n + b.n AS v FROM a JOIN b ON a.shop = b.shop AND a.item = b.item; -- rows: [6]
+            INSERT INTO keyed VALUES (2, 4, 30); SELECT ARRAY[shop, n, item] AS v FROM keyed ORDER BY shop; -- rows: [[1,3,20],[2,4,30]]
+            INSERT INTO b VALUES (2, 30, 4); -- warning: overwrites this
+            SELECT n AS v FROM b WHERE shop = 2 AND item = 30; -- rows: [4]"#,
         )
         .await;
     });
@@ -85,13 +85,13 @@ fn an_older_table_keeps_the_order_of_its_columns_and_says_so_until_its_text_has_
             assert_eq!(column_names(&node, "b").await, "item shop n");
             check(
                 &node,
-                "SELECT n AS v FROM b ⇒ [3] ! have the order item, shop, and not the selected order shop, item",
+                "SELECT n AS v FROM b; -- rows: [3] -- warning: have the order item, shop, and not the selected order shop, item",
             )
             .await;
             node.sql(&format!("CREATE OR REPLACE {BY_ITEM}")).await;
         }
         node.sql("CREATE OR REPLACE TABLE b AS SELECT item, shop, SUM(n) AS n FROM sales GROUP BY item, shop").await;
-        check(&node, "SELECT n AS v FROM b ⇒ [3]").await;
+        check(&node, "SELECT n AS v FROM b; -- rows: [3]").await;
         node.sql(&format!("DROP TABLE b DELETE TOPIC; CREATE {BY_ITEM}")).await;
         assert_eq!(column_names(&node, "b").await, "shop item n");
     });
@@ -132,14 +132,18 @@ fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
         make_older(&node, "q", "CREATE STREAM q AS SELECT a || a AS v FROM s WHERE t = ''").await;
         for _ in 0..2 {
             node.sql("CREATE OR REPLACE STREAM q AS SELECT a || a AS v FROM s WHERE t = ''").await;
-            check(&node, "SELECT v FROM q ⇒ [] ! it still has the rows of a query that an earlier release").await;
+            check(
+                &node,
+                "SELECT v FROM q; -- rows: [] -- warning: it still has the rows of a query that an earlier release",
+            )
+            .await;
         }
 
         let right = format!("CREATE STREAM ages AS SELECT * FROM {ages}");
         node.sql(&format!("{right}; CREATE STREAM copy AS SELECT age FROM ages")).await;
         make_older(&node, "ages", &right).await;
         make_older(&node, "copy", "CREATE STREAM copy AS SELECT age FROM ages").await;
-        check(&node, "SELECT age > INTERVAL '2' DAY AS v FROM copy ⇒ [true]").await;
+        check(&node, "SELECT age > INTERVAL '2' DAY AS v FROM copy; -- rows: [true]").await;
     });
 }
 
@@ -148,15 +152,15 @@ fn a_column_that_nothing_reads_makes_no_query_wrong() {
     on_one_node(async |node| {
         check(
             &node,
-            "CREATE STREAM s (id INT, a ARRAY<INT>); CREATE STREAM t (id INT); INSERT INTO s VALUES (1, ARRAY[1]) ⇒ []
-            INSERT INTO t SELECT id FROM (SELECT id, a || a AS c FROM s) ⇒ []
-            SELECT id AS v FROM t ⇒ [1]",
+            "CREATE STREAM s (id INT, a ARRAY<INT>); CREATE STREAM t (id INT); INSERT INTO s VALUES (1, ARRAY[1]);
+            INSERT INTO t SELECT id FROM (SELECT id, a || a AS c FROM s);
+            SELECT id AS v FROM t; -- rows: [1]",
         )
         .await;
         let older = "CREATE TABLE n AS SELECT COUNT(*) AS v FROM (SELECT id, a || a AS c FROM s)";
         node.sql(older).await;
         make_older(&node, "n", older).await;
-        check(&node, "SELECT v FROM n ⇒ [1]").await;
+        check(&node, "SELECT v FROM n; -- rows: [1]").await;
     });
 }
 
@@ -168,37 +172,8 @@ fn an_older_query_with_a_right_result_keeps_its_state_when_it_is_replaced() {
         let text = "TABLE t AS SELECT EXTRACT(EPOCH FROM MAX(b - a)) AS v FROM x";
         make_older(&node, "t", &format!("CREATE {text}")).await;
         for _ in 0..2 {
-            check(&node, &format!("CREATE OR REPLACE {text}; SELECT v FROM t ⇒ [5.0]")).await;
+            check(&node, &format!("CREATE OR REPLACE {text}; SELECT v FROM t; -- rows: [5.0]")).await;
         }
-    });
-}
-
-#[test]
-fn create_warns_of_rows_that_never_leave_and_of_records_that_write_many() {
-    on_one_node(async |node| {
-        node.sql("CREATE STREAM t (page STRING, i INT); CREATE STREAM u (page STRING, i INT)").await;
-        let average = "(SELECT page, AVG(i) AS mean FROM t GROUP BY page) m ON m.page = a.page";
-        let ranked =
-            "(SELECT i, ROW_NUMBER() OVER (PARTITION BY page ORDER BY i DESC) AS place FROM t) WHERE place <= 3";
-        check(
-            &node,
-            &format!(
-                "CREATE TABLE a AS SELECT page, COUNT(*) AS n FROM t WHERE ROWTIME > NOW() - INTERVAL '6' SECOND GROUP BY page ⇒ [] ! rows never leave the result as time passes: use a window
-                CREATE TABLE b AS SELECT COUNT(*) FILTER (WHERE DATE(ROWTIME) = CURRENT_DATE) AS n FROM t ⇒ [] ! never leave
-                CREATE TABLE c AS SELECT page FROM t GROUP BY page HAVING MAX(ROWTIME) < UNIX_TIMESTAMP() - 60000 ⇒ [] ! never leave
-                CREATE STREAM d AS SELECT page FROM (SELECT page, NOW() - ROWTIME AS age FROM t) WHERE age < 6000 ⇒ [] ! never leave
-                CREATE TABLE e AS SELECT page, NOW() AS seen FROM t GROUP BY page ⇒ []
-                SELECT COUNT(*) AS v FROM t WHERE ROWTIME > NOW() - INTERVAL '6' SECOND ⇒ [0]
-                CREATE TABLE f AS SELECT i FROM t ORDER BY i DESC LIMIT 500 ⇒ [] ! writes up to 500 records
-                CREATE TABLE g AS SELECT i FROM {ranked} ⇒ [] ! selects no rank
-                CREATE TABLE h AS SELECT i, place + 1 AS next FROM {ranked} ⇒ []
-                CREATE TABLE i AS SELECT i FROM t ORDER BY i DESC LIMIT 1 ⇒ []
-                CREATE TABLE j AS SELECT i, mean FROM t a JOIN {average} ⇒ [] ! joins t with an aggregate of t
-                CREATE TABLE k AS SELECT i, mean FROM u a JOIN {average} ⇒ []
-                CREATE TABLE l AS SELECT n, mean FROM (SELECT page, COUNT(*) AS n FROM t GROUP BY page) a JOIN {average} ⇒ []"
-            ),
-        )
-        .await;
     });
 }
 
@@ -234,8 +209,8 @@ fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
         }
         check(
             &node,
-            "CREATE STREAM ages AS SELECT FROM_DAYS(n) - DATE '1970-01-01' AS age FROM sales ⇒ []
-            CREATE STREAM old AS SELECT age > INTERVAL '2' DAY AS v FROM ages; SELECT v FROM old ⇒ [true]",
+            "CREATE STREAM ages AS SELECT FROM_DAYS(n) - DATE '1970-01-01' AS age FROM sales;
+            CREATE STREAM old AS SELECT age > INTERVAL '2' DAY AS v FROM ages; SELECT v FROM old; -- rows: [true]",
         )
         .await;
     });

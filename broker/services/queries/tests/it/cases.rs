@@ -1,0 +1,137 @@
+//! Runs the cases of SQL in `tests/cases`. Each query must give its rows once, live, as a materialized view, and stored
+//! where that is possible. Not here: the notation (`notation`), and the ways to run a query (`ways`).
+
+mod notation;
+mod ways;
+
+use std::fs;
+
+use levada_harness::me;
+use serde_json::Value;
+
+use self::notation::{Case, Source, Statement, Step};
+use self::ways::{Outcome, Way};
+use crate::support::{Node, on_one_node};
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
+
+/// Whether the sources of a case are declared with the columns that it gives them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Topics {
+    Declared,
+    Undeclared,
+}
+
+/// A test for each file, so that they run in parallel.
+macro_rules! files {
+    ($($name:ident),*) => {
+        const FILES: &[&str] = &[$(concat!(stringify!($name), ".sql")),*];
+
+        $(#[test]
+        fn $name() {
+            run_file(concat!(stringify!($name), ".sql"));
+        })*
+    };
+}
+
+files!(dashboards, debezium, dialects, durations, relations, stored, times);
+
+/// Runs statements in the notation of the files, for a test that has prepared its node in Rust. Each runs only once.
+pub(crate) async fn check(node: &Node, text: &str) {
+    for step in notation::parse(text).into_iter().flat_map(|case| case.steps) {
+        let Step::Statement(statement) = step else { panic!("only statements are expected: {text}") };
+        let outcome = Outcome::of(node.try_sql(&me(), statement.request(&statement.sql)).await);
+        assert!(is_expected(&statement, Way::Once, &outcome), "{statement:?}, but it is {outcome:?}");
+    }
+}
+
+fn run_file(name: &str) {
+    let text = fs::read_to_string(format!("{FOLDER}/{name}")).expect(name);
+    let mut wrong = Vec::new();
+    for case in notation::parse(&text) {
+        on_one_node(async |node| wrong.extend(run_case(&node, &case, Topics::Declared).await));
+        if case.steps.iter().any(|step| matches!(step, Step::Source(source) if source.columns.is_some())) {
+            on_one_node(async |node| wrong.extend(run_case(&node, &case, Topics::Undeclared).await));
+        }
+    }
+    assert!(wrong.is_empty(), "{name}:\n{}", wrong.join("\n"));
+}
+
+/// Returns a line for each wrong result.
+async fn run_case(node: &Node, case: &Case, topics: Topics) -> Vec<String> {
+    let mut wrong = Vec::new();
+    for step in &case.steps {
+        let statement = match step {
+            Step::Source(source) => {
+                create_source(node, source, topics).await;
+                continue;
+            }
+            Step::Statement(statement) if statement.needs_declarations && topics == Topics::Undeclared => continue,
+            Step::Statement(statement) => statement,
+        };
+        let is_query = statement.rows.is_some() && !statement.sql.contains(" EMIT ");
+        let ways: &[Way] = if is_query { &[Way::Once, Way::Live, Way::View, Way::Stored] } else { &[Way::Once] };
+        for &way in ways {
+            let Some(outcome) = way.run(node, statement).await else { continue };
+            if !is_expected(statement, way, &outcome) {
+                wrong
+                    .push(format!("line {}, {way:?}, {topics:?}: {} gives {outcome:?}", statement.line, statement.sql));
+            }
+        }
+    }
+    wrong
+}
+
+async fn create_source(node: &Node, source: &Source, topics: Topics) {
+    let Source { name, is_table, columns, records } = source;
+    if *is_table {
+        node.create_table(name, 1).await;
+    } else {
+        node.create_stream(name, 1).await;
+    }
+    for (key, value) in records {
+        node.write(name, &[(key, value, 1_000)]).await;
+    }
+    if let Some(columns) = columns
+        && topics == Topics::Declared
+    {
+        let kind = if *is_table { "TABLE" } else { "STREAM" };
+        node.sql(&format!("CREATE {kind} {name} {columns}")).await;
+    }
+}
+
+fn is_expected(statement: &Statement, way: Way, outcome: &Outcome) -> bool {
+    let expected_error = if way == Way::View { &statement.view_error } else { &statement.error };
+    let (rows, warnings) = match (outcome, expected_error) {
+        (Outcome::Error(error), Some(part)) => return error.contains(part),
+        (Outcome::Error(_), None) | (Outcome::Rows { .. }, Some(_)) => return false,
+        (Outcome::Rows { rows, warnings }, None) => (rows, warnings),
+    };
+    if let (Way::Stored, Some(stored)) = (way, &statement.stored_rows) {
+        return sorted(rows) == sorted(stored);
+    }
+    let expected = statement.rows.as_deref().unwrap_or_default();
+    let has_rows = if way == Way::Once { rows == expected } else { sorted(rows) == sorted(expected) };
+    let has_warnings = match (way, &statement.warning) {
+        (Way::Once | Way::Live, Some(part)) => matches!(&warnings[..], [only] if only.contains(part)),
+        (Way::Once | Way::Live, None) => warnings.is_empty(),
+        // `CREATE` also warns of costs and of retention.
+        (Way::View | Way::Stored, Some(part)) => warnings.iter().any(|warning| warning.contains(part)),
+        (Way::View | Way::Stored, None) => true,
+    };
+    has_rows && has_warnings
+}
+
+fn sorted(rows: &[Value]) -> Vec<&Value> {
+    let mut rows: Vec<_> = rows.iter().collect();
+    rows.sort_by_cached_key(ToString::to_string);
+    rows
+}
+
+#[test]
+fn each_file_has_a_test() {
+    let entries = fs::read_dir(FOLDER).expect("the folder");
+    let mut names: Vec<_> = entries.map(|entry| entry.expect("an entry").file_name()).collect();
+    names.sort();
+    assert_eq!(names, FILES);
+}
