@@ -5,6 +5,7 @@
 //! queries for which that is not enough (`check`), and the selectors that follow from a join with the holder's rows (`partners`).
 
 mod check;
+mod current_rows;
 mod partners;
 
 use std::cmp::Reverse;
@@ -209,7 +210,7 @@ impl Selection<'_> {
     }
 
     fn copy_to_inputs(&mut self, mut rows: Relation, terms: &[Expr]) -> Relation {
-        self.note_selected_table(&rows, terms);
+        self.note_selected_tables(&rows, terms);
         let partners = Partners::of_join(&rows, terms);
         let mut of_inputs: Vec<_> =
             (0..rows.inputs.len()).map(|input| self.terms_of_input(&rows, input, terms)).collect();
@@ -228,16 +229,6 @@ impl Selection<'_> {
         rows
     }
 
-    /// For a stream that looks up a table with a selector, inside or outside of the join.
-    fn note_selected_table(&self, rows: &Relation, terms: &[Expr]) {
-        let Some(table) = self.implied_versions(rows) else { return };
-        if terms.iter().any(|term| table.has_columns_of(term) && self.values.selects(term))
-            || self.has_own_selector(table)
-        {
-            self.planner.note_selected_table(table);
-        }
-    }
-
     /// Whether the input of groups or partitions gets the terms on their key. These must not take the place of its own selector.
     fn takes_terms(&self, input: &Relation) -> bool {
         self.planner.derives_selectors && !self.has_own_selector(input)
@@ -248,13 +239,6 @@ impl Selection<'_> {
             Operation::Filter(conditions) => conditions.iter().any(|term| self.values.selects(term)),
             _ => false,
         })
-    }
-
-    /// The table of a join that gives a stream the rows of its own times, although the text does not ask for them.
-    fn implied_versions<'r>(&self, rows: &'r Relation) -> Option<&'r Relation> {
-        let Operation::Join(join) = &rows.operation else { return None };
-        let is_stated = self.planner.temporal_joins.borrow().contains(&join.span);
-        (join.reads_table == [false, true] && !is_stated).then(|| &rows.inputs[1])
     }
 
     /// The terms on some rows that one of their inputs can test, without another result.

@@ -112,6 +112,7 @@ fn a_room_that_has_left_a_team_admits_none_of_its_posts() {
         pass(Duration::from_secs(1)).await;
         node.sql("INSERT INTO rooms VALUES (1, 8, 0)").await;
         let own = "(SELECT * FROM rooms WHERE team = ?)";
+        let joined = "p.n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ? AND";
         for (rest, expected) in [
             (format!("p.n FROM posts p JOIN {own} r ON r.id = p.room WHERE p.team = ?"), json!([3])),
             ("p.n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ? AND r.team = ?".to_owned(), json!([3])),
@@ -120,6 +121,38 @@ fn a_room_that_has_left_a_team_admits_none_of_its_posts() {
             (
                 "r.n FROM posts p LEFT JOIN rooms r ON r.id = p.room AND r.team = ? WHERE p.team = ?".to_owned(),
                 json!([null, null, 0]),
+            ),
+            // A membership selects the rooms, although the posts have a selector of their own.
+            (format!("{joined} r.team IN (SELECT team FROM members WHERE member = ?)"), json!([3])),
+            (format!("{joined} r.team + 0 = (SELECT team FROM people WHERE id = ?)"), json!([3])),
+            (format!("{joined} EXISTS (SELECT 1 FROM members WHERE team = r.team AND member = ?)"), json!([3])),
+            (
+                "p.n FROM posts p JOIN rooms r ON r.id = p.room JOIN people u ON u.team = r.team \
+                 WHERE p.team = ? AND u.id = ?"
+                    .to_owned(),
+                json!([3]),
+            ),
+            (
+                "p.n FROM posts p JOIN rooms r ON r.id = p.room JOIN people u ON u.id = r.team \
+                 WHERE p.team = ? AND u.team = ?"
+                    .to_owned(),
+                json!([3]),
+            ),
+            (
+                "n FROM (SELECT r.team, SUM(p.n) AS n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ? \
+                 GROUP BY r.team) WHERE team = ?"
+                    .to_owned(),
+                json!([3]),
+            ),
+            (
+                "r.team AS n FROM posts p JOIN rooms r ON r.id = p.room + ? - 7 WHERE p.team = ?".to_owned(),
+                json!([7, 8, 8]),
+            ),
+            (
+                "r.team AS n FROM posts p JOIN rooms r ON r.id = p.room \
+                 WHERE p.team = ? AND p.room IN (SELECT room FROM members WHERE member = ?)"
+                    .to_owned(),
+                json!([7, 7, 7]),
             ),
             // A common table, and a text that asks for the earlier rows, keep them.
             ("r.team AS n FROM posts p JOIN rooms r ON r.id = p.room WHERE p.team = ?".to_owned(), json!([7, 7, 7])),
@@ -169,7 +202,9 @@ fn a_page_that_names_a_room_reads_only_that_room_and_only_as_its_member() {
 fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows_and_of_a_join_without_its_words() {
     on_one_node(async |node| {
         declare(&node, KINDS[0]).await;
+        node.sql("CREATE MATERIALIZED VIEW copied AS SELECT room, member FROM members WHERE member = 7").await;
         for (rest, words) in [
+            ("n FROM posts WHERE room IN (SELECT room FROM copied WHERE member = ?)", "a removed member keeps"),
             ("n FROM posts WHERE ABS(team) = ?", "all rows of posts"),
             ("n FROM posts WHERE room IN (SELECT room FROM members WHERE ABS(member) = ?)", "all rows of members"),
             ("n FROM posts WHERE team = ? AND author NOT IN (SELECT id FROM people)", "all rows of people"),
