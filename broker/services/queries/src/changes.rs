@@ -11,7 +11,6 @@ mod transactions;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_access::Quota;
 use levada_api::SqlDone;
@@ -21,7 +20,6 @@ use levada_metadata::Image;
 use levada_model::{Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
 use levada_processors::ProcessorError;
 use levada_sql::SqlError;
-use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_sql::plan::{ChangePlan, Plan, RowEdit};
 use levada_sql::syntax::Statement;
 use levada_threads::boxed;
@@ -55,8 +53,6 @@ struct Change<'a> {
     used_names: BTreeSet<String>,
     topic: Arc<Topic>,
     form: KeyForm,
-    /// For each wait for an open transaction.
-    wait: Duration,
     once: Idempotence,
     changed_rows: u64,
     warnings: Vec<String>,
@@ -71,6 +67,8 @@ struct Row {
     /// The row of the query, with the values that it has computed.
     values: String,
     record_bytes: usize,
+    /// Whether it was stored while the query ran, so that an inner query on its table may have seen an earlier version.
+    is_too_new: bool,
 }
 
 /// Runs a [`Plan::Change`]. Returns none, and changes nothing, if the statement must be planned again.
@@ -96,7 +94,6 @@ pub(crate) async fn run(
         script,
         statement,
         form: key_form(&service.engine, &topic, Some(&plan.row)),
-        wait: Duration::from_millis(script.request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX)),
         once: if statement.is_update() { script.once.clone() } else { Idempotence::No },
         plan: Arc::from(plan),
         image,
@@ -142,6 +139,18 @@ impl Change<'_> {
             }
             Some(_) | None => None,
         };
+        for _ in 0..READS_MAX {
+            let selected = self.change_selected(prepared, early_turn.is_some()).await?;
+            // When others have taken all selected rows, an inner query such as "the first free job" gives other ones.
+            if selected == 0 || self.changed_rows > 0 || !self.reads_table_twice() {
+                return Ok(());
+            }
+        }
+        Err(self.too_busy())
+    }
+
+    /// Returns the number of rows that the query has selected.
+    async fn change_selected(&mut self, prepared: &Arc<PreparedQuery>, has_turn: bool) -> Result<usize, QueryCause> {
         let (rows, _memory) = self.select(prepared).await?;
         let selected = rows.len();
         if selected > 1 && self.once != Idempotence::No {
@@ -152,13 +161,17 @@ impl Change<'_> {
             return Err(self.invalid(detail));
         }
         for rows in self.divide(rows) {
-            match self.change_rows(rows, early_turn.is_some()).await {
+            match self.change_rows(rows, has_turn).await {
                 Ok(()) => (),
                 Err(cause) if selected == 1 && self.changed_rows == 0 => return Err(cause),
                 Err(cause) => return Err(QueryCause::EndedEarly { rows: self.changed_rows, cause: cause.into() }),
             }
         }
-        Ok(())
+        Ok(selected)
+    }
+
+    fn reads_table_twice(&self) -> bool {
+        self.plan.query.sources.iter().filter(|source| source.topic == self.plan.topic).count() > 1
     }
 
     async fn change_rows(&mut self, mut rows: Vec<Row>, has_turn: bool) -> Result<(), QueryCause> {

@@ -47,6 +47,7 @@ pub(crate) use sources::SECOND_MS;
 use stages::Stages;
 pub(crate) use stages::{CompiledStages, KeptAggregate};
 pub(crate) use start::{check, common_principal, distinct_warnings, permissions, start, start_inner};
+pub(crate) use table_scan::GAP_OFFSETS_MAX;
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;

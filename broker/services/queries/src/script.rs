@@ -1,12 +1,13 @@
 //! A request while its statements run, and what is checked before the first one does.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_api::{SqlChunk, SqlColumns, SqlDone, SqlKind, SqlLine, SqlRequest};
 use levada_engine::Idempotence;
 use levada_model::Principal;
 use levada_processors::{START_RULE, named_start};
-use levada_sql::limits::{SQL_INTERVAL_MS_MAX, SQL_TEXT_BYTES_MAX};
+use levada_sql::limits::{SQL_INTERVAL_MS_MAX, SQL_TEXT_BYTES_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_sql::syntax::Statement;
 use levada_sql::{Span, SqlError};
 use serde_json::value::RawValue;
@@ -58,6 +59,11 @@ impl Script {
             page_params: self.page_params.clone(),
             members: Vec::new(),
         }
+    }
+
+    /// The longest wait for a writer of the sources, or for an open transaction.
+    pub(crate) fn wait(&self) -> Duration {
+        Duration::from_millis(self.request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX))
     }
 
     pub(crate) fn text_of(&self, statement: &Statement) -> &str {

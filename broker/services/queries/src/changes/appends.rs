@@ -36,8 +36,8 @@ impl Change<'_> {
         let mut present = Vec::new();
         for (row, stored) in rows.into_iter().zip(stored) {
             match stored {
-                Some(stored) => present.push((row, stored)),
-                None => outdated.push(row.key),
+                Some(stored) if !row.is_too_new => present.push((row, stored)),
+                Some(_) | None => outdated.push(row.key),
             }
         }
         let mut waiting = vec![self.replacements(present).await?];
@@ -94,7 +94,7 @@ impl Change<'_> {
         // The index ends at an open transaction, which can be far from the end.
         if partition.last_stable_offset() < end {
             let keys = group.iter().map(|row| row.key.clone()).collect();
-            if self.wait_for_keys(partition, from..end, keys, Instant::now() + self.wait).await? {
+            if self.wait_for_keys(partition, from..end, keys, Instant::now() + self.script.wait()).await? {
                 return Ok(false);
             }
             from = end;

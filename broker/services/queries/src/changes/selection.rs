@@ -1,6 +1,6 @@
 //! The rows that a statement selects, and their stored records. Not here: how its query runs (`query`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_engine::FetchError;
@@ -14,10 +14,10 @@ use super::{APPEND_BYTES, APPEND_ROWS_MAX, Change, READS_MAX, Row};
 use crate::error::QueryCause;
 use crate::memory::Share;
 use crate::prepared::PreparedQuery;
-use crate::query::{prepare_plan, start_inner};
+use crate::query::{GAP_OFFSETS_MAX, prepare_plan, start_inner};
 
-/// Two records that are further apart get a read each.
-const GAP_OFFSETS_MAX: u64 = 256;
+/// In the warning of a query whose function has failed for a row.
+const MODULE_FAILED: &str = " skipped, because module ";
 
 /// The record of a row.
 pub(super) struct StoredRow {
@@ -40,7 +40,15 @@ impl Change<'_> {
     pub(super) async fn select(&mut self, prepared: &Arc<PreparedQuery>) -> Result<(Vec<Row>, Share), QueryCause> {
         for _ in 0..READS_MAX {
             let mut memory = self.service.indexes.memory.for_query(self.who);
+            let state = self.topic.state_full();
+            let ends: BTreeMap<_, _> =
+                state.partitions().map(|partition| (partition.index(), partition.last_stable_offset())).collect();
             let mut rows = self.run_query(prepared, &mut memory).await?;
+            if self.reads_table_twice() {
+                for row in &mut rows {
+                    row.is_too_new = ends.get(&row.partition).is_none_or(|end| row.offset >= *end);
+                }
+            }
             if self.add_keys(&mut rows, &mut memory).await? {
                 return Ok((rows, memory));
             }
@@ -89,6 +97,9 @@ impl Change<'_> {
                 }
             }
             self.count_memory(memory, bytes)?;
+        }
+        if let Some(failure) = warnings.iter().find(|warning: &&String| warning.contains(MODULE_FAILED)) {
+            return Err(self.invalid(format!("the statement would leave rows out: {failure}")));
         }
         let plan = self.plan.clone();
         let check = move || {
@@ -140,6 +151,6 @@ impl Change<'_> {
 impl Row {
     /// Without what only its record has.
     fn new(values: &str, (partition, offset): (PartitionIndex, Offset)) -> Self {
-        Self { partition, offset, key: Vec::new(), values: values.to_owned(), record_bytes: 0 }
+        Self { partition, offset, key: Vec::new(), values: values.to_owned(), record_bytes: 0, is_too_new: false }
     }
 }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use levada_metadata::Image;
 use levada_model::{Principal, TopicName};
 use levada_processors::{ProcessorSpec, old_rows_warning};
-use levada_sql::limits::{SQL_LISTED_TEXT_CHARS_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
+use levada_sql::limits::SQL_LISTED_TEXT_CHARS_MAX;
 use levada_sql::plan::{Plan, QueryPlan};
 use levada_sql::syntax::Statement;
 use serde_json::json;
@@ -96,7 +95,7 @@ pub(crate) async fn prepare_plan(
         topics: stored_topics(&plan, &specs).into(),
         modules: specs.iter().flat_map(ProcessorSpec::modules).map(|module| module.name.clone()).collect(),
         properties,
-        wait: Duration::from_millis(request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX)),
+        wait: script.wait(),
         interval_ms: request.interval_ms,
         run_hash: None,
         slips: Vec::new(),

@@ -20,7 +20,7 @@ use crate::key_index::{
 use crate::service::QueryService;
 
 /// Two records that are further apart get a read each.
-const GAP_OFFSETS_MAX: u64 = 256;
+pub(crate) const GAP_OFFSETS_MAX: u64 = 256;
 
 /// The rows of a source that can pass the `WHERE` of a query, or that its join looks up.
 pub(super) enum RowSelection {

@@ -7,7 +7,7 @@ use levada_api::SqlRequest;
 use levada_engine::{Conflicts, Idempotence, ProduceRequest, StartPosition, TransactionOutcome};
 use levada_harness::schemas::{AVRO_ORDER, OrderForm, Orders, framed, register};
 use levada_harness::{Calls, Effect, fetch, me, name, pass, produce, record, request, simulate};
-use levada_model::{Header, Offset, Record, SchemaType, Timestamp, TransactionalId};
+use levada_model::{FEATURE_LEVEL, Feature, Header, Offset, Record, SchemaType, Timestamp, TransactionalId};
 use levada_queries::{QueryCause, QueryError};
 use serde_json::{Value, json};
 
@@ -106,6 +106,20 @@ fn each_format_of_values_is_changed_in_place() {
             ("text", "a STRING) WITH (VALUE_FORMAT='KAFKA'", "x", "a = UCASE(a)", "X"),
             ("bare", "a INT) WITH (WRAP_SINGLE_VALUE=false", "1", "a = a + 1", "2"),
             ("open", "", r#"{"a":0.10}"#, "b = a, c = ARRAY[1]", r#"{"a":0.10,"b":0.10,"c":[1]}"#),
+            (
+                "parts",
+                "a STRUCT<x INT, y STRUCT<z INT>, w INT>",
+                r#"{"a":{"X":1,"own":1.10,"y":{"deep":[],"z":2}}}"#,
+                "a = STRUCT(x := a->x + 1, y := a->y, w := 3)",
+                r#"{"a":{"X":2,"own":1.10,"y":{"deep":[],"z":2},"w":3}}"#,
+            ),
+            (
+                "part",
+                "a STRUCT<x INT>) WITH (WRAP_SINGLE_VALUE=false",
+                r#"{"own":1}"#,
+                "a = STRUCT(x := 2)",
+                r#"{"own":1,"x":2}"#,
+            ),
             ("whole", "", "1", "ROWVALUE = STRUCT(a := 1)", r#"{"a":1}"#),
         ] {
             node.create_table(topic, 1).await;
@@ -116,7 +130,12 @@ fn each_format_of_values_is_changed_in_place() {
             node.sql(&format!("UPDATE {topic} SET {set} WHERE ROWKEY = 'k'")).await;
             assert_eq!(last_record(&node, topic, 0).await.0.value.unwrap(), new);
         }
-        check(&node, "UPDATE bare SET a = NULL; -- error: would delete the row").await;
+        check(
+            &node,
+            "UPDATE bare SET a = NULL; -- error: would delete the row
+            UPDATE part SET a = STRUCT(x := 1 / (a->x - 2)); -- error: a part of a would become NULL",
+        )
+        .await;
     });
 }
 
@@ -170,6 +189,23 @@ fn no_vote_and_no_edit_is_lost_at_three_nodes_beside_a_producer_also_if_no_turn_
             assert_eq!(row(&cluster.node(3)).await, json!({"n": 24, "m": 12}));
         });
     }
+}
+
+#[test]
+fn each_worker_gets_a_job_of_its_own_from_an_inner_query_on_the_same_table() {
+    simulate(1, async {
+        let jobs: Vec<_> = (0..20).map(|job| format!("('{job}', 0, 0)")).collect();
+        let cluster = start(&jobs.join(", ")).await;
+        let claim = "UPDATE t SET n = n + 1 WHERE id IN (SELECT id FROM t WHERE n = 0 ORDER BY id LIMIT 1)";
+        join_all((0..6).map(async |worker| {
+            for _ in 0..3 {
+                assert_eq!(changed(&cluster.node(1 + worker % 3), claim).await, 1);
+            }
+        }))
+        .await;
+        let totals = cluster.node(1).rows("SELECT SUM(n) AS claims, MAX(n) AS most FROM t").await;
+        assert_eq!(totals, [json!({"claims": 18, "most": 1})]);
+    });
 }
 
 #[test]
@@ -308,5 +344,27 @@ fn an_idempotency_key_counts_once_at_any_node_or_is_refused() {
             assert!(error.to_string().contains(reason), "{error}");
         }
         assert_eq!(node.rows("SELECT n FROM t ORDER BY id").await, [json!({"n": 1}), json!({"n": 0})]);
+    });
+}
+
+#[test]
+fn beside_an_older_node_only_insert_and_delete_by_key_change_rows() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(2, |node, options| {
+            options.cluster.feature_level = if node == 1 { Feature::Updates.level() - 1 } else { FEATURE_LEVEL };
+        });
+        let cluster = cluster.await;
+        check(
+            &cluster.node(2),
+            &format!(
+                "{TABLE};
+                INSERT INTO t VALUES ('a', 0, 0), ('b', 0, 0);
+                {VOTE}; -- error: does not know UPDATE
+                DELETE FROM t WHERE n = 0; -- error: does not know UPDATE
+                DELETE FROM t WHERE id = 'b';
+                SELECT n AS v FROM t; -- rows: [0]"
+            ),
+        )
+        .await;
     });
 }

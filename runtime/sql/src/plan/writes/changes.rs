@@ -197,7 +197,7 @@ fn check_one_row(value: &Expr) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Such a value has the rules of `INSERT`. A call is none, because `UUID()` differs for each row.
+/// Such a value has the rules of `INSERT`. A call is none, because a module may answer otherwise for each row.
 fn is_literal(value: &Expr) -> bool {
     let parts = value.parts();
     !parts.iter().any(|part| matches!(part.kind, ExprKind::Column { .. } | ExprKind::Call { .. } | ExprKind::Query(_)))

@@ -2,6 +2,7 @@
 //! fields that the table does not declare and the digits of numbers do too. Not here: schemas, whose records arrive and
 //! leave as JSON.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use levada_api::{RowFormat, SinkSchema};
@@ -71,11 +72,12 @@ impl RowEdit {
     pub fn check(&self, row: &str, warnings: &[String]) -> Result<(), String> {
         let failure = warnings.iter().find(|warning| warning.contains(GAVE_NULL));
         for assignment in &self.assignments {
-            let is_null = assignment.value(row)?.is_null();
+            let value = assignment.value(row)?;
             if let (Some(failure), NewValue::Computed { .. }) = (failure, &assignment.new)
-                && is_null
+                && has_null(&value)
             {
-                return Err(format!("{} would become NULL, and {failure}", assignment.column));
+                let part = if value.is_null() { "" } else { "a part of " };
+                return Err(format!("{part}{} would become NULL, and {failure}", assignment.column));
             }
         }
         Ok(())
@@ -107,7 +109,10 @@ impl RowEdit {
             (ValueLayout::Kafka, _) => {
                 layout.write(&mut std::iter::once(("", &first.sql_type, &values[0])), &mut out);
             }
-            (_, Slot::Whole) => self.write_json(None, &values[0], has_schema, &mut out),
+            (_, Slot::Whole) => {
+                let new = self.to_json(None, &values[0], has_schema);
+                out = with_undeclared(&new, json::check(old).unwrap_or_default(), &first.sql_type).into();
+            }
             _ => self.write_object(old, &values, has_schema, &mut out)?,
         }
         Ok(out)
@@ -123,7 +128,7 @@ impl RowEdit {
         let object = json::check(old).ok().filter(|text| text.starts_with('{'));
         let object = object.ok_or("the value of a row is no JSON object, so it has no fields: set ROWVALUE")?;
         let members: Vec<_> = json::members(object).collect();
-        let mut replaced: Vec<(Range<usize>, &str, &Value<'_>)> = Vec::new();
+        let mut replaced: Vec<(Range<usize>, &str, String)> = Vec::new();
         let mut added = Vec::new();
         for (assignment, value) in self.assignments.iter().zip(values) {
             let Slot::Member(name) = &assignment.slot else { continue };
@@ -136,17 +141,18 @@ impl RowEdit {
             // An object can have a name twice, and readers differ in which one they take.
             for (name, text) in members.iter().filter(|(name, _)| *name == members[found].0) {
                 let start = text.as_ptr().addr() - object.as_ptr().addr();
-                replaced.push((start..start + text.len(), name, value));
+                let new = with_undeclared(&self.to_json(Some(name), value, has_schema), text, &assignment.sql_type);
+                replaced.push((start..start + text.len(), name, new));
             }
         }
         replaced.sort_by_key(|(bytes, ..)| bytes.start);
         let mut copied = 0;
-        for (bytes, name, value) in replaced {
+        for (bytes, name, new) in replaced {
             if bytes.start < copied {
                 return Err(format!("the field {} of a row gets two values: remove one", excerpt(&Name::exact(name))));
             }
             out.extend_from_slice(&object.as_bytes()[copied..bytes.start]);
-            self.write_json(Some(name), value, has_schema, out);
+            out.extend_from_slice(new.as_bytes());
             copied = bytes.end;
         }
         out.extend_from_slice(&object.as_bytes()[copied..object.len() - 1]);
@@ -156,19 +162,21 @@ impl RowEdit {
             }
             json::write_string(name, out);
             out.push(b':');
-            self.write_json(Some(name), value, has_schema, out);
+            out.extend_from_slice(self.to_json(Some(name), value, has_schema).as_bytes());
         }
         out.push(b'}');
         Ok(())
     }
 
     /// Without a `field`, it is the whole value.
-    fn write_json(&self, field: Option<&str>, value: &Value<'_>, has_schema: bool, out: &mut Vec<u8>) {
+    fn to_json(&self, field: Option<&str>, value: &Value<'_>, has_schema: bool) -> String {
         if !has_schema {
-            return value.write_json(out);
+            return value.to_json();
         }
         let mut as_text = self.schema.iter().flat_map(|schema| &schema.as_text);
-        encoded::write(value, as_text.any(|name| field.is_none_or(|field| field == name)), out);
+        let mut out = Vec::new();
+        encoded::write(value, as_text.any(|name| field.is_none_or(|field| field == name)), &mut out);
+        String::from_utf8(out).expect("it is JSON")
     }
 }
 
@@ -206,5 +214,36 @@ impl Slot {
             (Self::Cell(one), Self::Cell(other)) => one == other,
             _ => true,
         }
+    }
+}
+
+/// The new JSON of a value. A `STRUCT` keeps the old fields that its type does not declare, and the spelling of the
+/// others.
+fn with_undeclared(new: &str, old: &str, sql_type: &Type) -> String {
+    let fields = match sql_type {
+        Type::Struct(fields) if new.starts_with('{') => fields,
+        _ => return new.to_owned(),
+    };
+    let mut members: Vec<_> = json::members(old).map(|(name, value)| (name, Cow::from(value))).collect();
+    for ((name, value), (_, field_type)) in json::members(new).zip(fields.iter()) {
+        let found = Name { is_quoted: false, ..Name::exact(&name) }.find(members.iter().map(|(name, _)| &**name));
+        match found.ok().flatten().map(|index| members[index].0.clone()) {
+            Some(spelling) if spelling == name || fields.iter().all(|(other, _)| *other != spelling) => {
+                for (_, old) in members.iter_mut().filter(|(name, _)| *name == spelling) {
+                    *old = with_undeclared(value, old, field_type).into();
+                }
+            }
+            Some(_) | None => members.push((name, value.into())),
+        }
+    }
+    let members = members.iter().map(|(name, value)| format!("{}:{value}", Value::String(name.clone()).to_json()));
+    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+}
+
+fn has_null(value: &Value<'_>) -> bool {
+    match value {
+        Value::Array(elements) => elements.iter().any(has_null),
+        Value::Map(members) | Value::Struct(members) => members.iter().any(|(_, member)| has_null(member)),
+        _ => value.is_null(),
     }
 }

@@ -57,8 +57,12 @@ impl Parser<'_> {
 
     fn assignment(&mut self) -> Result<(Name, Expr), SqlError> {
         let name = self.name()?;
-        if self.is_at(".") || self.is_at("->") || self.is_at("[") {
-            let detail = "SET takes a whole column, without the name of its table: write column = value";
+        let advice = if self.is_at("->") || self.is_at("[") {
+            Some("SET takes a whole column, and no part of one: for a STRUCT, write c = STRUCT(x := 5, y := c->y)")
+        } else {
+            self.is_at(".").then_some("SET takes a whole column, without the name of its table: write column = value")
+        };
+        if let Some(detail) = advice {
             return Err(SqlError::syntax(name.span.to(self.peek().span), detail));
         }
         self.expect("=")?;
