@@ -175,7 +175,7 @@
   {#snippet actions()}
     <a
       class="btn"
-      target="_blank"
+      target="levada-manual"
       href={href('modules', undefined, { manual: MANUAL_PAGES[world] ?? 'scripts' })}
     >
       Manual
@@ -236,6 +236,7 @@
     {:else if run.error}
       <State kind="error" title="The dry run failed" text={run.error.message} />
     {:else if shown?.picture && (shown.picture.world === world || !error)}
+      {#if isOutdated}<p class="mid">These are the results of the last text that worked.</p>{/if}
       <Results run={shown} active={module?.active_version} />
     {:else if error}
       <State kind="empty" title="The results appear when the script works" />
