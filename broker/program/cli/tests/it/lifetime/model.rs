@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::project::{CUSTOMERS, LAST_VISITS, LEVELS, ORDERS, PRICED, Project, RETURNS, SEEN, VISITS};
+use super::project::{CUSTOMERS, LAST_VISITS, LEVELS, ORDERS, PRICED, Project, RETURNS, SEEN, VISITS, source_of_view};
+
+/// How many rows a list of the newest sales has.
+pub(super) const NEWEST_COUNT: usize = 5;
 
 /// What a reader has: a number for each key. A doubled record doubles its number.
 pub(super) type Rows = BTreeMap<String, i64>;
@@ -104,6 +107,11 @@ impl Model {
         let customer = self.customers.entry(name.to_owned()).or_insert(Customer { level, routes: BTreeSet::new() });
         customer.level = level;
         customer.routes.insert((partitioner, self.project.partitions));
+    }
+
+    /// The new record goes to the partition that has the row.
+    pub(super) fn raise_level(&mut self, name: &str) {
+        self.customers.get_mut(name).expect("the customer exists").level += 1;
     }
 
     pub(super) fn delete_customer(&mut self, name: &str) {
@@ -226,6 +234,17 @@ impl Model {
         sum_up(self.relations[name].written.iter().map(|sale| (sale.item.to_owned(), sale.n)))
     }
 
+    /// The sums of a materialized view, which has only what its source still has.
+    pub(super) fn kept_sums(&self, view: &str) -> Rows {
+        let source = source_of_view(view).expect("it is a view");
+        sum_up(self.relations[source].kept.iter().map(|sale| (sale.item.to_owned(), sale.n)))
+    }
+
+    pub(super) fn newest_sales(&self, name: &str) -> Rows {
+        let newest = self.relations[name].kept.iter().rev().take(NEWEST_COUNT);
+        sum_up(newest.map(|sale| (sale.id.to_string(), sale.n)))
+    }
+
     pub(super) fn last_visits(&self) -> Rows {
         self.relations[VISITS].written.iter().map(|sale| (sale.item.to_owned(), sale.n)).collect()
     }
@@ -248,6 +267,10 @@ impl Model {
         if [CUSTOMERS, LEVELS].contains(&name) {
             let is_split = self.customers.values().any(|customer| customer.routes.len() > 1);
             return is_split.then_some("a key can be in two partitions");
+        }
+        if let Some(source) = source_of_view(name) {
+            let has_copies = !self.relations[source].copies.is_empty();
+            return if has_copies { Some("it adds up a record twice") } else { self.flaw(source) };
         }
         let relation = self.relations.get(name)?;
         if !relation.repeats.is_empty() {

@@ -39,6 +39,11 @@ pub(super) const ADS_SUMS: &str = "ads_sums";
 pub(super) const ADS_QUERY: &str =
     "CREATE TABLE ads_sums WITH (ON_ERROR='pause') AS SELECT item, SUM(n) AS n FROM shop_orders GROUP BY item";
 
+/// A materialized view of a stream that is rebuilt.
+pub(super) const PAID_VIEW: &str = "shop_paid_view";
+/// A materialized view of a stream that retention empties.
+pub(super) const VISITS_VIEW: &str = "shop_visits_view";
+
 pub(super) const QUEUE: &str = "shop_shipping";
 pub(super) const WEBHOOK: &str = "shop_mail";
 
@@ -169,8 +174,15 @@ impl Project {
         let columns = "item STRING KEY, id INT, n INT, status STRING";
         let unused = if self.has_unused_column { ", note STRING" } else { "" };
         let more = if self.has_more_columns { ", MAX(level) AS highest" } else { "" };
+        let more_sums = if self.has_more_columns { ", COUNT(*) AS sales" } else { "" };
         let results = self.results().into_iter().filter(|result| ![LARGE, ADS_SUMS].contains(&result.name));
-        let results: Vec<_> = results.map(|result| result.text).collect();
+        let views = [PAID_VIEW, VISITS_VIEW].map(|view| {
+            let source = source_of_view(view).expect("it is a view");
+            format!(
+                "CREATE MATERIALIZED VIEW {view} AS SELECT item, SUM(n) AS n{more_sums} FROM {source} GROUP BY item;"
+            )
+        });
+        let results: Vec<_> = results.map(|result| result.text).chain(views).collect();
         format!(
             "CREATE STREAM {ORDERS} ({columns}{unused});
              CREATE STREAM {RETURNS} ({columns});
@@ -241,5 +253,14 @@ impl Project {
             options = {{ key_pointer = "/item" }}
             "#
         )
+    }
+}
+
+/// None if the name is no materialized view.
+pub(super) fn source_of_view(name: &str) -> Option<&'static str> {
+    match name {
+        PAID_VIEW => Some(PAID),
+        VISITS_VIEW => Some(VISITS),
+        _ => None,
     }
 }

@@ -4,10 +4,10 @@
 use serde_json::{Value, json};
 
 use super::consumers::{self, TableCopy};
-use super::model::{Model, Rows, sum_up};
+use super::model::{Model, NEWEST_COUNT, Rows, sum_up};
 use super::project::{
-    ADS_SUMS, CUSTOMERS, LARGE, LARGE_SUMS, LAST_VISITS, LEVELS, ORDERS, PAID, PAID_REPORT, PRICED, PRICES,
-    RETURN_SUMS, RETURNS, SEEN, SEEN_REPORT, SUMS, VISITS,
+    ADS_SUMS, CUSTOMERS, LARGE, LARGE_SUMS, LAST_VISITS, LEVELS, ORDERS, PAID, PAID_REPORT, PAID_VIEW, PRICED, PRICES,
+    RETURN_SUMS, RETURNS, SEEN, SEEN_REPORT, SUMS, VISITS, VISITS_VIEW,
 };
 use super::shop::Shop;
 use super::site::{Login, list, text};
@@ -29,6 +29,9 @@ pub(super) const READERS: &[Reader] = &[
     sums("a later aggregate of a stored stream with retention", SEEN_REPORT),
     Reader { read: query_as_other_team, ..sums("the other team's stored aggregate", ADS_SUMS) },
     Reader { due: Model::revenues, ..sales("a stored join", PRICED) },
+    Reader { due: Model::kept_sums, ..sums("a materialized view of a stored stream", PAID_VIEW) },
+    Reader { due: Model::kept_sums, ..sums("a materialized view of a stream with retention", VISITS_VIEW) },
+    Reader { read: query_newest, due: Model::newest_sales, ..sales("the newest rows of a stream in the tier", ORDERS) },
     sales("a processor with a script", LARGE),
     sums("a stored aggregate after a processor", LARGE_SUMS),
     Reader { read: consumers::watch_live, ..sums("LIVE with a ticket", SUMS) },
@@ -106,8 +109,16 @@ fn query_as_other_team(shop: &mut Shop, reader: &Reader) -> Result<Seen, String>
     query(shop, reader, Login::Ads)
 }
 
+fn query_newest(shop: &mut Shop, reader: &Reader) -> Result<Seen, String> {
+    query_with(shop, reader, Login::Shop, &format!("ORDER BY id DESC LIMIT {NEWEST_COUNT}"))
+}
+
 fn query(shop: &Shop, reader: &Reader, login: Login) -> Result<Seen, String> {
-    let sql = format!("SELECT {} FROM {}", reader.columns.join(", "), reader.of);
+    query_with(shop, reader, login, "")
+}
+
+fn query_with(shop: &Shop, reader: &Reader, login: Login, clauses: &str) -> Result<Seen, String> {
+    let sql = format!("SELECT {} FROM {} {clauses}", reader.columns.join(", "), reader.of);
     let result = shop.site.try_call(login, "POST /v1/sql", json!({ "sql": sql, "wait_ms": 10_000 }))?;
     let mut rows = Vec::new();
     let mut warnings = Vec::new();

@@ -17,6 +17,7 @@ pub(super) const WRITERS: &[Writer] = &[
     Writer { name: "a transaction", write: commit_transaction },
     Writer { name: "INSERT", write: insert },
     Writer { name: "DELETE", write: delete },
+    Writer { name: "UPDATE, and DELETE with a condition", write: update },
 ];
 
 const ITEMS: [&str; 6] = ["apple", "bread", "cheese", "dates", "eggs", "figs"];
@@ -115,6 +116,19 @@ fn delete(shop: &mut Shop) -> Result<(), String> {
     let item = *shop.dice.pick(&ITEMS[..2]);
     execute(shop, format!("DELETE FROM {PRICES} WHERE item = '{item}'"))?;
     shop.model.set_price(item, None);
+    Ok(())
+}
+
+fn update(shop: &mut Shop) -> Result<(), String> {
+    execute(shop, format!("UPDATE {CUSTOMERS} SET level = level + 1 WHERE level < 3"))?;
+    execute(shop, format!("DELETE FROM {CUSTOMERS} WHERE level = 3 AND name LIKE 'e%'"))?;
+    for (name, level) in shop.model.customers() {
+        if level >= 2 && name.starts_with('e') {
+            shop.model.delete_customer(&name);
+        } else if level < 3 {
+            shop.model.raise_level(&name);
+        }
+    }
     Ok(())
 }
 
