@@ -61,6 +61,11 @@ impl<'a> Value<'a> {
         self.text().is_some_and(|text| may_be_time(&text))
     }
 
+    /// Whether a comparison reads it as a time, although a sort takes it for an id: `20260131T080000Z`.
+    pub(crate) fn is_time_only_in_comparisons(&self) -> bool {
+        self.text().is_some_and(|text| !may_be_time(&text) && parse_date_ns(text.trim()).is_ok())
+    }
+
     fn text(&self) -> Option<Cow<'_, str>> {
         match self {
             Self::String(text) => Some(Cow::Borrowed(text)),

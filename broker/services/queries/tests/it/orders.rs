@@ -62,7 +62,8 @@ fn message(id: i64) -> ProduceRecord {
 fn random_message(dice: &mut Dice, id: usize, time: i64) -> ProduceRecord {
     let at = START_MS + dice.below(40) as i64 * 1_000;
     let iso = Timestamp(at).to_iso();
-    let loose = [json!(dice.below(20)), json!(0.5), json!("7"), json!(iso), json!(at), json!(true)];
+    let compact = iso[..19].replace(['-', ':'], "") + "Z";
+    let loose = [json!(dice.below(20)), json!(0.5), json!("7"), json!(iso), json!(compact), json!(at), json!(true)];
     let mut value = json!({
         "room": dice.below(3), "author": dice.below(5), "at": at, "iso": iso, "score": dice.below(30) as f64 - 9.5,
         "loose": dice.pick(&loose),
@@ -157,6 +158,10 @@ fn the_last_rows_cost_what_they_show_also_from_a_file() {
                 assert_eq!(seen, (&json!(first), &json!(read)), "{source} {rest}");
             }
         }
+        node.create_table("mails", 1).await;
+        node.sql("CREATE TABLE mails (id STRING PRIMARY KEY, n INT)").await;
+        produce(&node, "mails", (0..200).map(|id| record_at(&format!("msg_{id:010}"), "{}", 1)).collect()).await;
+        assert_eq!(compare(&node, "SELECT id FROM mails ORDER BY {id} DESC LIMIT 8").await, [10, 200]);
         for source in ["messages", "posts"] {
             let sql =
                 format!("SELECT u.name FROM {source} m JOIN users u ON u.id = m.author ORDER BY {{m.at}} DESC LIMIT 1");
