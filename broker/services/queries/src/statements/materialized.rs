@@ -6,10 +6,11 @@ use std::sync::Arc;
 use levada_metadata::{ProcessorSpec, QuerySpec, ViewSpec};
 use levada_model::{Feature, Operation, Resource, TopicName};
 use levada_processors::{ProcessorError, has_had_records, to_spec};
-use levada_sql::plan::{MaterializedPlan, Stage};
+use levada_sql::plan::{Declaration, MaterializedPlan, Stage};
 use levada_sql::{Span, SqlError};
 
 use super::Attempt;
+use crate::catalog::stored_declaration;
 use crate::error::QueryCause;
 
 impl Attempt<'_> {
@@ -59,6 +60,22 @@ impl Attempt<'_> {
             "a materialized view deletes all other rows of its topic {topic}, and {cause}: use another name or KAFKA_TOPIC"
         );
         Err(SqlError::name_conflict(span, detail).into())
+    }
+
+    /// A materialized view follows the new declaration of a source, so it fails without a column that it uses.
+    pub(super) fn lost_column_warning(&self, new: &Declaration) -> Option<String> {
+        let name = TopicName::new(&new.name).ok()?;
+        let reader = self.queries().find(|query| self.is_materialized(query) && query.reads.contains(&name))?;
+        new.row.columns.as_ref()?;
+        let kept = new.columns().ok()?;
+        let old = stored_declaration(&self.image, &name)?.columns().ok()?;
+        let lost = old.iter().find(|old| !kept.iter().any(|column| column.name.eq_ignore_ascii_case(&old.name)))?;
+        Some(format!(
+            "{name} loses its column {}, and {} is a materialized view that reads {name}: if it uses that column, it \
+             keeps its present rows until you replace it",
+            lost.name,
+            self.describe_query(reader)
+        ))
     }
 
     /// Whether a stored query is that of a materialized view.

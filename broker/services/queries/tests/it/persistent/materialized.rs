@@ -301,6 +301,12 @@ fn a_view_follows_the_clock_and_its_sources_and_says_when_it_cannot() {
         assert_says(read(&node, "v", "id").await.1, "reads the further topic staff: REBUILD v");
         node.sql("REBUILD v").await;
         assert_eq!(read(&node, "v", "id").await, (json!([1, 2, 3]), String::new()));
+
+        node.sql("CREATE MATERIALIZED VIEW last AS SELECT MAX(id) AS id FROM v").await;
+        let lines = node.sql("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, n FROM staff").await;
+        assert_eq!(warnings_of(&lines).concat(), "");
+        let lines = node.sql("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id AS person, n FROM staff").await;
+        assert_says(warnings_of(&lines).concat(), "v loses its column id, and the query last is a materialized view");
     });
 }
 
