@@ -1,29 +1,11 @@
 // The example shop with its own server.
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { join } from 'node:path';
 import type { Page } from '@playwright/test';
 import { expect, expectAccessible, test as base } from './harness';
-import { ROOT } from './harness/broker';
-import { createToken } from './harness/logins';
-
-const SHOP = join(ROOT, 'web/examples/shop');
+import { runExample } from './harness/examples';
 
 const test = base.extend<{ shop: string }>({
   serve: '--auth=on',
-  shop: async ({ broker }, use) => {
-    await broker.run('apply', SHOP);
-    await createToken(broker, 'shop', 'produce', 'shop_');
-    const { token } = await createToken(broker, 'shop', 'consume', 'shop_');
-    const env = { LEVADA_URL: broker.url, LEVADA_TOKEN: token, PORT: '0' };
-    const server = spawn(process.execPath, [join(SHOP, 'server.js')], { env });
-    let warnings = '';
-    server.stderr.on('data', (chunk: Buffer) => (warnings += chunk.toString()));
-    const [address] = (await once(server.stdout, 'data')) as [Buffer];
-    await use(address.toString().trim());
-    server.kill();
-    expect(warnings).toBe('');
-  },
+  shop: ({ broker }, use) => runExample(broker, 'shop', use),
   otherOrigins: ({ shop }, use) => use([shop]),
 });
 
