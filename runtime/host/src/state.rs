@@ -142,7 +142,12 @@ impl State {
     pub(crate) fn take_last_error(&mut self) -> Option<String> {
         let lines = &mut self.lines.lines;
         let at = last_line(lines, LogLevel::Error).or_else(|| last_line(lines, LogLevel::Warn))?;
-        Some(lines.remove(at).1)
+        let (_, message) = lines.remove(at);
+        // The runtime of JavaScript ends an exception with a panic of its own, which tells the author nothing more.
+        if lines[at..].iter().any(|(level, line)| *level == LogLevel::Warn && line.starts_with("Failed to call '")) {
+            lines.truncate(at);
+        }
+        Some(message)
     }
 
     /// Whether the call has written as many lines as it may.

@@ -57,15 +57,34 @@ impl Names<'_> {
 }
 
 impl FunctionDeclaration {
-    /// A script gets a `DATE` as a number, of which `new Date` silently makes a time in 1970.
+    /// For the parameters that a script gets in a form that can mislead it.
     #[must_use]
-    pub fn date_warning(&self) -> Option<String> {
-        let mut parameters = self.script.as_ref()?.names.iter().zip(&self.parameters);
-        let (name, text) = parameters.find(|(_, text)| parse_type(text).is_ok_and(|sql_type| has_date(&sql_type)))?;
-        let days = if text == "DATE" { name } else { "days" };
-        Some(format!(
-            "in the parameter {name}, a DATE is the number of days since 1970-01-01: for a Date, write new Date({days} * 86400000)"
-        ))
+    pub fn parameter_warnings(&self) -> Vec<String> {
+        /// A double keeps any number with so many digits.
+        const EXACT_DIGITS: u8 = 15;
+        let mut warnings = Vec::new();
+        if let Some((name, sql_type)) = self.find_parameter(|part| *part == Type::Date) {
+            let days = if sql_type == Type::Date { name } else { "days" };
+            warnings.push(format!(
+                "in the parameter {name}, a DATE is the number of days since 1970-01-01: for a Date, write new Date({days} * 86400000)"
+            ));
+        }
+        if let Some((name, _)) = self
+            .find_parameter(|part| matches!(part, Type::Decimal { precision, scale: 1.. } if *precision > EXACT_DIGITS))
+        {
+            warnings.push(format!(
+                "in the parameter {name}, a DECIMAL is a Number, which rounds after {EXACT_DIGITS} digits: for all digits, declare a \
+                 STRING and pass CAST(… AS STRING)"
+            ));
+        }
+        warnings
+    }
+
+    /// The first parameter of a script that has such a type at any depth.
+    fn find_parameter(&self, is_wanted: fn(&Type) -> bool) -> Option<(&str, Type)> {
+        let parameters = self.script.as_ref()?.names.iter().zip(&self.parameters);
+        let mut parameters = parameters.filter_map(|(name, text)| Some((name.as_str(), parse_type(text).ok()?)));
+        parameters.find(|(_, sql_type)| has_part(sql_type, is_wanted))
     }
 }
 
@@ -164,10 +183,10 @@ impl Scope for Typing<'_> {
     }
 }
 
-fn has_date(sql_type: &Type) -> bool {
+fn has_part(sql_type: &Type, is_wanted: fn(&Type) -> bool) -> bool {
     match sql_type {
-        Type::Array(inner) | Type::Map(inner) => has_date(inner),
-        Type::Struct(fields) => fields.iter().any(|(_, field)| has_date(field)),
-        other => *other == Type::Date,
+        Type::Array(inner) | Type::Map(inner) => has_part(inner, is_wanted),
+        Type::Struct(fields) => fields.iter().any(|(_, field)| has_part(field, is_wanted)),
+        other => is_wanted(other),
     }
 }

@@ -68,7 +68,7 @@ impl AssignorRun {
         let assignor = version.assignor("module", config)?;
         let assignment = assignor.assign(&self.input).map_err(|fault| fault.reason).and_then(|assignment| {
             let checked = check_assignment(&self.input, &assignment);
-            checked.map(|()| assignment).map_err(|error| self.with_names(error.to_string()))
+            checked.map(|()| assignment).map_err(|error| error.to_string())
         });
         let shares = assignment.map(|assignment| {
             let mut shares = vec![Vec::new(); assignment.len()];
@@ -79,7 +79,7 @@ impl AssignorRun {
             }
             shares
         });
-        Ok(shares.map_err(|reason| ModuleCallError::Failed { reason }))
+        Ok(shares.map_err(|reason| ModuleCallError::Failed { reason: self.with_names(reason) }))
     }
 
     /// Replaces the ids of topics in a text, which the client does not know, by their names.

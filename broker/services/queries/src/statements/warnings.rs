@@ -23,17 +23,25 @@ impl Attempt<'_> {
             Plan::Create(plan) => match (&plan.query, self.unexpected_topic(plan)) {
                 (Some(query), _) => {
                     let declaration = &plan.declaration;
-                    let about_sink =
-                        [self.hidden_topic(declaration), self.used_sink(declaration).await, self.deleting_topic(plan)];
+                    let about_sink = [
+                        self.hidden_topic(declaration),
+                        self.used_sink(declaration).await,
+                        self.deleting_topic(plan),
+                        self.lost_column_warning(declaration),
+                    ];
                     about_sink.into_iter().flatten().chain(self.check_sources(query).await).collect()
                 }
                 (None, Some(warning)) => vec![warning],
                 (None, None) => {
-                    let about_topic = [self.hidden_topic(&plan.declaration), self.deleting_topic(plan)];
+                    let about_topic = [
+                        self.hidden_topic(&plan.declaration),
+                        self.deleting_topic(plan),
+                        self.lost_column_warning(&plan.declaration),
+                    ];
                     about_topic.into_iter().flatten().chain(self.check_declaration(&plan.declaration).await).collect()
                 }
             },
-            Plan::CreateFunction { declaration, .. } => declaration.date_warning().into_iter().collect(),
+            Plan::CreateFunction { declaration, .. } => declaration.parameter_warnings(),
             Plan::InsertQuery { query, .. } => self.check_sources(query).await,
             Plan::Change(change) => self.overwritten(&change.name).into_iter().collect(),
             Plan::Write { name, warnings, .. } => self.overwritten(name).into_iter().chain(warnings.clone()).collect(),

@@ -171,6 +171,7 @@ fn functions_return_exact_values_or_fail(server: &Server) {
     for (returns, body, expected) in [
         ("STRING", "export function f(id) { return typeof id + id % 10n }", "bigint0"),
         ("INT", "export default () => 7", "7"),
+        ("STRING", "return String(JSON.parse(JSON.stringify([a + 1n]))[0])", "1541815603606036501"),
         ("INT", "for (i = sum = 0; i < 4; i++) sum += i; return sum", "6"),
         ("INT", "const down = (n) => n && 1 + down(n - 1); return down(1000)", "1000"),
         ("DATE", "return new Date('2026-01-31T23:00Z')", "2026-01-31"),
@@ -182,6 +183,11 @@ fn functions_return_exact_values_or_fail(server: &Server) {
         create(returns, body).ok();
         let rows = server.select("CAST(f(1541815603606036500) AS STRING) FROM words");
         assert!(rows[0].contains(expected), "{body}: {rows:?}");
+    }
+    for (digits, is_rounded) in [("15, 2", false), ("18, 0", false), ("18, 2", true)] {
+        let head = format!("CREATE OR REPLACE FUNCTION g(p DECIMAL({digits})) RETURNS DOUBLE");
+        let printed = sql(server, &format!("{head} LANGUAGE js AS $$ return p $$")).err;
+        assert_eq!(printed.contains("rounds after 15 digits"), is_rounded, "{digits}: {printed}");
     }
     assert!(create("INT", "a + 1").failed(1).contains("the body returns nothing"));
     for (body, reason) in [

@@ -284,6 +284,44 @@ fn a_function_gives_the_rows_of_its_built_in_twin_in_each_place() {
 }
 
 #[test]
+fn a_bounded_inner_join_with_a_call_in_its_key_gets_the_current_rows() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        node.sql("CREATE TABLE u (k STRING PRIMARY KEY, v STRING)").await;
+        for (topic, key) in [("t", "A"), ("u", "k")] {
+            node.write(topic, &[(key, r#"{"v":"old"}"#, 1), (key, r#"{"v":"new"}"#, 9)]).await;
+        }
+        node.write("s", &[("k", r#"{"v":"a"}"#, 5)]).await;
+        for (query, expected) in [
+            ("t.v FROM s JOIN t ON shout(s.v) = t.k", "new"),
+            ("t.v FROM t JOIN s ON shout(s.v) = t.k", "new"),
+            ("t.v || u.v FROM s JOIN t ON shout(s.v) = t.k JOIN u ON s.k = u.k", "newold"),
+            ("t.v FROM s LEFT JOIN t ON shout(s.v) = t.k", "old"),
+            ("t.v FROM (SELECT shout(v) AS v FROM s) x JOIN t ON x.v = t.k", "old"),
+        ] {
+            let rows = sorted_rows(&node, &format!("SELECT {query}")).await;
+            assert!(rows.len() == 1 && rows[0].contains(&format!("{expected:?}")), "{query}: {rows:?}");
+        }
+    });
+}
+
+#[test]
+fn a_change_whose_function_fails_for_one_row_changes_none() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        node.sql("INSERT INTO t VALUES ('1', 'a'), ('2', 'trap')").await;
+        let before = sorted_rows(&node, "SELECT * FROM t").await;
+        for statement in ["UPDATE t SET v = shout(v) WHERE k > '0'", "DELETE FROM t WHERE shout(v) = 'A'"] {
+            let error = format!("{:?}", node.error(statement).await);
+            assert!(error.contains("would leave rows out: 1 record skipped"), "{statement}: {error}");
+        }
+        assert_eq!(sorted_rows(&node, "SELECT * FROM t").await, before);
+    });
+}
+
+#[test]
 fn a_replaced_function_names_the_queries_that_keep_its_code() {
     simulate(1, async {
         let (cluster, _) = start().await;

@@ -1,5 +1,6 @@
 //! Calls of modules in `ON`. A join calls none itself, so each call is a step of one side, or follows the join.
 
+use levada_api::JoinKindWord;
 use levada_model::Feature;
 
 use super::{Link, Side};
@@ -8,7 +9,7 @@ use crate::plan::catalog::Column;
 use crate::plan::joins::JoinClause;
 use crate::plan::names::Names;
 use crate::plan::outputs::Outputs;
-use crate::plan::planner::Wish;
+use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::Relation;
 use crate::plan::trees::{self, rewrite};
 use crate::syntax::Expr;
@@ -29,7 +30,11 @@ impl Link {
         if !has_calls || plain.as_ref().is_ok_and(|link| !link.is_once()) {
             return plain;
         }
-        Self::new(clause, next, sides.map(|side| Side { may_call: true, ..side }), later, wish, names)
+        // Releases ran such a join without a key, and so with the current rows of a table.
+        let wants_current_rows = names.planner.mode == Mode::Bounded && clause.clause.kind == JoinKindWord::Inner;
+        let sides =
+            sides.map(|side| Side { may_call: true, has_versions: side.has_versions && !wants_current_rows, ..side });
+        Self::new(clause, next, sides, later, wish, names)
     }
 
     pub(in crate::plan::joins) fn has_call_in_key(&self, names: &Names<'_>) -> bool {

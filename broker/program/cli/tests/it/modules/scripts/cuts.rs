@@ -73,6 +73,8 @@ fn every_cut_of_the_input_gives_the_same_results() {
         let bad = records.iter().filter(|record| record.value.as_deref() == Some(b"{}"));
         assert!(bad.map(|record| &record.key).eq(singly.failures.iter().map(|(key, _)| key)), "{text}: {singly:?}");
         assert!(singly.failures.iter().all(|(_, reason)| reason.contains("(script.js:2)")), "{text}: {singly:?}");
+        let log = script.logs(0, 100).lines;
+        assert!(log.iter().all(|line| !line.message.contains("panicked")), "{text}: {log:?}");
         for cuts in 0..1 << (RECORDS - 1) {
             assert_eq!(run(call, &*script, &records, cuts), singly, "{text} with the cuts {cuts:b}");
         }
