@@ -91,10 +91,11 @@ test('a result with one usual form in JSON passes', () => {
 });
 
 test('a filter and murmur2 reject what they would misread', () => {
-  for (const keep of [() => 'drop', () => ({ reject: 'no' }), () => Promise.resolve(false)]) {
+  for (const keep of [() => 'drop', () => ({ reject: 'no' }), () => Promise.resolve(false), ({ value }) => { Boolean(value); }]) {
     assert.throws(() => call(filter({ keep })), { val: /expected true or false/ });
   }
   assert.equal(call(filter({ keep: ({ value }) => value }), { value: 'drop' }).length, 1);
+  assert.equal(call(filter({ keep: ({ value }) => value.missing })).length, 0);
   for (const key of [977, 977n, true, {}, ['a'], undefined]) assert.throws(() => murmur2(key), /murmur2 needs a text/);
   assert.equal(murmur2([97]), murmur2('a'));
 });

@@ -118,11 +118,14 @@ function shown(value) {
 // `headers`, `timestamp`, `topic`, `partition`, `offset`, the value as `text`, and `keyBytes` and `valueBytes`. If the function reads
 // text or bytes, `value` is also undefined if it is not JSON.
 export function filter(options) {
+  // A missing field gives undefined too, which drops the record. So only the text shows a forgotten `return`.
+  const lacksReturn = /}$/.test(options.keep) && !/\breturn\b|\[native code\]/.test(options.keep);
   return transformModule(options, 'keep', (records, config, call) => {
     const kept = [];
     for (let index = 0; index < records.length; index++) {
       const result = options.keep(records[current = index], config, call);
       if (result && (result === true || isKept(result, options.keep))) kept.push(index);
+      else if (lacksReturn && result === undefined) throw new Misfit(result, 'expected true or false, but the function has no return');
     }
     return { tag: 'keep', val: new Uint32Array(kept) };
   });
