@@ -90,7 +90,8 @@ fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> Result<(), Budge
 }
 
 impl InstanceKey {
-    /// For the job of the calling thread. An extension can serve many principals, so only its job knows the present one.
+    /// For the job of the calling thread. An extension can serve many principals, so only its job knows the present
+    /// one.
     pub(crate) fn of_job(version: u64, config: Arc<str>) -> Self {
         Self { version, config, principal: job_principal() }
     }

@@ -86,7 +86,8 @@ impl TimeRules {
     /// In a dry run, a call that can be divided gets few instructions, so that quick records do not hide a slow one.
     pub(crate) fn of_call(self, call: &Call) -> CallLimits {
         let stop = self.stop(call);
-        // An assignor has the time of several records. With more for all its time, an endless loop would take over two seconds.
+        // An assignor has the time of several records. With more for all its time, an endless loop would take over two
+        // seconds.
         let cpu = if call.units_min > 1 {
             self.in_engine(stop.saturating_sub(self.start())) + self.start()
         } else {

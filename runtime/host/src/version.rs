@@ -165,8 +165,8 @@ impl Version {
         }
     }
 
-    /// Ends a dry run at a call that cannot be divided, and has used up its time or its memory. An endless loop would cost as
-    /// much again for each further record.
+    /// Ends a dry run at a call that cannot be divided, and has used up its time or its memory. An endless loop would
+    /// cost as much again for each further record.
     fn end_dry_run_at(&self, call: &Call, fault: &ModuleCallError) {
         if let ModuleCallError::Stopped { cause: cause @ (StopCause::Deadline | StopCause::Memory), reason } = fault
             && self.is_dry_run()
@@ -293,7 +293,8 @@ impl Extension {
         let result = result.inspect_err(|fault| self.version.end_dry_run_at(&call, fault));
         let telemetry = &self.version.template.telemetry;
         let result = result.and_then(|result| decode(result).inspect_err(|fault| telemetry.count_error(fault)));
-        // The caller repeats a failed call in parts. These must not find what that call has left in the variables of a script.
+        // The caller repeats a failed call in parts. These must not find what that call has left in the variables of a
+        // script.
         let has_failed = !matches!(result, Ok(_) | Err(ModuleCallError::Unsupported));
         if let Some((key, instance)) = instance
             && !(has_failed && self.version.template.script.is_some())

@@ -197,8 +197,8 @@ impl OnceRun {
         Ok(OnceStep::Gave(rows))
     }
 
-    /// For a sort with a limit: no further row with a greater rank would change its result. None until it has sorted all its rows.
-    /// The step that sorts them gives none.
+    /// For a sort with a limit: no further row with a greater rank would change its result. None until it has sorted
+    /// all its rows. The step that sorts them gives none.
     #[must_use]
     pub fn last_rank(&self) -> Option<Rank> {
         self.operator.last_rank()

@@ -1,6 +1,7 @@
 //! Tickets: short-lived credentials for a web page, which name what the page may do. They are signed and not stored, so a ticket costs
-//! no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs. A long
-//! ticket is `lvt_CLAIMS.RIGHTS.SIGNATURE`, with its queries and writes compressed (RFC 1951). Clients read its end in the claims.
+//! no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs. A
+//! long ticket is `lvt_CLAIMS.RIGHTS.SIGNATURE`, with its queries and writes compressed (RFC 1951). Clients read its
+//! end in the claims.
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -64,7 +65,8 @@ impl TicketKey {
         self.sign_parts(&format!("{}.{}", claims_of(&ticket), BASE64_URL_SAFE_NO_PAD.encode(rights)))
     }
 
-    /// The ticket in a text, if this key has signed it. Nothing is parsed or decompressed before the signature is checked.
+    /// The ticket in a text, if this key has signed it. Nothing is parsed or decompressed before the signature is
+    /// checked.
     #[must_use]
     pub fn verify(&self, text: &str) -> Option<Ticket> {
         let (signed, signature) = text.strip_prefix(PREFIX)?.rsplit_once('.')?;

@@ -101,9 +101,11 @@ pub struct Node {
 // Nodes also send it to each other, and those of older releases must be able to read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClockSkew {
-    /// How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it is behind.
+    /// How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it
+    /// is behind.
     pub ahead_ms: i64,
-    /// Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the time.
+    /// Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the
+    /// time.
     pub uses_majority_time: bool,
 }
 

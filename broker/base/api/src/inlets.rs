@@ -16,7 +16,8 @@ use crate::strict::{object_if_there, secret_if_there, unique_names, whole_if_the
 pub struct PutInlet {
     /// The topic that gets the records.
     pub topic: String,
-    /// Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`, `svix` or `twilio`.
+    /// Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`,
+    /// `svix` or `twilio`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub preset: Option<String>,
@@ -87,8 +88,8 @@ pub struct InletSignature {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub template: Option<String>,
-    /// Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size shows
-    /// its unit, such as seconds or milliseconds.
+    /// Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size
+    /// shows its unit, such as seconds or milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub time: Option<String>,

@@ -131,9 +131,9 @@ pub trait ModuleHost: Send + Sync {
 /// A compiled module. Its extensions may live longer, and share its log and its statistics.
 ///
 /// The methods that create extensions check the config (JSON text, `{}` if there is none) against the module's schema, and set
-/// up an instance with it. The calls of one principal with equal configs share their instances, so creating the same extension
-/// again is cheap. The principal of a call is that of its [job](Self::run). Principals never share an instance, and the instance of
-/// a script ends when a call fails.
+/// up an instance with it. The calls of one principal with equal configs share their instances, so creating the same
+/// extension again is cheap. The principal of a call is that of its [job](Self::run). Principals never share an
+/// instance, and the instance of a script ends when a call fails.
 pub trait ModuleVersion: Send + Sync {
     /// The module's description of itself.
     fn describe(&self) -> &ModuleDescription;
@@ -205,8 +205,8 @@ pub trait ModuleVersion: Send + Sync {
     /// A copy of the module for one dry run. It has its own new instances, log and statistics, and counts instructions. A call
     /// that can be divided fails with [`Deadline`](crate::StopCause::Deadline) if it has so many that one record may be too slow. The
     /// same calls have the same results, logs and instructions on every machine, unless they are near a time limit. Drop it after the
-    /// dry run. The first call compiles the module a second time and blocks. After a call that cannot be divided has used up its
-    /// time or memory, all further calls fail at once.
+    /// dry run. The first call compiles the module a second time and blocks. After a call that cannot be divided has
+    /// used up its time or memory, all further calls fail at once.
     ///
     /// # Errors
     /// If the module cannot be compiled for a dry run. [`ModuleLoadError::Host`] also if its compiled form is missing; then call

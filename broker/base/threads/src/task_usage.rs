@@ -1,4 +1,5 @@
-//! The CPU time of one task, and the client that its time slices count for. Not here: the sums of each principal (`work_time`).
+//! The CPU time of one task, and the client that its time slices count for. Not here: the sums of each principal
+//! (`work_time`).
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -121,8 +121,8 @@ impl Membership {
         }
     }
 
-    /// Founds or joins a cluster if the directory has none, and registers. A node that has registered alone waits for its
-    /// [confirmation](Self::needs_confirmation). It never returns if the node fails.
+    /// Founds or joins a cluster if the directory has none, and registers. A node that has registered alone waits for
+    /// its [confirmation](Self::needs_confirmation). It never returns if the node fails.
     #[boxed]
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
@@ -147,7 +147,8 @@ impl Membership {
             self.check_new_address().await;
         }
         tracing::info!(%cluster, %node, incarnation = %metadata.incarnation(), kept, "the node has registered");
-        // Only a new node and a replaced one take an address over. Other members may just have exchanged their addresses.
+        // Only a new node and a replaced one take an address over. Other members may just have exchanged their
+        // addresses.
         if is_new || (has_kept_address && metadata.image().nodes.is_draining(node)) {
             while !self.succeeds(self.drain_predecessors(node).await).await {}
         }
@@ -226,8 +227,8 @@ impl Membership {
         }
     }
 
-    /// Drains the other members that have the address at which this directory runs, whichever is older. A drain moves only the
-    /// replicas that another node can supply.
+    /// Drains the other members that have the address at which this directory runs, whichever is older. A drain moves
+    /// only the replicas that another node can supply.
     async fn drain_predecessors(&self, successor: NodeId) -> Result<(), MetadataError> {
         let nodes = self.metadata.image().nodes.clone();
         for node in nodes.others_at_address_of(successor).filter(|node| !nodes.is_draining(*node)) {
@@ -353,7 +354,8 @@ impl Membership {
         self.metadata.host.set_failure(failure);
     }
 
-    /// Why the node is not ready. One that was ready has a reason again while other nodes only reject it, and after its removal.
+    /// Why the node is not ready. One that was ready has a reason again while other nodes only reject it, and after its
+    /// removal.
     pub fn waiting_for(&self) -> Option<String> {
         let directory = self.metadata.host.identity.lock().directory;
         let removal = standing::removal_of(&self.metadata.image(), directory).map(|failure| failure.to_string());

@@ -82,8 +82,8 @@ impl Display for Misfit {
 }
 
 impl Image {
-    /// Notes a misfit of a processor. Returns whether it is new. A materialized view that runs follows any change of its
-    /// sources.
+    /// Notes a misfit of a processor. Returns whether it is new. A materialized view that runs follows any change of
+    /// its sources.
     pub fn add_misfit(&mut self, name: &ProcessorName, misfit: Misfit) -> bool {
         if self.is_view(name) && !self.processors[name].paused && !matches!(misfit, Misfit::RestoredSink(_)) {
             return false;

@@ -5,8 +5,8 @@
 //! last, plus the milliseconds since. If they differ by more than a day, the clock is doubted until the difference has
 //! stayed the same for some hours of uptime, or is gone. While it is doubted, the time of day is a range.
 //!
-//! Not here: what is deleted when, and a clock that differs from those of other nodes. `node_clock` corrects that first, so in a
-//! cluster the guard doubts the majority's time.
+//! Not here: what is deleted when, and a clock that differs from those of other nodes. `node_clock` corrects that
+//! first, so in a cluster the guard doubts the majority's time.
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;

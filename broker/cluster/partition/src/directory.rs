@@ -276,8 +276,8 @@ impl LogDirectory {
         self.clock.range()
     }
 
-    /// As [`time_range`](Self::time_range), for work that deletes stored data by age. While the machine's clock is far from the
-    /// majority, the range begins in 1970, so that no data has an age.
+    /// As [`time_range`](Self::time_range), for work that deletes stored data by age. While the machine's clock is far
+    /// from the majority, the range begins in 1970, so that no data has an age.
     pub fn deletion_range(&self) -> TimeRange {
         let range = self.time_range();
         if self.node_clock.is_far() { TimeRange { earliest: Timestamp(0), ..range } } else { range }

@@ -1,7 +1,8 @@
-//! The time of day of a whole node: that of its machine, unless the machine's clock is far from the majority of the voters.
+//! The time of day of a whole node: that of its machine, unless the machine's clock is far from the majority of the
+//! voters.
 //!
-//! The majority's time is kept as an *origin*: the time of day when the uptime was 0. The uptime does not jump. So a jump of the
-//! machine's clock shows at once, and the node continues with the majority's time.
+//! The majority's time is kept as an *origin*: the time of day when the uptime was 0. The uptime does not jump. So a
+//! jump of the machine's clock shows at once, and the node continues with the majority's time.
 //!
 //! Not here: the comparison with the other nodes (the engine), and with the node's own past (`clock_guard`).
 
@@ -12,7 +13,8 @@ use levada_model::{Clock, Tick, Timestamp};
 
 /// Clocks that differ by more than this are far from each other.
 pub const CLOCK_SKEW_MS_MAX: u64 = 60_000;
-/// A far clock must come this much nearer than the limit, so that one at the limit does not make the time jump again and again.
+/// A far clock must come this much nearer than the limit, so that one at the limit does not make the time jump again
+/// and again.
 const RETURN_MS: u64 = 5_000;
 /// Stands for an unknown origin.
 const UNKNOWN: i64 = i64::MIN;

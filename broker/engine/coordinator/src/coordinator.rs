@@ -205,7 +205,8 @@ impl Coordinator {
         all
     }
 
-    /// Finds the groups whose assignor is a module with another active version. The next [`tick`](Self::tick) rebalances them.
+    /// Finds the groups whose assignor is a module with another active version. The next [`tick`](Self::tick)
+    /// rebalances them.
     pub fn follow_assignors(&mut self, topics: &dyn TopicsView) -> Step<()> {
         let outdated = self.groups.iter().filter(|(_, group)| group.has_outdated_assignor(topics));
         self.outdated_groups.extend(outdated.map(|(name, _)| name.clone()));

@@ -74,8 +74,8 @@ pub trait TopicsView {
     fn has(&self, id: TopicId) -> bool;
     /// The last stable offset of each readable partition of this topic, in order.
     fn ends(&self, id: TopicId) -> Vec<(PartitionIndex, Offset)>;
-    /// The active version of the module that a vote names. None for a built-in assignor, for a vote that names its version, and
-    /// while a node cannot read a group that stores this number.
+    /// The active version of the module that a vote names. None for a built-in assignor, for a vote that names its
+    /// version, and while a node cannot read a group that stores this number.
     fn assignor_version(&self, _vote: &str) -> Option<u32> {
         None
     }

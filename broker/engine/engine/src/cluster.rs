@@ -1,4 +1,5 @@
-//! This node's part in the control of the cluster: heartbeats, clocks, the work of the controller, and what operators see.
+//! This node's part in the control of the cluster: heartbeats, clocks, the work of the controller, and what operators
+//! see.
 //!
 //! Not here: the rules (`levada_replication`), and the election of the controller (`levada_raft`).
 

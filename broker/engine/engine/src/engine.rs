@@ -188,7 +188,8 @@ impl Engine {
         self.parts.membership.ready().await
     }
 
-    /// Why the node is not [ready](Self::ready). A node that was ready has a reason again while other nodes only reject it.
+    /// Why the node is not [ready](Self::ready). A node that was ready has a reason again while other nodes only reject
+    /// it.
     #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
         self.parts.membership.waiting_for()

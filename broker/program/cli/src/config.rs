@@ -248,8 +248,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_OFFSETS_RETENTION_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     offsets_retention_ms: Option<u64>,
-    /// Milliseconds that a shutdown waits for open requests. After 500 at most, they can no longer store or read records.
-    /// Verified deliveries of inlets get up to half of this time. [default: 30000]
+    /// Milliseconds that a shutdown waits for open requests. After 500 at most, they can no longer store or read
+    /// records. Verified deliveries of inlets get up to half of this time. [default: 30000]
     #[arg(long, env = "LEVADA_SHUTDOWN_TIMEOUT_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     shutdown_timeout_ms: Option<u64>,

@@ -405,8 +405,8 @@ impl Node {
         self.engine.wait().await.failed().await
     }
 
-    /// First finishes the running deliveries of inlets, in at most half of `shutdown_timeout`. Then gives its leaderships to
-    /// other nodes, which takes a few seconds at most.
+    /// First finishes the running deliveries of inlets, in at most half of `shutdown_timeout`. Then gives its
+    /// leaderships to other nodes, which takes a few seconds at most.
     ///
     /// Then stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs. Accepted
     /// records are stored, and their requests get responses. It takes at most `shutdown_timeout`, and a little more if closing

@@ -1,8 +1,8 @@
 //! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions at its first
 //! use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders' ends. An index that exceeds
-//! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a value,
-//! and perhaps in the order of a second column (`order`).
-//! The indexes of streams (`stream`) share the memory and the eviction of the key indexes.
+//! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a
+//! value, and perhaps in the order of a second column (`order`). The indexes of streams (`stream`) share the memory and
+//! the eviction of the key indexes.
 //!
 //! The principal that first needs some records pays for reading them.
 //!
@@ -66,7 +66,8 @@ const PAGE_PLACES_MAX: usize = 8_192;
 const DELETION_CHECK: Duration = Duration::from_secs(10);
 /// About the memory of the compiled columns of an index. It bounds the number of indexes without rows.
 const COLUMNS_BYTES: usize = 8 << 10;
-/// After so long without a use, an index gives way to the copies of rows. Before that, its build would cost more than they save.
+/// After so long without a use, an index gives way to the copies of rows. Before that, its build would cost more than
+/// they save.
 const IDLE_TIME: Duration = Duration::from_secs(300);
 
 /// All indexes, within the memory of SQL.
@@ -229,7 +230,8 @@ impl KeyIndexes {
         self.copies.lock().drop_least_used(&self.memory)
     }
 
-    /// Drops the least used copies, or else the least recently used index that is not in use. Returns whether there was one.
+    /// Drops the least used copies, or else the least recently used index that is not in use. Returns whether there was
+    /// one.
     pub(crate) fn drop_oldest(&self) -> bool {
         self.drop_copies() || self.drop_index(Duration::ZERO)
     }

@@ -1,5 +1,5 @@
-//! The TLS of simulated nodes that have a join secret: which calls pass, and which responses count as proved. The rules are those of
-//! `broker/protocols/http/src/peers`, without handshakes.
+//! The TLS of simulated nodes that have a join secret: which calls pass, and which responses count as proved. The rules
+//! are those of `broker/protocols/http/src/peers`, without handshakes.
 
 use std::io;
 use std::path::Path;

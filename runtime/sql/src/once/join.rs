@@ -40,8 +40,8 @@ pub(crate) struct OnceJoin {
 pub(crate) enum JoinResult {
     /// A row for each.
     Pairs(PairRules),
-    /// A column that says whether there is one. With `values`, it says whether the left values are `IN` the right ones. With
-    /// `is_required`, a later condition drops each row for which it is not true.
+    /// A column that says whether there is one. With `values`, it says whether the left values are `IN` the right ones.
+    /// With `is_required`, a later condition drops each row for which it is not true.
     Mark { column: String, values: Vec<[Expr; 2]>, is_required: bool },
     /// A column for each aggregate. With `single`, a second partner is an error at that place.
     Aggregates { calls: Vec<(String, Expr)>, single: Option<Span> },

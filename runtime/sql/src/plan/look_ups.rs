@@ -1,6 +1,6 @@
-//! The joins and inner queries of a bounded query that need only some keys of a stored table, because conditions leave few rows on
-//! the other side. That side is the *driver*. The join itself stays as it is. A source with `a = 1 OR b = 2` is the union of two
-//! look-ups. Not here: how the keys are collected and found (`levada_queries`).
+//! The joins and inner queries of a bounded query that need only some keys of a stored table, because conditions leave
+//! few rows on the other side. That side is the *driver*. The join itself stays as it is. A source with `a = 1 OR b =
+//! 2` is the union of two look-ups. Not here: how the keys are collected and found (`levada_queries`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
 use levada_model::Needs;
@@ -57,7 +57,8 @@ pub(super) fn find_look_ups(plan: &QueryPlan) -> Vec<LookUp> {
     found.collect()
 }
 
-/// Gives each source of a stage its [union](TopicRead::union), unless it has a single term. In a ticket, that must be the selector.
+/// Gives each source of a stage its [union](TopicRead::union), unless it has a single term. In a ticket, that must be
+/// the selector.
 pub(super) fn add_unions(Stage { document, reads, .. }: &mut Stage, settings: &Settings<'_>) {
     let steps_max = if settings.page_params.is_some() { 1 } else { usize::MAX };
     for read in reads {

@@ -1,9 +1,9 @@
 //! Access by membership in the bounded query of a ticket: `shop IN (SELECT shop FROM members WHERE member = ?)`.
 //!
 //! A join would read the rows of all customers. So the inner query gets a plan of its own, which runs first, and the term becomes
-//! `shop IN (?)` with the list of its values. That is a selector like any other. The query then no longer names its member, so
-//! members with equal lists can share it. Not here: the lists of all other spellings, whose joins stay (`selectors`), and how these
-//! plans run (`levada_queries`).
+//! `shop IN (?)` with the list of its values. That is a selector like any other. The query then no longer names its
+//! member, so members with equal lists can share it. Not here: the lists of all other spellings, whose joins stay
+//! (`selectors`), and how these plans run (`levada_queries`).
 
 use std::sync::Arc;
 
@@ -118,8 +118,8 @@ impl Memberships<'_> {
         self.plans.push(plan);
     }
 
-    /// None unless the ticket decides its values, a ticket accepts it alone, and JSON keeps the type of its column. The page may
-    /// choose among these values, in `WHERE`.
+    /// None unless the ticket decides its values, a ticket accepts it alone, and JSON keeps the type of its column. The
+    /// page may choose among these values, in `WHERE`.
     fn plan_inner(&mut self, query: &Query) -> Option<QueryPlan> {
         let mut has_ticket_value = false;
         let mut has_page_value = false;
@@ -194,8 +194,8 @@ fn parameters(expr: &Expr) -> impl Iterator<Item = usize> {
         .filter_map(|part| if let ExprKind::Parameter(index) = part.kind { Some(index) } else { None })
 }
 
-/// The inner query of `value IN (SELECT …)` with only the values that the page asks for, if one of its terms is an equality on
-/// `value`. A page that shows one room then reads only that room.
+/// The inner query of `value IN (SELECT …)` with only the values that the page asks for, if one of its terms is an
+/// equality on `value`. A page that shows one room then reads only that room.
 fn narrowed(inner: &Arc<Query>, value: &Expr, of_page: &[Expr]) -> Option<Query> {
     let span = inner.span;
     let column = Expr::column("member", span);

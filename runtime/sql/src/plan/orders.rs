@@ -1,5 +1,5 @@
-//! The source of which a sort with a limit needs only the first rows, so that an index can exclude the others. The plan stays as it
-//! is. Not here: how the index finds a bound, and how a short result widens that bound (`levada_queries`).
+//! The source of which a sort with a limit needs only the first rows, so that an index can exclude the others. The plan
+//! stays as it is. Not here: how the index finds a bound, and how a short result widens that bound (`levada_queries`).
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -24,8 +24,8 @@ use crate::syntax::{Expr, ExprKind, Operator, parse_select_list};
 use crate::types::Type;
 use crate::value::Value;
 
-/// A column of a source that is the first key of a sort with a limit. Only filters, projections and joins that never pad the source
-/// lie between them, so a row of the source only gives rows with its own value.
+/// A column of a source that is the first key of a sort with a limit. Only filters, projections and joins that never
+/// pad the source lie between them, so a row of the source only gives rows with its own value.
 #[derive(Clone)]
 pub struct ReadOrder {
     /// Its routes are [ranks](Rank::of_record).
@@ -71,7 +71,8 @@ impl ReadOrder {
         Rank::HALVES.map(|half| self.ranks(&self.allowed, &half, now).unwrap_or(Rank::LAST..=Rank::ALWAYS_READ))
     }
 
-    /// None if no row passes. A value that fails excludes nothing, so that the query warns of it. Nor does one of the other half.
+    /// None if no row passes. A value that fails excludes nothing, so that the query warns of it. Nor does one of the
+    /// other half.
     fn ranks(&self, allowed: &Allowed, half: &RangeInclusive<Rank>, now: Timestamp) -> Option<RangeInclusive<Rank>> {
         let mut faults = Faults::new(now);
         match allowed {
@@ -198,7 +199,8 @@ fn find_order(plan: &QueryPlan, sort: usize) -> Option<(usize, usize, ReadOrder)
     Some((stage, read, ReadOrder { column, is_descending, sort, rows, allowed }))
 }
 
-/// The side of a join that has a value, unless the other side's results can depend on its rows in another way than as pairs.
+/// The side of a join that has a value, unless the other side's results can depend on its rows in another way than as
+/// pairs.
 fn side_of(join: &OnceJoin, value: &Expr) -> Option<usize> {
     let [name] = trees::columns(value)[..] else { return None };
     let side = join.columns.iter().position(|columns| columns.iter().any(|(own, _)| *own == name.text))?;
@@ -209,7 +211,8 @@ fn side_of(join: &OnceJoin, value: &Expr) -> Option<usize> {
     may_exclude.then_some(side)
 }
 
-/// A value of a document's results as one of its source, with the topic of that source. None unless each result comes from one record.
+/// A value of a document's results as one of its source, with the topic of that source. None unless each result comes
+/// from one record.
 fn before_document(document: &ProcessorDocument, value: Expr) -> Option<(&String, Expr)> {
     let ProcessorDocument { sources, inputs, join, steps, aggregate, rank, over, table, after, .. } = document;
     if aggregate.is_some() || rank.is_some() || over.is_some() || table.is_some() || after.is_some() {

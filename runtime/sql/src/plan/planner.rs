@@ -56,7 +56,8 @@ pub(super) struct Planner<'a> {
     pub(super) notes: Notes,
     /// Set for the query of a ticket.
     pub(super) ticket: Option<TicketValues>,
-    /// Whether a source of a ticket may get its selector from an equality with the holder's rows, or from outside of its groups.
+    /// Whether a source of a ticket may get its selector from an equality with the holder's rows, or from outside of
+    /// its groups.
     pub(super) derives_selectors: bool,
     /// The indexes of the tables that have a ticket's selector, and that a stream joins. They show their current rows.
     pub(super) selected_tables: RefCell<BTreeSet<usize>>,
@@ -121,7 +122,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Notes a table with a selector whose rows of earlier times a stream would see. Such a row may have left the customer since then.
+    /// Notes a table with a selector whose rows of earlier times a stream would see. Such a row may have left the
+    /// customer since then.
     pub(super) fn note_selected_table(&self, table: &Relation) {
         if self.mode == Mode::Bounded {
             self.selected_tables.borrow_mut().extend(table.sources());

@@ -2,7 +2,8 @@
 //!
 //! Each source tests the ticket's terms before anything else reads its rows, and one of them first: its *selector*. So a row that the
 //! selector excludes causes no warning and no error, and no value of the page meets a row that the ticket excludes. Not here: the
-//! queries for which that is not enough (`check`), and the selectors that follow from a join with the holder's rows (`partners`).
+//! queries for which that is not enough (`check`), and the selectors that follow from a join with the holder's rows
+//! (`partners`).
 
 mod check;
 mod current_rows;
@@ -72,7 +73,8 @@ impl TicketValues {
         values
     }
 
-    /// The same rows. It stops as soon as it has [noted a table](Planner::note_selected_table), because that outdates the tree.
+    /// The same rows. It stops as soon as it has [noted a table](Planner::note_selected_table), because that outdates
+    /// the tree.
     pub(super) fn select_first(&self, result: &Relation, planner: &Planner<'_>) -> Result<Selected, SqlError> {
         let sources = planner.sources.borrow().clone();
         let known_tables = planner.selected_tables.borrow().len();
@@ -98,7 +100,8 @@ impl TicketValues {
         }
     }
 
-    /// Whether a term on the rows of one table may select those of a customer. Without a `?` of the ticket, a literal names it.
+    /// Whether a term on the rows of one table may select those of a customer. Without a `?` of the ticket, a literal
+    /// names it.
     pub(super) fn selects(&self, term: &Expr) -> bool {
         if self.of_ticket.is_empty() {
             return self.strength_of(term).is_some_and(|strength| strength.is_equality);
@@ -122,9 +125,9 @@ impl TicketValues {
         Some(Strength { is_equality, has_ticket_value: has_part_at(term, &self.of_ticket) })
     }
 
-    /// The selector that follows from an `OR` of several `AND`, such as a conversation: `sender = ? OR recipient = ?` from
-    /// `(sender = ? AND recipient = 'bo') OR (sender = 'bo' AND recipient = ?)`, and from `? IN (sender, recipient)`. It
-    /// has no place in the text.
+    /// The selector that follows from an `OR` of several `AND`, such as a conversation: `sender = ? OR recipient = ?`
+    /// from `(sender = ? AND recipient = 'bo') OR (sender = 'bo' AND recipient = ?)`, and from `? IN (sender,
+    /// recipient)`. It has no place in the text.
     fn implied_selector(&self, term: &Expr) -> Option<Expr> {
         let branches = match &term.kind {
             ExprKind::Or(branches) => branches.clone(),
@@ -229,7 +232,8 @@ impl Selection<'_> {
         rows
     }
 
-    /// Whether the input of groups or partitions gets the terms on their key. These must not take the place of its own selector.
+    /// Whether the input of groups or partitions gets the terms on their key. These must not take the place of its own
+    /// selector.
     fn takes_terms(&self, input: &Relation) -> bool {
         self.planner.derives_selectors && !self.has_own_selector(input)
     }

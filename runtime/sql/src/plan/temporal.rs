@@ -1,5 +1,6 @@
-//! The words that say which rows of a table a join sees. A stream that is joined with a stored table gets the row of its record's
-//! time unless the table has `FOR CURRENT ROWS`. So `FOR SYSTEM_TIME AS OF` changes no plan, and is only checked against it.
+//! The words that say which rows of a table a join sees. A stream that is joined with a stored table gets the row of
+//! its record's time unless the table has `FOR CURRENT ROWS`. So `FOR SYSTEM_TIME AS OF` changes no plan, and is only
+//! checked against it.
 
 use levada_model::Feature;
 

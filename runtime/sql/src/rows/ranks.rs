@@ -1,5 +1,5 @@
-//! The place of a value in a sort, as one number, so that an index can keep rows in that order. Not here: which sorts use an index
-//! (`plan`).
+//! The place of a value in a sort, as one number, so that an index can keep rows in that order. Not here: which sorts
+//! use an index (`plan`).
 
 use std::ops::RangeInclusive;
 

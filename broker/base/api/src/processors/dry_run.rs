@@ -31,8 +31,9 @@ pub struct DryRunProcessor {
     /// new values; `null` deletes a rule. The run is compared with one that has today's rules, so this excludes `compare_with`.
     #[schema(nullable = false, value_type = Option<Object>)]
     pub rules: Option<Box<RawValue>>,
-    /// The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and the outputs
-    /// need not exist, but you must be allowed to upload the module. This excludes `compare_with` and `rules`.
+    /// The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and
+    /// the outputs need not exist, but you must be allowed to upload the module. This excludes `compare_with` and
+    /// `rules`.
     #[schema(nullable = false)]
     pub script: Option<String>,
 }

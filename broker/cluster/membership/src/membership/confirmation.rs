@@ -1,5 +1,6 @@
-//! Whether this node still belongs where it runs. A node asks the others at its start, while it has no controller, and while it
-//! is a single node with `--join`. The rules and their reasons: `broker/docs/internals/design/cluster.md#who-belongs`.
+//! Whether this node still belongs where it runs. A node asks the others at its start, while it has no controller, and
+//! while it is a single node with `--join`. The rules and their reasons:
+//! `broker/docs/internals/design/cluster.md#who-belongs`.
 //!
 //! Not here: the question to one node (`standing`).
 
@@ -29,7 +30,8 @@ struct Situation {
 }
 
 enum Place {
-    /// Its cluster has never had another node. It may serve if it is listed first, or if another node has asked to join it.
+    /// Its cluster has never had another node. It may serve if it is listed first, or if another node has asked to join
+    /// it.
     Single { may_serve: bool },
     /// The other nodes were removed, for example by a recovery.
     Last,
@@ -229,7 +231,8 @@ impl Situation {
         }
     }
 
-    /// Without TLS, an empty node with a wrong secret rejects a call as a cluster would. It must not make a growing node unready.
+    /// Without TLS, an empty node with a wrong secret rejects a call as a cluster would. It must not make a growing
+    /// node unready.
     fn ignores_rejections(&self) -> bool {
         self.is_ready && !self.is_secured && matches!(self.place, Place::Single { .. })
     }

@@ -168,7 +168,8 @@ impl Membership {
         tracing::info!(cluster = %self.metadata.image().cluster_id, "the listed nodes have founded a cluster");
     }
 
-    /// Notes that the node at an address wants to join, and checks that this node can now add it. The error is a message for that node.
+    /// Notes that the node at an address wants to join, and checks that this node can now add it. The error is a
+    /// message for that node.
     pub(super) fn check_admission(&self, address: &str) -> Result<(), String> {
         self.has_joiner.store(true, Ordering::Release);
         let host = &self.metadata.host;

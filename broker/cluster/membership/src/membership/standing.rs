@@ -15,7 +15,8 @@ use super::Membership;
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, QuorumResponse};
 
-/// Asks a node why it has rejected a greeting. With TLS anyone can make this call, so it changes nothing and names no address.
+/// Asks a node why it has rejected a greeting. With TLS anyone can make this call, so it changes nothing and names no
+/// address.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ReadStanding {
     cluster: ClusterId,

@@ -45,7 +45,8 @@ impl ReplicatedMetadata {
         Ok(())
     }
 
-    /// Gives an image without nodes its cluster. One from a backup has no credentials, so it gets the administrators too.
+    /// Gives an image without nodes its cluster. One from a backup has no credentials, so it gets the administrators
+    /// too.
     pub(super) fn fill_first_image(
         &self,
         image: &mut Image,

@@ -1,7 +1,9 @@
-//! Each node compares the clock of its machine with those of the voters, and follows their majority. A single node does not.
+//! Each node compares the clock of its machine with those of the voters, and follows their majority. A single node does
+//! not.
 //!
-//! Nodes send the time of their machines, never a corrected one, so one wrong clock has only one vote. No node is special, and the
-//! comparison needs no quorum of the metadata. Not here: the time that follows from it ([`NodeClock`]).
+//! Nodes send the time of their machines, never a corrected one, so one wrong clock has only one vote. No node is
+//! special, and the comparison needs no quorum of the metadata. Not here: the time that follows from it
+//! ([`NodeClock`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A later response counts as none. Half of this is the largest error of a measurement.
 const ANSWER_WAIT_MS: u64 = 2_000;
-/// A far node ignores smaller changes of the majority's time, so that errors of measurement do not move its time back and forth.
+/// A far node ignores smaller changes of the majority's time, so that errors of measurement do not move its time back
+/// and forth.
 const NOISE_MS: u64 = 250;
 
 /// Both ends of the comparisons.
@@ -99,8 +102,8 @@ impl Clocks {
         }
     }
 
-    /// The first comparison, after the registration. A far clock needs all responses of a small cluster, so one lost call must not
-    /// decide. The retries end before the node's session does, because it sends no heartbeats yet.
+    /// The first comparison, after the registration. A far clock needs all responses of a small cluster, so one lost
+    /// call must not decide. The retries end before the node's session does, because it sends no heartbeats yet.
     pub(crate) async fn compare_at_start(&self) {
         let timing = self.context.cluster.timing;
         let deadline = Instant::now() + Duration::from_millis(timing.session_ms / 2);
@@ -155,8 +158,9 @@ impl Clocks {
         (passed_ms <= ANSWER_WAIT_MS).then_some((node, Reading { origin, report }))
     }
 
-    /// The origin of the last majority, if the silent voters may still complete it. One lost call must not bring a wrong clock
-    /// into use. A node that follows the majority already also waits for dead voters, such as during their restart.
+    /// The origin of the last majority, if the silent voters may still complete it. One lost call must not bring a
+    /// wrong clock into use. A node that follows the majority already also waits for dead voters, such as during their
+    /// restart.
     fn last_majority(&self, voters: &[NodeId], readings: &BTreeMap<NodeId, Reading>) -> Option<i64> {
         let origin = self.clock().majority_origin()?;
         let image = self.context.metadata.image();
@@ -195,8 +199,8 @@ impl Clocks {
         *self.skews.lock() = others.chain(skew.map(|skew| (node, skew))).collect();
     }
 
-    /// The past of a far node may come from its wrong clock, so it is no reason to doubt a time that the majority trusts. One
-    /// voter alone is no better than this node.
+    /// The past of a far node may come from its wrong clock, so it is no reason to doubt a time that the majority
+    /// trusts. One voter alone is no better than this node.
     fn end_doubt(&self, origin: i64, voters: &[NodeId], readings: &BTreeMap<NodeId, Reading>) {
         let trusting =
             of_voters(voters, readings).filter(|voter| voter.report.is_trusted && is_near(voter.origin, origin));

@@ -48,8 +48,9 @@ type NewServices<'a> = Box<dyn FnOnce(EngineHandle) -> Vec<Arc<dyn Service>> + '
 impl Engine {
     /// Opens the data directory, or creates a new one. Blocks, but never waits for another node.
     ///
-    /// The only voter has recovered its logs and is [ready](Self::ready) when this returns, unless it is alone and `--join` names
-    /// other nodes. Any other node gets ready afterwards, and needs [`serve_peer`](Self::serve_peer) to be reachable for that.
+    /// The only voter has recovered its logs and is [ready](Self::ready) when this returns, unless it is alone and
+    /// `--join` names other nodes. Any other node gets ready afterwards, and needs [`serve_peer`](Self::serve_peer) to
+    /// be reachable for that.
     ///
     /// # Errors
     /// When a person has to decide something.

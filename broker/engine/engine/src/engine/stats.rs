@@ -49,8 +49,8 @@ pub struct Stats {
     pub damaged_ranges: u64,
     /// Partitions that can neither be read nor written, since their logs are not in their directories.
     pub partitions_unavailable: u64,
-    /// The difference between the clock and the expected time, or the majority's, while nothing is deleted because of its age;
-    /// else 0.
+    /// The difference between the clock and the expected time, or the majority's, while nothing is deleted because of
+    /// its age; else 0.
     pub clock_doubted_ms: u64,
     /// The difference between the clock and those of the voters, if it is far from them; else 0.
     pub clock_skew_ms: u64,

@@ -191,7 +191,8 @@ pub(super) async fn run(command: DryRun, client: &Client, printer: &mut Printer)
     print(&client.dry_run_module(&command.name, &request).await?, printer)
 }
 
-/// The first of [`WORLDS`] that the module has. Only the broker can evaluate a script, so this tries each with one empty record.
+/// The first of [`WORLDS`] that the module has. Only the broker can evaluate a script, so this tries each with one
+/// empty record.
 async fn own_world(command: &DryRun, script: Option<&str>, client: &Client) -> anyhow::Result<WorldWord> {
     let [of_records @ .., assignor] = WORLDS;
     for world in of_records {

@@ -129,8 +129,8 @@ impl Gate {
         })
     }
 
-    /// Waits for the engine. Then warns if the options name another machine, through which all could reach a broker without
-    /// a login.
+    /// Waits for the engine. Then warns if the options name another machine, through which all could reach a broker
+    /// without a login.
     pub(crate) fn warn_of_public_name(&self) -> impl Future<Output = ()> + use<> {
         let state = self.state.clone();
         let site = Arc::clone(&self.site);

@@ -80,8 +80,8 @@ impl BodyBytes {
         Ok(Self(bytes, held))
     }
 
-    /// From now on, the memory counts for `owner`. A body that cannot be decompressed stays as it is, and comes with its
-    /// problem.
+    /// From now on, the memory counts for `owner`. A body that cannot be decompressed stays as it is, and comes with
+    /// its problem.
     pub(crate) async fn decompressed(
         self,
         headers: &HeaderMap,

@@ -1,5 +1,5 @@
-//! The search of a module's dry run for the records that fail. Not here: the end of a dry run at a record that is too slow alone.
-//! The host does that, for processors too.
+//! The search of a module's dry run for the records that fail. Not here: the end of a dry run at a record that is too
+//! slow alone. The host does that, for processors too.
 
 use std::ops::Range;
 
@@ -7,13 +7,15 @@ use levada_engine::in_parts;
 use levada_extension::{ModuleCallError, ModuleVersion, StopCause};
 use levada_model::limits;
 
-/// After a call was too slow, calls have so many times fewer records. With halves, each step would cost another such call.
+/// After a call was too slow, calls have so many times fewer records. With halves, each step would cost another such
+/// call.
 const SLOW_CALL_PARTS: usize = 16;
 
 /// The indexes of records on which a module fails, and why.
 pub(super) type Faults = Vec<(usize, ModuleCallError)>;
 
-/// Calls `call` for `count` records, and again with fewer after a failure. Returns the parts with their results, in order.
+/// Calls `call` for `count` records, and again with fewer after a failure. Returns the parts with their results, in
+/// order.
 pub(super) fn search<R>(
     version: &dyn ModuleVersion,
     count: usize,

@@ -1,5 +1,6 @@
 //! Which tasks a processor has. Without an aggregate: one for each partition of its sources. With one: a fixed number of window
-//! tasks, and a regroup task before them unless each group is in the right partition of the source. A materialized view has one.
+//! tasks, and a regroup task before them unless each group is in the right partition of the source. A materialized view
+//! has one.
 
 use std::sync::Arc;
 

@@ -101,7 +101,8 @@ impl SinkTimes {
         if is_refused && has_fallback { output.stored_at } else { output.timestamp }
     }
 
-    /// The latest of their times that the source has accepted. This node's clock, or a stricter sink, is no reason to reject those.
+    /// The latest of their times that the source has accepted. This node's clock, or a stricter sink, is no reason to
+    /// reject those.
     fn accepted_until(&self, outputs: &[&Output]) -> Option<Timestamp> {
         // A record without a timestamp proves no time.
         let stamped = outputs.iter().filter(|output| output.stored_at.0 >= 0);

@@ -1,7 +1,8 @@
 //! What the index of a stream knows of one partition. Not here: the reading of the log (`stream`).
 //!
-//! A *block* is a range of offsets, with the least and the greatest time and rank of its records. A block that a query has asked for
-//! also has a *list* of these records, sorted by the value of the selector and by rank. Blocks need not cover the partition.
+//! A *block* is a range of offsets, with the least and the greatest time and rank of its records. A block that a query
+//! has asked for also has a *list* of these records, sorted by the value of the selector and by rank. Blocks need not
+//! cover the partition.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -112,7 +113,8 @@ impl Blocks {
         (start < end).then_some(start..end)
     }
 
-    /// Gives a search the first wanted records from an offset on. Without those of the blocks that have no list, its bound is wider.
+    /// Gives a search the first wanted records from an offset on. Without those of the blocks that have no list, its
+    /// bound is wider.
     pub(super) fn offer(&self, wanted: &WantedRecords, start: Offset, search: &mut BoundSearch) {
         let mut blocks: Vec<_> = self.0[self.position(start)..].iter().filter(|block| block.may_have(wanted)).collect();
         blocks.sort_by_key(|block| *block.extent.ranks.start());

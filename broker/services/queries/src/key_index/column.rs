@@ -1,8 +1,8 @@
-//! The part of an index that finds rows by the value of a column, in memory. It has the rows of each value in the order of their ranks.
-//! Not here: its table in the file (`file`).
+//! The part of an index that finds rows by the value of a column, in memory. It has the rows of each value in the order
+//! of their ranks. Not here: its table in the file (`file`).
 //!
-//! It only lists *candidates*. A replaced record stays until a sweep, so each use asks the key index whether a candidate is still the
-//! last record of its key.
+//! It only lists *candidates*. A replaced record stays until a sweep, so each use asks the key index whether a
+//! candidate is still the last record of its key.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -13,8 +13,8 @@ use levada_sql::{Rank, RouteValue};
 use super::entries::{KeyHash, Place};
 use super::order::BoundSearch;
 
-/// The value of the records whose column cannot be computed. Each query gets them, and warns as it does after a scan. In an index that
-/// has only an order, all records have it.
+/// The value of the records whose column cannot be computed. Each query gets them, and warns as it does after a scan.
+/// In an index that has only an order, all records have it.
 pub(super) const UNKNOWN: RouteValue = RouteValue(u64::MAX);
 
 /// The candidates of each value.
@@ -72,7 +72,8 @@ impl Candidates {
         self.kept = self.keys.len();
     }
 
-    /// Gives a search the first rows of a value. It removes the other candidates among them, which the next search would meet again.
+    /// Gives a search the first rows of a value. It removes the other candidates among them, which the next search
+    /// would meet again.
     pub(super) fn offer(&mut self, value: RouteValue, search: &mut BoundSearch, is_row: &dyn Fn(&Place) -> bool) {
         let Some(missing) = search.missing() else { return };
         let mut gone = Vec::new();

@@ -1,5 +1,6 @@
-//! Copies of the rows that the indexes of columns name. The rows of one value are spread over the log, and each read of the log takes a
-//! whole batch. All indexes of a node share the copies. These take only memory that nothing else needs, and the least used go first.
+//! Copies of the rows that the indexes of columns name. The rows of one value are spread over the log, and each read of
+//! the log takes a whole batch. All indexes of a node share the copies. These take only memory that nothing else needs,
+//! and the least used go first.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -66,7 +67,8 @@ impl RowCopies {
         Some(copy.record.size_bytes())
     }
 
-    /// For a record that an index has read. A row that no query has read yet gets a copy only while much memory is free.
+    /// For a record that an index has read. A row that no query has read yet gets a copy only while much memory is
+    /// free.
     pub(super) fn offer(&mut self, memory: &Memory, origin: &Origin, key: KeyHash, record: &CallRecord<'_>) {
         let used = match self.rows.get(&(origin.topic, key)) {
             Some(known) if known.offset >= record.offset && known.is_of(origin) => return,

@@ -104,7 +104,8 @@ impl KeyIndex {
         self.must_sweep_entries() || self.candidates.has_doubled()
     }
 
-    /// `routes` are those of the column, the time column and the order, if the index has them. `visit` gets each record with a key.
+    /// `routes` are those of the column, the time column and the order, if the index has them. `visit` gets each record
+    /// with a key.
     pub(super) fn add(
         &mut self,
         at: usize,
@@ -171,8 +172,8 @@ impl KeyIndex {
         values.iter().flat_map(|value| self.candidates.of(*value, &ranks)).take(count_max + 1).count()
     }
 
-    /// The rows with these values, or the first of them, in the order of partitions and offsets. None if there are more than
-    /// `count_max` candidates. Blocks if the index has a file.
+    /// The rows with these values, or the first of them, in the order of partitions and offsets. None if there are more
+    /// than `count_max` candidates. Blocks if the index has a file.
     pub(super) fn rows_with(
         &mut self,
         values: &[RouteValue],

@@ -1,5 +1,5 @@
-//! The search for a *bound*: the rank up to which a source has enough rows for a sort with a limit. A bound is only an estimate, because
-//! the query checks its result. Not here: that check (`query::stages`).
+//! The search for a *bound*: the rank up to which a source has enough rows for a sort with a limit. A bound is only an
+//! estimate, because the query checks its result. Not here: that check (`query::stages`).
 
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
@@ -15,8 +15,8 @@ pub(crate) struct OrderSelection {
     pub(crate) count: usize,
 }
 
-/// Collects the least ranks within one half. A JSON column can have numbers and texts. The query then reads the first rows of both, so
-/// that its sort still warns of them.
+/// Collects the least ranks within one half. A JSON column can have numbers and texts. The query then reads the first
+/// rows of both, so that its sort still warns of them.
 #[derive(Clone)]
 pub(super) struct BoundSearch {
     ranks: RangeInclusive<Rank>,
@@ -40,14 +40,16 @@ impl OrderSelection {
 }
 
 impl BoundSearch {
-    /// The ranks that would lower the bound. The rows at a cursor do not count, because an earlier page has most of them.
+    /// The ranks that would lower the bound. The rows at a cursor do not count, because an earlier page has most of
+    /// them.
     pub(super) fn missing(&self) -> Option<RangeInclusive<Rank>> {
         let first = Rank(self.ranks.start().0.checked_add(1)?);
         let last = self.bound().map_or(*self.ranks.end(), |bound| Rank(bound.0 - 1));
         (first <= last).then_some(first..=last)
     }
 
-    /// Takes one of some ascending ranks, which began among the missing ones. Returns whether the next one may be missing too.
+    /// Takes one of some ascending ranks, which began among the missing ones. Returns whether the next one may be
+    /// missing too.
     pub(super) fn add(&mut self, rank: Rank) -> bool {
         if !self.missing().is_some_and(|missing| missing.contains(&rank)) {
             return false;

@@ -1,6 +1,6 @@
-//! The index of a stream: it finds all kept records with some values of a column, within a range of a time column, or the first
-//! of these in an order. It has no build of its own. A query that reads offsets which the index lacks adds them for all others,
-//! so the index may be dropped at any time.
+//! The index of a stream: it finds all kept records with some values of a column, within a range of a time column, or
+//! the first of these in an order. It has no build of its own. A query that reads offsets which the index lacks adds
+//! them for all others, so the index may be dropped at any time.
 //!
 //! Not here: what it keeps of a partition (`blocks`).
 
@@ -80,7 +80,8 @@ impl RecordSelection {
         Self::new(engine, topic, IndexKind::Versions, Some(keys), None).into()
     }
 
-    /// The records that were read from the log for it, to add them to the index or because they lie between wanted ones.
+    /// The records that were read from the log for it, to add them to the index or because they lie between wanted
+    /// ones.
     pub(crate) fn passed(&self) -> u64 {
         self.passed.load(Ordering::Relaxed)
     }
@@ -112,7 +113,8 @@ impl RecordSelection {
 }
 
 impl KeyIndexes {
-    /// As [`RecordSelection::of_stream`], for the first records in an order, among those after the positions of some readers.
+    /// As [`RecordSelection::of_stream`], for the first records in an order, among those after the positions of some
+    /// readers.
     #[boxed]
     pub(crate) async fn select_first(
         &self,
@@ -223,7 +225,8 @@ impl KeyIndexes {
         self.lock_stream(selection, reader).await.partitions.remove(&reader.partition.index());
     }
 
-    /// As [`lock_stream`](Self::lock_stream), after it has added the offsets from the reader's position on that the index lacks.
+    /// As [`lock_stream`](Self::lock_stream), after it has added the offsets from the reader's position on that the
+    /// index lacks.
     async fn lock_complete_stream(
         &self,
         who: &Principal,

@@ -189,7 +189,8 @@ impl Sources {
         &self.permissions.who
     }
 
-    /// Also with the records that were read from the log only to add them to an index, or because they lie between wanted ones.
+    /// Also with the records that were read from the log only to add them to an index, or because they lie between
+    /// wanted ones.
     pub(super) fn really_read(&self) -> u64 {
         let of_streams = self.sources.iter().flat_map(|source| &source.indexed).map(|selection| selection.passed());
         self.read + self.passed + of_streams.sum::<u64>()

@@ -242,7 +242,8 @@ impl TableScan {
     }
 }
 
-/// The records at these places, and the places that no longer have the record of their key. `visit` gets each such record.
+/// The records at these places, and the places that no longer have the record of their key. `visit` gets each such
+/// record.
 fn select(
     batch: &CallBatch,
     places: Vec<Place>,

@@ -68,7 +68,8 @@ impl Attempt<'_> {
         Ok(answer)
     }
 
-    /// Names the persistent queries that will not call the `new` function, because they have an earlier one of this name.
+    /// Names the persistent queries that will not call the `new` function, because they have an earlier one of this
+    /// name.
     fn earlier_code_warning(&self, name: &ModuleName, new: &FunctionDeclaration) -> Option<String> {
         let old = self.catalog().function(name.as_str());
         // A query can have code that an earlier statement has replaced or dropped.

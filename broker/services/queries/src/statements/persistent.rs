@@ -122,7 +122,8 @@ impl Attempt<'_> {
         PersistentQuery { mut stages, sources, needs, views, view, .. }: PersistentQuery,
         span: Span,
     ) -> Result<StatementChange, QueryCause> {
-        // An older node could run the stages, but could not plan the stored text again. Earlier levels have accepted that.
+        // An older node could run the stages, but could not plan the stored text again. Earlier levels have accepted
+        // that.
         if let Some(feature) = needs.newest().filter(|feature| feature.level() >= Feature::CurrentRows.level()) {
             self.image.nodes.require(feature).map_err(ProcessorError::from)?;
         }

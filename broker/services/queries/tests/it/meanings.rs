@@ -1,4 +1,5 @@
-//! Values whose meaning does not show in their JSON. Not here: the cases that need only SQL, which are in `tests/cases`.
+//! Values whose meaning does not show in their JSON. Not here: the cases that need only SQL, which are in
+//! `tests/cases`.
 
 mod moves;
 mod quantifiers;

@@ -1,5 +1,5 @@
-//! Sorts with a limit, which read only the first rows of a source, and the memory of indexes: against queries that scan, and by the
-//! records that they read.
+//! Sorts with a limit, which read only the first rows of a source, and the memory of indexes: against queries that
+//! scan, and by the records that they read.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Dashboards of live queries, beside the polling of PostgreSQL in the same run: `cargo bench -p levada-benches -- live`.
 //!
-//! Further arguments select among these measurements: customers, polling, opening, sliding, history, last, team, large, columns, inner.
-//! All but `opening`, `sliding` and `history` need PostgreSQL (in Debian: `postgresql`), and start a server of their own.
-//! `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS` (default 3) how often a figure is measured, and
-//! `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a quick trial, `LEVADA_BENCH_PERCENT` (default 100) reduces the
-//! customers and the records.
+//! Further arguments select among these measurements: customers, polling, opening, sliding, history, last, team, large,
+//! columns, inner. All but `opening`, `sliding` and `history` need PostgreSQL (in Debian: `postgresql`), and start a
+//! server of their own. `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS` (default 3) how
+//! often a figure is measured, and `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a quick trial,
+//! `LEVADA_BENCH_PERCENT` (default 100) reduces the customers and the records.
 
 mod applications;
 mod cases;

@@ -379,8 +379,8 @@ impl Link {
         self.follows() && self.tables()[side]
     }
 
-    /// Whether it takes a stream and gives none, in a way that only a bounded query has, or because it wants the current rows. The
-    /// stream should look up its other tables first.
+    /// Whether it takes a stream and gives none, in a way that only a bounded query has, or because it wants the
+    /// current rows. The stream should look up its other tables first.
     pub(super) fn needs_end_of_stream(&self) -> bool {
         self.sides[0].is_stream() && !self.shape.kind.is_stream() && (!self.can_follow || self.sides[1].is_current)
     }

@@ -84,8 +84,8 @@ impl Sources<'_> {
             Mode::Bounded => false,
         });
         let reordered = if is_good { None } else { self.reordered(conditions) };
-        // No key of a reordered inner join has a call. A join without a key calls the module for each pair of rows, which is worth
-        // it only if the order decides which rows of a table a stream sees.
+        // No key of a reordered inner join has a call. A join without a key calls the module for each pair of rows,
+        // which is worth it only if the order decides which rows of a table a stream sees.
         let reordered = reordered.filter(|(chain, _)| {
             !has_call || chain.links.iter().all(Link::has_equality) || (mode == Mode::Bounded && chain.looks_up())
         });
@@ -173,8 +173,8 @@ impl Sources<'_> {
         Link::with_calls(clause, next, [earlier, self.sides[next].clone()], later, self.reader.wish, self.names)
     }
 
-    /// Whether the right side of a `LEFT JOIN` can follow these sources. Of those before it in the text, it passes only tables with
-    /// current rows that its `ON` does not use, because no stream is left after them.
+    /// Whether the right side of a `LEFT JOIN` can follow these sources. Of those before it in the text, it passes only
+    /// tables with current rows that its `ON` does not use, because no stream is left after them.
     fn may_follow(&self, joined: SourceSet, next: usize) -> bool {
         let columns = self.clauses[next - 1].conditions.iter().flat_map(trees::columns);
         let used: Vec<_> = columns.filter_map(|name| self.names.origin(name)?.source).collect();

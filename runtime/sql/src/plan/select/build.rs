@@ -113,7 +113,8 @@ impl Select<'_> {
         Ok(rows)
     }
 
-    /// The same before the join with the next query in an expression. A join calls no module, so this computes its operands that do.
+    /// The same before the join with the next query in an expression. A join calls no module, so this computes its
+    /// operands that do.
     pub(super) fn narrow_for_subquery(&mut self, rows: Relation) -> Result<Relation, SqlError> {
         let with_calls = self.find_subquery(false).filter(|query| self.names.find_module_call(query).is_some());
         let Some(text) = with_calls.map(Expr::to_string) else { return self.narrow(rows, &mut |_, _| Ok(false)) };

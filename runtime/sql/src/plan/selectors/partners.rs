@@ -1,6 +1,7 @@
 //! An equality with the holder's own rows selects a source, in a join and in an inner query alike. In
-//! `posts p JOIN members b ON b.room = p.room WHERE b.member = ?`, the side with the members runs first, and its rooms become the
-//! selector `p.room IN (…)`. The join stays as it is, so the selector only drops rows that would find no partner.
+//! `posts p JOIN members b ON b.room = p.room WHERE b.member = ?`, the side with the members runs first, and its rooms
+//! become the selector `p.room IN (…)`. The join stays as it is, so the selector only drops rows that would find no
+//! partner.
 //!
 //! Not here: the plain `IN (SELECT …)`, which needs no join at all (`memberships`).
 
@@ -73,8 +74,8 @@ impl Partners {
 }
 
 impl Selection<'_> {
-    /// The terms for the next side that lacks a selector, and whose partners have one. `lists` gets the rows of their values. None
-    /// if there is no such side, or if that side is a table whose join must be built again.
+    /// The terms for the next side that lacks a selector, and whose partners have one. `lists` gets the rows of their
+    /// values. None if there is no such side, or if that side is a table whose join must be built again.
     pub(super) fn derive(&self, result: &Relation, lists: &mut Vec<Relation>) -> Result<Option<Derived>, SqlError> {
         let needed = self.strongest();
         if !needed.is_equality {
@@ -122,8 +123,8 @@ impl Selection<'_> {
         of_ticket.map(|[value, member]| trees::equal(member.clone(), value.clone())).collect()
     }
 
-    /// Copies the page's equalities to the selected sides of a join, so that these find fewer partners. A page that shows one room
-    /// then reads the posts of only that room.
+    /// Copies the page's equalities to the selected sides of a join, so that these find fewer partners. A page that
+    /// shows one room then reads the posts of only that room.
     pub(super) fn narrow_by_page(&self, join: &mut Relation, sides: &[Partners], terms: &[Expr]) {
         for Partners { place: Place { side, .. }, pairs } in sides {
             let rows = &join.inputs[*side];
@@ -180,7 +181,8 @@ impl Selection<'_> {
         Ok(Some(Expr { kind: ExprKind::In { value: own.clone().into(), list, is_negated: false }, span: own.span }))
     }
 
-    /// Whether the page can only drop some of these rows. With a value of its own in them, it could choose the customer.
+    /// Whether the page can only drop some of these rows. With a value of its own in them, it could choose the
+    /// customer.
     fn page_only_narrows(&self, rows: &Relation) -> bool {
         rows.inputs_first().into_iter().all(|rows| {
             let values: Vec<&Expr> = match &rows.operation {
@@ -217,7 +219,8 @@ impl Selection<'_> {
         self.values.has_page_value(term) && is_plain_equality(term)
     }
 
-    /// An equality of the page on a column of these rows, from the `terms` after them or from their own, as a term on `other`.
+    /// An equality of the page on a column of these rows, from the `terms` after them or from their own, as a term on
+    /// `other`.
     fn page_equality<'r>(
         &self,
         column: &Expr,
@@ -261,7 +264,8 @@ fn rejects_null(term: &Expr) -> bool {
         || matches!(&term.kind, ExprKind::IsNull { value, is_negated: true } if value.as_column().is_some())
 }
 
-/// The type of a value that is a column of these rows. `JSON` has none, because each comparison converts it in its own way.
+/// The type of a value that is a column of these rows. `JSON` has none, because each comparison converts it in its own
+/// way.
 fn column_type<'r>(value: &Expr, rows: &'r Relation) -> Option<&'r Type> {
     let name = value.as_column()?;
     let column = rows.columns.iter().find(|column| column.name == name.text)?;

@@ -1,4 +1,5 @@
-//! Nodes compare their clocks: one that is far from the majority of the voters uses the majority's time, and deletes nothing by age.
+//! Nodes compare their clocks: one that is far from the majority of the voters uses the majority's time, and deletes
+//! nothing by age.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,7 +20,8 @@ const MONTH_MS: i64 = 30 * 24 * HOUR_MS;
 /// The error of a measurement.
 const NOISE_MS: u64 = 300;
 
-/// Waits for two comparisons, also if a node is silent: one for a node's verdict, and one for the other nodes to learn it.
+/// Waits for two comparisons, also if a node is silent: one for a node's verdict, and one for the other nodes to learn
+/// it.
 async fn compared() {
     pass(Duration::from_secs(7)).await;
 }
@@ -34,7 +36,8 @@ fn assert_uses_clock_of(cluster: &Cluster, node: u32, machine: u32) {
     assert!(difference_ms.unsigned_abs() <= NOISE_MS, "node {node} is {difference_ms} ms ahead of machine {machine}");
 }
 
-/// Each wrong clock: its node, the hours that it is ahead, and whether the node uses the majority's time. All nodes say the same.
+/// Each wrong clock: its node, the hours that it is ahead, and whether the node uses the majority's time. All nodes say
+/// the same.
 #[track_caller]
 fn assert_skews(cluster: &Cluster, expected: &[(u32, i64, bool)]) {
     for asked in cluster.running() {

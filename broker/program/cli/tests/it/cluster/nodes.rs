@@ -21,7 +21,8 @@ const NODES_MAX: usize = 4;
 /// How much of each node's log a failed test shows.
 const LOG_LINES_SHOWN: usize = 60;
 
-/// Nodes with their ports, directories and logs. They have a join secret, as in the manual; a flag can name another one.
+/// Nodes with their ports, directories and logs. They have a join secret, as in the manual; a flag can name another
+/// one.
 pub(crate) struct Nodes {
     running: BTreeMap<u32, Broker>,
     /// Further flags for each start of a node.

@@ -1,4 +1,5 @@
-//! What the broker does around a script in the real interpreter. The test in `scripts` runs these cases with its broker.
+//! What the broker does around a script in the real interpreter. The test in `scripts` runs these cases with its
+//! broker.
 
 use serde_json::json;
 

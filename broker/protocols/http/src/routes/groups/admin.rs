@@ -129,8 +129,8 @@ pub(super) async fn set_offsets(
 
 /// Set the assignor of a group
 ///
-/// It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist. For Kafka's
-/// tools, this is the group's setting `consumer.assignor`.
+/// It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist.
+/// For Kafka's tools, this is the group's setting `consumer.assignor`.
 #[utoipa::path(put, path = "/v1/groups/{group}/assignor", operation_id = "set_group_assignor", tag = "Consumer groups", request_body = SetGroupAssignor,
     params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
     responses(

@@ -1,5 +1,5 @@
-//! What a verified request contains: a challenge, the outputs of the decoder, or values as `/values` reads them. A request
-//! that cannot be read is one unreadable value.
+//! What a verified request contains: a challenge, the outputs of the decoder, or values as `/values` reads them. A
+//! request that cannot be read is one unreadable value.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -54,8 +54,8 @@ struct Envelope {
 type Found = (Values, Option<InletResponse>);
 
 impl Contents {
-    /// `held` is the memory of the body, which is decompressed unless there is a `fault`. The delivery gets its id and its
-    /// type also if this fails.
+    /// `held` is the memory of the body, which is decompressed unless there is a `fault`. The delivery gets its id and
+    /// its type also if this fails.
     pub(super) async fn read(
         state: &AppState,
         target: &Target,

@@ -1,4 +1,5 @@
-//! The owner's work for a known sender: reads its request, and stores the contents. Not here: logins and hang-ups (`door`).
+//! The owner's work for a known sender: reads its request, and stores the contents. Not here: logins and hang-ups
+//! (`door`).
 
 use std::sync::Arc;
 
@@ -97,8 +98,8 @@ async fn searchable(body: Bytes, who: &Principal) -> Option<Bytes> {
     converted.await
 }
 
-/// The reader of values also opens a compressed body without `Content-Encoding`, but too late to find its id and remove its secret.
-/// The data of a binary `CloudEvent` stay as they are.
+/// The reader of values also opens a compressed body without `Content-Encoding`, but too late to find its id and remove
+/// its secret. The data of a binary `CloudEvent` stay as they are.
 fn declare_compression(InletRequest { headers, body, .. }: &mut InletRequest) {
     if let Some(compression) = compression_of(body)
         && !headers.contains_key("ce-specversion")

@@ -1,7 +1,7 @@
 //! Whether the sender of a verified delivery still waits, and what happens when it hangs up.
 //!
-//! Services wait for a fixed time, and some never retry. So a delivery with an id continues without its sender. One without an id
-//! ends there, because a retry would store it twice.
+//! Services wait for a fixed time, and some never retry. So a delivery with an id continues without its sender. One
+//! without an id ends there, because a retry would store it twice.
 
 use std::pin::pin;
 
@@ -10,8 +10,8 @@ use levada_model::limits::INCOMING_BYTES_FREE;
 use levada_model::{ByteBudget, HeldBytes};
 use tokio::sync::oneshot;
 
-/// What a delivery without its sender counts in the memory for requests, beside its body. Smaller amounts always pass there,
-/// since connections bound their number.
+/// What a delivery without its sender counts in the memory for requests, beside its body. Smaller amounts always pass
+/// there, since connections bound their number.
 const ABANDONED_BYTES: usize = INCOMING_BYTES_FREE + 1;
 
 /// The connection of a sender, as the task of its delivery sees it.

@@ -1,9 +1,9 @@
 //! Stores the contents of a delivery once. Not here: how the engine finds the invalid records, and runs the steps.
 //!
-//! The id is the idempotency key of one append, which comes last. So a partition knows an id only when all of one attempt
-//! is stored, and no transaction is needed. Usually that append has all records. Dead letters, earlier portions and the
-//! records of other partitions come before it, with a key of the id and their own bytes: the same body continues a failed
-//! attempt, and another body begins a new attempt.
+//! The id is the idempotency key of one append, which comes last. So a partition knows an id only when all of one
+//! attempt is stored, and no transaction is needed. Usually that append has all records. Dead letters, earlier portions
+//! and the records of other partitions come before it, with a key of the id and their own bytes: the same body
+//! continues a failed attempt, and another body begins a new attempt.
 
 use std::collections::HashSet;
 use std::mem::take;
@@ -52,7 +52,8 @@ struct Planner<'a> {
 type Stages = Vec<Vec<(Range<usize>, Idempotence)>>;
 
 impl Storing<'_> {
-    /// Succeeds if each value is stored, is a dead letter, or has a known id. `stored` has the counts also after an error.
+    /// Succeeds if each value is stored, is a dead letter, or has a known id. `stored` has the counts also after an
+    /// error.
     pub(super) async fn store(&self, contents: &mut Contents, stored: &mut StoreReport) -> Result<(), Problem> {
         let values = &contents.values;
         let mut total = values.count() + values.left();

@@ -1,5 +1,5 @@
-//! `on_error`: the valid records of a request are stored, and the others are skipped or become dead letters. A sender such
-//! as a beacon never sees a response, and so cannot send the valid records again.
+//! `on_error`: the valid records of a request are stored, and the others are skipped or become dead letters. A sender
+//! such as a beacon never sees a response, and so cannot send the valid records again.
 //!
 //! Not here: how the engine finds the invalid records, and the result (`stored`).
 
@@ -32,8 +32,9 @@ pub(crate) enum OnError {
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "`OnError::read` and `Partial::read` take the parameters from the request")]
 pub(super) struct OnErrorParams {
-    /// `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also stores the
-    /// invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+    /// `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also
+    /// stores the invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with
+    /// `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
     on_error: Option<String>,
     /// If only some partitions store their records: `report` gives 207, and `fail` gives 503. The default is `fail` with
     /// `on_error=dead-letter`, and an `Idempotency-Key` always gives 503. Not for NDJSON at `/records`

@@ -38,8 +38,8 @@ use reading::ReadingParams;
 /// Store plain values
 ///
 /// For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
-/// problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body that
-/// cannot be read becomes one dead letter. Without `format` its Content-Type decides:
+/// problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body
+/// that cannot be read becomes one dead letter. Without `format` its Content-Type decides:
 ///
 /// - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
 ///   row; an array gives its elements. A form with the one field `payload` has them in this field.
@@ -158,7 +158,8 @@ async fn store_portions(target: &Target, values: &mut Values, acks: Acks, head: 
     }
 }
 
-/// What a person needs to read the body in a dead letter, in the form of an inlet's letters. The query may have a credential.
+/// What a person needs to read the body in a dead letter, in the form of an inlet's letters. The query may have a
+/// credential.
 fn head_of(parts: &Parts, is_encoded: bool) -> Bytes {
     let mut head = format!("{} {}?", parts.method, parts.uri.path()).into_bytes();
     for (name, value) in &parts.headers {

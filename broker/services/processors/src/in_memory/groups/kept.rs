@@ -2,7 +2,8 @@
 //!
 //! Rows can leave with the clock. Then each row has an *end*, and a group also has one partial state for each end, to subtract later.
 //!
-//! The groups also keep the counts of their records, so that a warning about one record does not make each run read all of them.
+//! The groups also keep the counts of their records, so that a warning about one record does not make each run read all
+//! of them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -62,7 +63,8 @@ impl MemoryRun {
         assert!(replaced.is_some(), "the document has groups");
     }
 
-    /// Says when the next records of an input leave [expiring](KeptGroups::expiring) groups, in the order of their offsets.
+    /// Says when the next records of an input leave [expiring](KeptGroups::expiring) groups, in the order of their
+    /// offsets.
     pub fn note_ends(&mut self, input: usize, ends: Vec<(Offset, i64)>) {
         if !ends.is_empty()
             && let Some(operator) = &self.operator
@@ -104,7 +106,8 @@ impl KeptGroups {
         partials.of_groups.iter().filter_map(|of_group| Some(of_group.front()?.end)).chain(partials.warning_end).min()
     }
 
-    /// The least end of a record with a warning. From then on the groups are useless, because a warning cannot be subtracted.
+    /// The least end of a record with a warning. From then on the groups are useless, because a warning cannot be
+    /// subtracted.
     #[must_use]
     pub fn warning_end(&self) -> Option<i64> {
         let Expiry::Tracked(partials) = &self.0.expiry else { return None };
@@ -146,7 +149,8 @@ impl Groups {
         matches!(self.expiry, Expiry::Tracked(_))
     }
 
-    /// Call it when the groups have all records, and before they give rows. Each run counts the faults of its results again.
+    /// Call it when the groups have all records, and before they give rows. Each run counts the faults of its results
+    /// again.
     pub(in crate::in_memory) fn keep_counts(&mut self, tally: &mut Tally) {
         if self.counts.is_some() {
             return;

@@ -1,4 +1,5 @@
-//! The sources of which a sort needs only the first rows, and their bounds. Not here: when a bound is too narrow (`stages`).
+//! The sources of which a sort needs only the first rows, and their bounds. Not here: when a bound is too narrow
+//! (`stages`).
 
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ impl Sources {
         orders.filter_map(|order| Some((order.sort, order.bound?)))
     }
 
-    /// Takes the place of the sources of the same plan, with which the result of a sort was short. Call it before they are open.
+    /// Takes the place of the sources of the same plan, with which the result of a sort was short. Call it before they
+    /// are open.
     pub(in crate::query) fn widen(&mut self, earlier: &Self, sort: usize) {
         let orders = self.sources.iter_mut().flat_map(|source| &mut source.order);
         for (order, narrow) in orders.zip(earlier.sources.iter().flat_map(|source| &source.order)) {

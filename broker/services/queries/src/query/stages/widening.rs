@@ -1,5 +1,6 @@
-//! Checks the bounds of the sources that a sort with a limit needs only the first rows of. Such a sort runs before the query gives a row.
-//! If a row beyond the bound could be in its result, the whole query begins again with a wider bound. At last there is no bound.
+//! Checks the bounds of the sources that a sort with a limit needs only the first rows of. Such a sort runs before the
+//! query gives a row. If a row beyond the bound could be in its result, the whole query begins again with a wider
+//! bound. At last there is no bound.
 //!
 //! Not here: which sorts these are (`levada_sql`), and how an index finds a bound (`key_index`).
 

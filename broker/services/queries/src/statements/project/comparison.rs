@@ -212,7 +212,9 @@ impl<'a> Comparison<'a> {
     fn converted_by(&self, definition: &Definition) -> Option<&'a StoredText> {
         let mut same_name = self.stored.iter().filter(|text| text.name == definition.name());
         same_name.find(|text| match (text.kind, definition.outline.kind) {
-            (Some(ObjectKind::View), Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView)) => true,
+            (Some(ObjectKind::View), Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView)) => {
+                true
+            }
             (Some(ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView), Some(ObjectKind::View)) => {
                 self.fate_of(text) == Fate::Deleted
             }

@@ -27,7 +27,8 @@ impl Comparison<'_> {
         let mut affected = Vec::new();
         let queries: Vec<_> = self.real.queries().filter(|query| !self.is_pruned(query)).collect();
         for query in queries {
-            // A view follows a rebuild by itself. The plan has checked its text, and its new one comes after the rebuild.
+            // A view follows a rebuild by itself. The plan has checked its text, and its new one comes after the
+            // rebuild.
             let is_materialized = self.real.is_materialized(query);
             if is_materialized && self.stores_code {
                 continue;

@@ -1,4 +1,5 @@
-//! The loads of a chat, of a store of documents and of a tracker of issues. Each asks whether a version costs only what it shows.
+//! The loads of a chat, of a store of documents and of a tracker of issues. Each asks whether a version costs only what
+//! it shows.
 
 use levada_model::Timestamp;
 

@@ -1,7 +1,7 @@
 //! What one write costs an application until all its viewers have the new result, in Levada and in PostgreSQL.
 //!
-//! The writes go to the customers in turn, and each waits for its results, so no version serves two writes. PostgreSQL runs each of
-//! the customer's queries once for each viewer, as if a notification had told it which ones to run.
+//! The writes go to the customers in turn, and each waits for its results, so no version serves two writes. PostgreSQL
+//! runs each of the customer's queries once for each viewer, as if a notification had told it which ones to run.
 
 use std::time::{Duration, Instant};
 

@@ -15,8 +15,8 @@ use crate::plan::trees::{self, rewrite};
 use crate::syntax::Expr;
 
 impl Link {
-    /// As [`new`](Self::new). The key has calls of modules only if an operator needs them. Otherwise they follow the join, where they
-    /// get fewer rows, and where the stored queries of older releases have them.
+    /// As [`new`](Self::new). The key has calls of modules only if an operator needs them. Otherwise they follow the
+    /// join, where they get fewer rows, and where the stored queries of older releases have them.
     pub(in crate::plan::joins) fn with_calls(
         clause: JoinClause,
         next: usize,

@@ -1,5 +1,5 @@
-//! A script without variables at its top level gives the same results for every cut of its input into batches, also with
-//! failing records among them. The scripts run in the broker's host and the real interpreter.
+//! A script without variables at its top level gives the same results for every cut of its input into batches, also
+//! with failing records among them. The scripts run in the broker's host and the real interpreter.
 
 use std::sync::Arc;
 

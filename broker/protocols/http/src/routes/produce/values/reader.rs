@@ -1,4 +1,5 @@
-//! The records of a body of plain values. With `on_error=dead-letter`, a body that cannot be read is one unreadable value.
+//! The records of a body of plain values. With `on_error=dead-letter`, a body that cannot be read is one unreadable
+//! value.
 //!
 //! Not here: single values (`portions`), and storing them.
 

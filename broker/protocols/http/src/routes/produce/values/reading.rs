@@ -29,7 +29,8 @@ pub(super) struct ReadingParams {
     format: Option<String>,
     /// A JSON pointer to the array with the values, like `/batch`. `*` is each element of an array on the way
     values_pointer: Option<String>,
-    /// JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each record gets them as headers
+    /// JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each
+    /// record gets them as headers
     keep_members: Option<String>,
     /// A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys
     key_pointer: Option<String>,

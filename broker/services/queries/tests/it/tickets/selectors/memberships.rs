@@ -1,5 +1,5 @@
-//! An equality with the holder's own rows selects a source in each spelling. The holder is member 7, in the rooms 1 and 2 of team 7.
-//! All rows of room 3 belong to member 8, and have a bad value.
+//! An equality with the holder's own rows selects a source in each spelling. The holder is member 7, in the rooms 1 and
+//! 2 of team 7. All rows of room 3 belong to member 8, and have a bad value.
 
 use std::time::Duration;
 
