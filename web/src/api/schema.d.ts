@@ -865,8 +865,8 @@ export interface paths {
         get?: never;
         /**
          * Set the assignor of a group
-         * @description It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist. For Kafka's
-         *     tools, this is the group's setting `consumer.assignor`.
+         * @description It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist.
+         *     For Kafka's tools, this is the group's setting `consumer.assignor`.
          */
         put: operations["set_group_assignor"];
         post?: never;
@@ -2574,8 +2574,8 @@ export interface paths {
         /**
          * Store plain values
          * @description For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
-         *     problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body that
-         *     cannot be read becomes one dead letter. Without `format` its Content-Type decides:
+         *     problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body
+         *     that cannot be read becomes one dead letter. Without `format` its Content-Type decides:
          *
          *     - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
          *       row; an array gives its elements. A form with the one field `payload` has them in this field.
@@ -3340,10 +3340,14 @@ export interface components {
         ClockSkew: {
             /**
              * Format: int64
-             * @description How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it is behind.
+             * @description How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it
+             *     is behind.
              */
             ahead_ms: number;
-            /** @description Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the time. */
+            /**
+             * @description Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the
+             *     time.
+             */
             uses_majority_time: boolean;
         };
         /**
@@ -3892,8 +3896,9 @@ export interface components {
                 [key: string]: unknown;
             };
             /**
-             * @description The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and the outputs
-             *     need not exist, but you must be allowed to upload the module. This excludes `compare_with` and `rules`.
+             * @description The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and
+             *     the outputs need not exist, but you must be allowed to upload the module. This excludes `compare_with` and
+             *     `rules`.
              */
             script?: string;
             /**
@@ -4869,8 +4874,8 @@ export interface components {
             /** @description What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`; `{body}` if it is absent. */
             template?: string;
             /**
-             * @description Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size shows
-             *     its unit, such as seconds or milliseconds.
+             * @description Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size
+             *     shows its unit, such as seconds or milliseconds.
              */
             time?: string;
         };
@@ -7035,7 +7040,10 @@ export interface components {
             options?: {
                 [key: string]: string;
             };
-            /** @description Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`, `svix` or `twilio`. */
+            /**
+             * @description Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`,
+             *     `svix` or `twilio`.
+             */
             preset?: string;
             /** @description The plain text of each successful response. If it is absent, the response has the counts as JSON. */
             response?: string;
@@ -28488,8 +28496,9 @@ export interface operations {
                 /** @description Record batches only, and required there: the partition */
                 partition?: number;
                 /**
-                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also stores the
-                 *     invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also
+                 *     stores the invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with
+                 *     `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
                  */
                 on_error?: string;
                 /**
@@ -29015,7 +29024,10 @@ export interface operations {
                 format?: string;
                 /** @description A JSON pointer to the array with the values, like `/batch`. `*` is each element of an array on the way */
                 values_pointer?: string;
-                /** @description JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each record gets them as headers */
+                /**
+                 * @description JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each
+                 *     record gets them as headers
+                 */
                 keep_members?: string;
                 /** @description A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys */
                 key_pointer?: string;
@@ -29046,8 +29058,9 @@ export interface operations {
                 /** @description When to respond: `all` (the default), `leader` or `none` */
                 acks?: "all" | "leader" | "none";
                 /**
-                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also stores the
-                 *     invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+                 * @description `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also
+                 *     stores the invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with
+                 *     `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
                  */
                 on_error?: string;
                 /**
