@@ -61,6 +61,8 @@ pub(super) struct Planner<'a> {
     pub(super) derives_selectors: bool,
     /// The indexes of the tables that have a ticket's selector, and that a stream joins. They show their current rows.
     pub(super) selected_tables: RefCell<BTreeSet<usize>>,
+    /// Whether these tables keep the rows of each record's time, because a later join needs a stream.
+    keeps_versions: bool,
     warnings: RefCell<Vec<String>>,
 }
 
@@ -106,6 +108,7 @@ impl<'a> Planner<'a> {
             ticket: None,
             derives_selectors: false,
             selected_tables: RefCell::default(),
+            keeps_versions: false,
             warnings: RefCell::default(),
         }
     }
@@ -125,7 +128,7 @@ impl<'a> Planner<'a> {
     /// Notes a table with a selector whose rows of earlier times a stream would see. Such a row may have left the
     /// customer since then.
     pub(super) fn note_selected_table(&self, table: &Relation) {
-        if self.mode == Mode::Bounded {
+        if self.mode == Mode::Bounded && !self.keeps_versions {
             self.selected_tables.borrow_mut().extend(table.sources());
         }
     }
@@ -155,7 +158,10 @@ impl<'a> Planner<'a> {
             let selected = ticket.select_first(&relation, &self);
             // Only the whole tree shows which tables have a selector. Their joins are then built again.
             if self.selected_tables.borrow().len() > known_tables {
-                return self.again().build(query, wish, target);
+                return match self.again().build(query, wish, target) {
+                    Err(error) if temporal::lacks_stream(&error) => self.with_versions().build(query, wish, target),
+                    tree => tree,
+                };
             }
             let Selected { rows, lists } = selected?;
             relation = rows;
@@ -205,6 +211,15 @@ impl<'a> Planner<'a> {
             selected_tables: self.selected_tables.clone(),
             ..Self::new(self.catalog, self.settings, self.mode)
         }
+    }
+
+    /// A new planner for a query whose `FOR SYSTEM_TIME AS OF` cannot follow the current rows of a selected table.
+    fn with_versions(&self) -> Self {
+        let planner = Self { keeps_versions: true, selected_tables: RefCell::default(), ..self.again() };
+        let warning = "because of FOR SYSTEM_TIME AS OF, the table with a selector also gives the row of each record's \
+                       time, so the holder keeps the records of a row that has left: write FOR CURRENT ROWS in its place";
+        planner.warn(warning.to_owned());
+        planner
     }
 
     /// The tree of a part of the query that runs first, and gives the values of a selector.

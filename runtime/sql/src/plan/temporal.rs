@@ -64,6 +64,11 @@ pub(super) fn check_joins(result: &Relation, planner: &Planner<'_>) -> Result<()
     Ok(())
 }
 
+/// Whether the error is that of a join with these words and without a stream.
+pub(super) fn lacks_stream(error: &SqlError) -> bool {
+    error.detail == RULE
+}
+
 /// Whether a column of a source has the time of its rows. The relations do not tell that, because they drop unused columns.
 fn is_time(column: &Name, source: &Source, catalog: &dyn Catalog) -> bool {
     let query = match &source.input {

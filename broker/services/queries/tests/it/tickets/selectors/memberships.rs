@@ -256,3 +256,18 @@ fn what_an_older_node_would_reject_waits_for_the_upgrade() {
         assert!(error.to_string().contains("older version"), "{error}");
     });
 }
+
+#[test]
+fn a_join_by_time_after_a_selected_table_keeps_the_rows_of_that_time_and_warns() {
+    on_one_node(async |node| {
+        declare(&node, KINDS[0]).await;
+        pass(Duration::from_secs(1)).await;
+        node.sql("UPDATE people SET n = 71 WHERE id = 7").await;
+        let text = "SELECT u.n FROM posts p JOIN (SELECT * FROM rooms WHERE team = ?) r ON r.id = p.room \
+                    JOIN people FOR SYSTEM_TIME AS OF p.ROWTIME u ON u.id = r.team WHERE p.team = ?";
+        let warnings = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect(text);
+        assert!(warnings.concat().contains("keeps the records of a row that has left"), "{warnings:?}");
+        let lines = lines_of(&mut run(&node, text).await.expect(text), text).await;
+        assert_eq!(numbers(&lines), json!([70, 70, 70]));
+    });
+}
