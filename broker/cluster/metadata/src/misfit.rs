@@ -110,7 +110,10 @@ impl Image {
         // A reader that has the rows of an empty sink in its state is right.
         let is_wrong = |name: &&ProcessorName| {
             !self.is_view(name)
-                && self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::EmptyRules(_)))
+                && self
+                    .misfits_of(name)
+                    .iter()
+                    .any(|misfit| !matches!(misfit, Misfit::EmptySink(_) | Misfit::EmptyRules(_)))
         };
         let mut wrong: Vec<_> = names.filter(is_wrong).flat_map(|name| processors[name].spec.sinks()).collect();
         while let Some(sink) = wrong.pop() {

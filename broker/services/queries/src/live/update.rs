@@ -275,7 +275,9 @@ impl LiveQuery {
         }
         // A selector such as `LIKE` has no term. Then any table may be the one with the holder's rows.
         let has_terms = sources.iter().any(|source| !source.selector.is_empty());
-        for source in sources.iter().filter(|it| it.is_current_rows && (!it.selector.is_empty() || !has_terms)) {
+        for source in
+            sources.iter().filter(|source| source.is_current_rows && (!source.selector.is_empty() || !has_terms))
+        {
             for watch in &self.watches {
                 if watch.may_have_lost_row(source, &self.script.who).await? {
                     return Ok(true);
