@@ -85,7 +85,7 @@ pub enum ColumnKind {
     String,
     /// Base64.
     Bytes,
-    /// `2026-01-31`.
+    /// `2026-01-31`, or `-000043-03-15` for a day in 44 BC.
     Date,
     /// `12:00:00.123456`.
     Time,

@@ -39,6 +39,7 @@ impl ValueWriter {
                 "NaN" | "Infinity" | "-Infinity" => json::write_string(text, out),
                 _ => return None,
             },
+            ColumnKind::Date if let Some(date) = text.strip_suffix(" BC") => write_early_date(date, out)?,
             ColumnKind::String | ColumnKind::Date | ColumnKind::Time => json::write_string(text, out),
             ColumnKind::Bytes => write_base64(text.strip_prefix("\\x")?.as_bytes(), out)?,
             ColumnKind::Timestamp => write_timestamp(text, out),
@@ -151,6 +152,17 @@ fn is_number(text: &[u8]) -> bool {
 fn after_digits(text: &[u8]) -> Option<&[u8]> {
     let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     (count > 0).then(|| &text[count..])
+}
+
+/// A date before Christ gets the year of ISO 8601, in which 1 BC is the year 0. SQL would ignore a `BC` after a date.
+fn write_early_date(date: &str, out: &mut Vec<u8>) -> Option<()> {
+    let (year, rest) = date.split_once('-')?;
+    let iso = match year.parse::<u16>().ok()?.checked_sub(1)? {
+        0 => format!("0000-{rest}"),
+        year => format!("-{year:06}-{rest}"),
+    };
+    json::write_string(&iso, out);
+    Some(())
 }
 
 /// RFC 3339 has no form for `infinity`, for years before Christ, and for those after 9999.

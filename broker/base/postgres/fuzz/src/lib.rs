@@ -51,9 +51,9 @@ fn read_messages(bytes: &[u8], piece_bytes: usize) -> Vec<(u8, Vec<u8>)> {
 
 /// Reads the bytes as a line of `COPY` and as a change, for a table with a key and one column of each kind.
 fn check_rows(bytes: &[u8]) {
-    use ColumnKind::{BigInt, Boolean, Bytes, Double, Json, String, Timestamp};
+    use ColumnKind::{BigInt, Boolean, Bytes, Date, Double, Json, String, Timestamp};
     let change = Change::parse(bytes);
-    for kind in [Boolean, BigInt, Double, String, Bytes, Timestamp, Json] {
+    for kind in [Boolean, BigInt, Double, String, Bytes, Date, Timestamp, Json] {
         for kind in [array_of(array_of(kind.clone())), array_of(kind.clone()), kind] {
             let mut converter = Converter::new(&table_with(kind));
             converter.copied(bytes).into_iter().for_each(check_row);

@@ -19,6 +19,7 @@ static INPUTS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         b"postgres://u:p%40@[::1]:5/d?sslmode=require&options=-c%20a&connect_timeout=3".to_vec(),
         b"k\\n\t[0:1]={{\"a\\\\\"\",NULL},{-1.5e+3,\"{1}\"}}\n".to_vec(),
         b"k\t{\"a\": [1, \"\\\\u00fc\"]}\n".to_vec(),
+        b"k\t0044-03-15 BC\n".to_vec(),
         b"k\t2026-01-31 12:00:00.5+00\n".to_vec(),
         b"k\t\\\\x00ff\n".to_vec(),
         b"R\0\0\0\x07public\0orders\0d\0\x01\x01a\0\0\0\0\x17\xff\xff\xff\xff".to_vec(),
