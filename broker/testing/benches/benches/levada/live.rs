@@ -9,9 +9,9 @@
 mod applications;
 mod cases;
 mod loads;
-mod pages;
+pub(crate) mod pages;
 mod postgres;
-mod shops;
+pub(crate) mod shops;
 
 use crate::measuring::{is_wanted, number, table};
 use crate::viewers::raise_file_limit;
@@ -20,19 +20,15 @@ use crate::viewers::raise_file_limit;
 type Case = fn(Size);
 
 #[derive(Clone, Copy)]
-struct Size {
-    turns: u64,
-    seconds: u64,
+pub(crate) struct Size {
+    pub(crate) turns: u64,
+    pub(crate) seconds: u64,
     percent: u64,
 }
 
 pub(crate) fn run() {
     raise_file_limit();
-    let size = Size {
-        turns: number("LEVADA_BENCH_TURNS", 3),
-        seconds: number("LEVADA_BENCH_SECONDS", 30),
-        percent: number("LEVADA_BENCH_PERCENT", 100),
-    };
+    let size = Size::from_environment();
     let all: [(&str, Case); 10] = [
         ("customers", cases::many_customers),
         ("polling", cases::beside_polling),
@@ -54,7 +50,15 @@ pub(crate) fn run() {
 }
 
 impl Size {
-    fn of(self, full: u64) -> u64 {
+    pub(crate) fn from_environment() -> Self {
+        Self {
+            turns: number("LEVADA_BENCH_TURNS", 3),
+            seconds: number("LEVADA_BENCH_SECONDS", 30),
+            percent: number("LEVADA_BENCH_PERCENT", 100),
+        }
+    }
+
+    pub(crate) fn of(self, full: u64) -> u64 {
         (full * self.percent).div_ceil(100)
     }
 }

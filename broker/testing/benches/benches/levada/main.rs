@@ -11,6 +11,7 @@ mod http;
 mod instructions;
 mod live;
 mod measuring;
+mod mirrors;
 mod modules;
 mod scale;
 mod store;
@@ -26,6 +27,7 @@ const SUBJECTS: &[(&str, fn())] = &[
     ("store", store::run),
     ("viewers", viewers::run),
     ("live", live::run),
+    ("mirrors", mirrors::run),
     #[cfg(feature = "instructions")]
     ("instructions", instructions::run),
 ];

@@ -5,6 +5,7 @@ pub(crate) mod broker;
 pub(crate) mod latency;
 pub(crate) mod load;
 pub(crate) mod orders;
+pub(crate) mod postgres;
 pub(crate) mod process;
 pub(crate) mod table;
 pub(crate) mod turns;

@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::Size;
 use super::pages::{Pages, create_topic};
-use super::postgres::Postgres;
 use super::shops::{WRITES_A_SECOND, ticks};
 use crate::measuring::broker::Broker;
+use crate::measuring::postgres::Postgres;
 use crate::measuring::turns::in_turns;
 use crate::measuring::{table, temporary_dir};
 use crate::viewers::queries::fill;

@@ -28,14 +28,14 @@ pub(super) enum OrderKind {
 }
 
 /// Open pages. They receive on a thread of their own until this is dropped.
-pub(super) struct Pages {
+pub(crate) struct Pages {
     tasks: Vec<JoinHandle<()>>,
     _runtime: Runtime,
-    pub(super) seen: Arc<Seen>,
+    pub(crate) seen: Arc<Seen>,
 }
 
 #[derive(Default)]
-pub(super) struct Seen {
+pub(crate) struct Seen {
     pub(super) delays: Delays,
     versions: Mutex<u64>,
     shown: Condvar,
@@ -131,19 +131,19 @@ impl Pages {
     }
 
     /// The same for the live form of some tiles.
-    pub(super) fn open_live(broker: &Broker, shops: u64, tiles: &[&str]) -> Self {
+    pub(crate) fn open_live(broker: &Broker, shops: u64, tiles: &[&str]) -> Self {
         Self::open(broker, shops, &tiles.iter().map(|sql| format!("LIVE {sql}")).collect::<Vec<_>>(), None)
     }
 }
 
 impl Seen {
     /// The number of versions that the pages have got since the last call.
-    pub(super) fn take_versions(&self) -> u64 {
+    pub(crate) fn take_versions(&self) -> u64 {
         std::mem::take(&mut self.versions.lock().expect("no thread panics"))
     }
 
     /// Waits until that number is at least `count`.
-    pub(super) fn wait_for_versions(&self, count: u64) {
+    pub(crate) fn wait_for_versions(&self, count: u64) {
         let versions = self.versions.lock().expect("no thread panics");
         let waited = self.shown.wait_timeout_while(versions, Duration::from_secs(60), |versions| *versions < count);
         let (versions, wait) = waited.expect("no thread panics");

@@ -130,7 +130,7 @@ impl Delays {
 
 /// Waits for each of so many times a second, and returns it. Work that is late counts from its planned time.
 #[expect(clippy::disallowed_methods, reason = "the pause is the rate of the load")]
-pub(super) fn ticks(start: Instant, rate: u64) -> impl Iterator<Item = Instant> {
+pub(crate) fn ticks(start: Instant, rate: u64) -> impl Iterator<Item = Instant> {
     let times = (0..).map(move |index| start + Duration::from_secs(index) / rate as u32);
     times.inspect(|planned| std::thread::sleep(planned.saturating_duration_since(Instant::now())))
 }

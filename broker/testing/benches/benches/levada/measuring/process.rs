@@ -129,6 +129,11 @@ impl Drop for Server {
     }
 }
 
+/// Of any process, without its children.
+pub(crate) fn cpu_seconds_of(pid: u32) -> f64 {
+    read_cpu_seconds(pid, OWN_TIMES)
+}
+
 fn read_cpu_seconds(pid: u32, first_field: usize) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
