@@ -72,6 +72,7 @@ pub use levada_streams::{PendingRows, StateEntry, StateQuery};
 pub use local_tombstones::{is_local_tombstone, make_local};
 pub use options::ProcessorOptions;
 pub use page_times::PageTimes;
+pub use rebuild::differences::{Comparison, DifferencePage, Side};
 pub use rebuild::effects::{Confirmations, RebuildEffect};
 pub use rebuild::readers::ReaderEffects;
 pub use rebuild::start::is_table_topic;
@@ -90,4 +91,4 @@ pub use stored_queries::{column_faults, has_wrong_rows, stored_meanings};
 pub use types::{
     FailedRecord, Omission, ProcessorInfo, ProcessorProgress, ProcessorReset, ProcessorState, ResetOutcome,
 };
-pub use views::{RowHash, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};
+pub use views::{FlawedValues, RowHash, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};

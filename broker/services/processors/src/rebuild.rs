@@ -3,7 +3,7 @@
 //! Not here: what the metadata store of a rebuild (`levada_metadata`), and the plans of its queries (`levada_queries`). Design:
 //! `broker/docs/internals/design/rebuild.md`.
 
-mod differences;
+pub(crate) mod differences;
 mod driver;
 pub(crate) mod effects;
 mod failures;
@@ -11,4 +11,5 @@ mod foreign_records;
 mod losses;
 mod publisher;
 pub(crate) mod readers;
+mod sorted_runs;
 pub(crate) mod start;

@@ -1,28 +1,30 @@
-//! Compares a partition of a table with its rebuilt version. The last record of each key goes into one sorted map, where the old and
-//! the new row of a key are neighbours. The map moves to a temporary file when it outgrows its memory. All calls block.
+//! Compares a partition of a table with a new version of it, for a rebuild or a mirror. The records are sorted, so that
+//! the old and the new row of a key are neighbours. They move to a temporary file when they outgrow their memory.
 
-use std::collections::BTreeMap;
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use levada_engine::EngineHandle;
 use levada_model::{Offset, Record, RecordPart, Timestamp};
 use levada_state_file::{PagedFile, file_error};
 use levada_streams::{FileError, StateFile};
 use levada_threads::random_id;
 
+use super::sorted_runs::SortedRuns;
 use crate::local_tombstones::make_local;
 use crate::tasks::range_reads::{Row, STEP_BYTES_MAX};
 
-/// What an entry of the map takes besides its key and value.
+/// What a difference takes besides its key and value.
 const ENTRY_BYTES: usize = 96;
 /// A stored row begins with its offset and its timestamp, which make no difference.
 const PLACE_BYTES: usize = 16;
 
 /// The version of the table to which a row belongs.
 #[derive(Clone, Copy)]
-pub(super) enum Side {
+pub enum Side {
+    /// What the topic has.
     Old,
+    /// What it should have.
     New,
 }
 
@@ -35,83 +37,52 @@ pub(super) enum WrittenRows {
     All,
 }
 
-/// The last old and the last new record of each key.
-pub(super) struct Comparison {
+/// The last old and the last new record of each key. All records are added before the first page is read. Dropping it
+/// blocks.
+pub struct Comparison {
     engine: EngineHandle,
-    /// A key has the length of the record's key, that key, and the side.
-    memory: BTreeMap<Vec<u8>, Vec<u8>>,
-    memory_bytes: usize,
+    /// A key is the record's key and the side.
+    rows: SortedRuns,
     memory_bytes_max: usize,
     file: Option<PagedFile>,
 }
 
 /// The differences of some keys.
-pub(super) struct Page {
-    pub(super) records: Vec<(Timestamp, Record)>,
-    /// Where the next page begins; none after the last one.
-    pub(super) next: Option<Vec<u8>>,
+pub struct DifferencePage {
+    /// New rows and tombstones. There may be none.
+    pub records: Vec<(Timestamp, Record)>,
+    /// After the last page, the next one is the first again.
+    pub is_last: bool,
 }
 
-/// The stored rows of a key, by side.
+/// The stored rows of a key, by side. A side without a row has no bytes.
+#[derive(Default)]
 struct Pair {
     key: Vec<u8>,
-    rows: [Option<Vec<u8>>; 2],
+    rows: [Vec<u8>; 2],
 }
 
 impl Comparison {
-    pub(super) fn new(engine: EngineHandle, memory_bytes_max: usize) -> Self {
-        Self { engine, memory: BTreeMap::new(), memory_bytes: 0, memory_bytes_max, file: None }
+    /// Has no records yet.
+    #[must_use]
+    pub fn new(engine: EngineHandle, memory_bytes_max: usize) -> Self {
+        Self { engine, rows: SortedRuns::default(), memory_bytes_max, file: None }
     }
 
-    /// Adds the next records of a side.
-    pub(super) fn add(&mut self, side: Side, rows: &[Row]) -> Result<(), FileError> {
-        // A table of totals has many updates of few keys.
-        let last: hashbrown::HashMap<&[u8], &Row> =
-            rows.iter().filter_map(|row| Some((row.record.key.as_deref()?, row))).collect();
-        for (key, row) in last {
-            let key = [&(key.len() as u64).to_be_bytes()[..], key, &[side as u8]].concat();
-            let key_bytes = key.len() + ENTRY_BYTES;
-            let value = encode(row);
-            self.memory_bytes += key_bytes + value.len();
-            self.memory_bytes -= self.memory.insert(key, value).map_or(0, |replaced| key_bytes + replaced.len());
-        }
-        if self.memory_bytes > self.memory_bytes_max { self.spill() } else { Ok(()) }
+    /// Adds the next record of a side, for a table whose headers and times do not count. It does not block, so the
+    /// caller must [`spill`](Self::spill) when it [is full](Self::is_full).
+    pub fn add_value(&mut self, side: Side, key: &[u8], value: Option<&[u8]>) {
+        self.push(side, key, [0; PLACE_BYTES], value, &[]);
     }
 
-    /// The records that make the old table the new one, without keys that have a new record from `tail` on.
-    pub(super) fn page(&mut self, from: &[u8], tail: Offset, written: WrittenRows) -> Result<Page, FileError> {
-        let mut pairs: Vec<Pair> = Vec::new();
-        let mut bytes = 0;
-        let mut next = None;
-        self.scan(from, &mut |key, row| {
-            let (side, key) = key.split_last().expect("it ends with its side");
-            if pairs.last().is_none_or(|pair| pair.key != key) {
-                if bytes > STEP_BYTES_MAX {
-                    next = Some(key.to_vec());
-                    return ControlFlow::Break(());
-                }
-                pairs.push(Pair { key: key.to_vec(), rows: [None, None] });
-            }
-            pairs.last_mut().expect("it was added").rows[usize::from(*side)] = Some(row.to_vec());
-            bytes += key.len() + row.len() + ENTRY_BYTES;
-            ControlFlow::Continue(())
-        })?;
-        Ok(Page { records: pairs.into_iter().filter_map(|pair| pair.difference(tail, written)).collect(), next })
+    /// Whether the records exceed their memory.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.rows.buffered_bytes() > self.memory_bytes_max
     }
 
-    fn scan(&mut self, from: &[u8], visit: levada_extension::VisitEntry<'_>) -> Result<(), FileError> {
-        if self.file.is_some() && !self.memory.is_empty() {
-            self.spill()?;
-        }
-        if let Some(file) = &self.file {
-            return file.scan(from, visit);
-        }
-        let mut entries = self.memory.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
-        let _ = entries.try_for_each(|(key, row)| visit(key, row));
-        Ok(())
-    }
-
-    fn spill(&mut self) -> Result<(), FileError> {
+    /// Moves the records from the memory to the file. Blocks.
+    pub fn spill(&mut self) -> Result<(), FileError> {
         if self.engine.is_disk_low() {
             return Err(FileError::Full);
         }
@@ -119,11 +90,67 @@ impl Comparison {
             Some(file) => file,
             None => self.create_file()?,
         };
-        let entries = std::mem::take(&mut self.memory);
-        self.memory_bytes = 0;
-        self.file
-            .insert(file)
-            .write(&mut |file| entries.iter().try_for_each(|(key, row)| file.set(key, Some(row)).map(drop)))
+        self.rows.spill(self.file.insert(file))
+    }
+
+    /// The next records that make the old table the new one. Blocks.
+    pub fn next_changes(&mut self) -> Result<DifferencePage, FileError> {
+        self.page(Offset(u64::MAX), WrittenRows::Changed)
+    }
+
+    /// Adds the next records of a side. Blocks.
+    pub(super) fn add(&mut self, side: Side, rows: &[Row]) -> Result<(), FileError> {
+        // A table of totals has many updates of few keys.
+        let last: hashbrown::HashMap<&[u8], &Row> =
+            rows.iter().filter_map(|row| Some((row.record.key.as_deref()?, row))).collect();
+        for (key, Row { offset, timestamp, record }) in last {
+            let mut place = [0; PLACE_BYTES];
+            place[..8].copy_from_slice(&offset.0.to_be_bytes());
+            place[8..].copy_from_slice(&timestamp.0.to_be_bytes());
+            let headers = match record.headers.as_slice() {
+                [] => Vec::new(),
+                headers => serde_json::to_vec(headers).expect("plain data has a JSON form"),
+            };
+            self.push(side, key, place, record.value.as_deref(), &headers);
+        }
+        if self.is_full() { self.spill() } else { Ok(()) }
+    }
+
+    /// The next records that make the old table the new one, without keys that have a new record from `tail` on.
+    /// Blocks.
+    pub(super) fn page(&mut self, tail: Offset, written: WrittenRows) -> Result<DifferencePage, FileError> {
+        if self.file.is_some() && self.rows.buffered_bytes() > 0 {
+            self.spill()?;
+        }
+        let mut records = Vec::new();
+        let mut pair = Pair::default();
+        let mut bytes = 0;
+        let file = self.file.as_ref().map(|file| file as &dyn StateFile);
+        let flow = self.rows.scan(file, &mut |key, row| {
+            let (side, key) = key.split_last().expect("it ends with its side");
+            if pair.key != key {
+                if bytes > STEP_BYTES_MAX {
+                    return ControlFlow::Break(());
+                }
+                records.extend(pair.difference(tail, written));
+                pair.rows.iter_mut().for_each(Vec::clear);
+                key.clone_into(&mut pair.key);
+            }
+            row.clone_into(&mut pair.rows[usize::from(*side)]);
+            bytes += key.len() + row.len() + ENTRY_BYTES;
+            ControlFlow::Continue(())
+        })?;
+        records.extend(pair.difference(tail, written));
+        Ok(DifferencePage { records, is_last: flow.is_continue() })
+    }
+
+    /// A tombstone has only its place.
+    fn push(&mut self, side: Side, key: &[u8], place: [u8; PLACE_BYTES], value: Option<&[u8]>, headers: &[u8]) {
+        let key = [key, &[side as u8]];
+        match value {
+            Some(value) => self.rows.push(&key, &[&place, &(value.len() as u64).to_be_bytes(), value, headers]),
+            None => self.rows.push(&key, &[&place]),
+        }
     }
 
     fn create_file(&self) -> Result<PagedFile, FileError> {
@@ -136,21 +163,18 @@ impl Comparison {
 }
 
 impl Pair {
-    fn difference(self, tail: Offset, written: WrittenRows) -> Option<(Timestamp, Record)> {
-        if written == WrittenRows::Changed
-            && let [Some(old), Some(new)] = &self.rows
-            && old[PLACE_BYTES..] == new[PLACE_BYTES..]
-        {
+    fn difference(&self, tail: Offset, written: WrittenRows) -> Option<(Timestamp, Record)> {
+        let [old, new] = &self.rows;
+        if written == WrittenRows::Changed && old.get(PLACE_BYTES..) == new.get(PLACE_BYTES..) {
             return None;
         }
-        let key = Bytes::from(self.key).slice(size_of::<u64>()..);
-        let [old, new] = self.rows.map(|row| Some(decode(key.clone(), row?.into())));
+        let new = decode(&self.key, new);
         match new {
             Some(new) if new.offset >= tail => None,
             Some(new) if new.record.value.is_some() => Some((new.timestamp, new.record)),
             _ => {
                 // A header may name the schema of the key.
-                let Row { timestamp, mut record, .. } = old?;
+                let Row { timestamp, mut record, .. } = decode(&self.key, old)?;
                 record.value.take()?;
                 record.remove_frame_header(RecordPart::Value);
                 make_local(&mut record);
@@ -160,26 +184,16 @@ impl Pair {
     }
 }
 
-/// A tombstone has only its place.
-fn encode(Row { offset, timestamp, record }: &Row) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(2 * PLACE_BYTES + record.value.as_ref().map_or(0, Bytes::len));
-    bytes.put_u64(offset.0);
-    bytes.put_i64(timestamp.0);
-    if let Some(value) = &record.value {
-        bytes.put_u64(value.len() as u64);
-        bytes.put_slice(value);
-        serde_json::to_writer(&mut bytes, &record.headers).expect("plain data has a JSON form");
-    }
-    bytes
-}
-
-fn decode(key: Bytes, mut bytes: Bytes) -> Row {
-    let offset = Offset(bytes.get_u64());
+/// None for a side without a row.
+fn decode(key: &[u8], mut bytes: &[u8]) -> Option<Row> {
+    let offset = Offset(bytes.try_get_u64().ok()?);
     let timestamp = Timestamp(bytes.get_i64());
-    let mut record = Record { key: Some(key), ..Record::default() };
+    let mut record = Record { key: Some(Bytes::copy_from_slice(key)), ..Record::default() };
     if let Ok(len) = bytes.try_get_u64() {
-        record.value = Some(bytes.split_to(len as usize));
-        record.headers = serde_json::from_slice(&bytes).expect("the file has checksums");
+        record.value = Some(bytes.copy_to_bytes(len as usize));
+        if !bytes.is_empty() {
+            record.headers = serde_json::from_slice(bytes).expect("the file has checksums");
+        }
     }
-    Row { offset, timestamp, record }
+    Some(Row { offset, timestamp, record })
 }

@@ -289,10 +289,9 @@ impl<'a> Publisher<'a> {
         rows: Option<WrittenRows>,
     ) -> Result<Comparison, Halt> {
         let written = rows.unwrap_or(WrittenRows::Changed);
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
+        loop {
             let mut page;
-            (comparison, page) = work_on(comparison, move |comparison| comparison.page(&from, tail, written)).await?;
+            (comparison, page) = work_on(comparison, move |comparison| comparison.page(tail, written)).await?;
             page.records.retain(|(_, record)| record.value.is_some() == rows.is_some());
             if rows.is_none() {
                 target.progress.has_moved_keys |= page.records.iter().any(|(_, record)| target.is_misplaced(record));
@@ -300,9 +299,10 @@ impl<'a> Publisher<'a> {
             if !page.records.is_empty() {
                 self.commit(target, page.records).await?;
             }
-            next = page.next;
+            if page.is_last {
+                return Ok(comparison);
+            }
         }
-        Ok(comparison)
     }
 
     /// Stores records together with the progress. The hidden topic has checked them, and counted them for the quotas.
