@@ -1,7 +1,9 @@
 //! Builds a batch from records (for JSON and raw producers, and the broker's own topics).
 
 use bytes::{BufMut, BytesMut};
-use levada_model::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, varint};
+use levada_model::{
+    Compression, Header, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, varint,
+};
 
 use super::compression::Codec;
 use super::{BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, header};
@@ -66,21 +68,27 @@ impl BatchBuilder {
 
     /// Adds one record.
     pub fn push(&mut self, timestamp: Timestamp, record: &Record) {
+        self.push_parts(timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+    }
+
+    /// Adds one record whose parts are borrowed.
+    #[inline]
+    pub fn push_parts(&mut self, timestamp: Timestamp, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) {
         if self.record_count == 0 {
             self.base_timestamp = timestamp;
         }
         // Wraps as the reader's sum does, so that no pair of timestamps is out of reach.
         let timestamp_delta = timestamp.0.wrapping_sub(self.base_timestamp.0);
         let offset_delta = i64::from(self.first_delta + self.record_count);
-        let headers = as_i32(record.headers.len());
+        let header_count = as_i32(headers.len());
         let headers_size: usize =
-            record.headers.iter().map(|h| part_size(Some(h.name.as_bytes())) + part_size(h.value.as_deref())).sum();
+            headers.iter().map(|h| part_size(Some(h.name.as_bytes())) + part_size(h.value.as_deref())).sum();
         let size = 1
             + varint::signed_size(timestamp_delta)
             + varint::signed_size(offset_delta)
-            + part_size(record.key.as_deref())
-            + part_size(record.value.as_deref())
-            + varint::signed_size(headers.into())
+            + part_size(key)
+            + part_size(value)
+            + varint::signed_size(header_count.into())
             + headers_size;
 
         let bytes = &mut self.bytes;
@@ -89,10 +97,10 @@ impl BatchBuilder {
         bytes.put_i8(0);
         varint::put_signed(bytes, timestamp_delta);
         varint::put_signed(bytes, offset_delta);
-        put_part(bytes, record.key.as_deref());
-        put_part(bytes, record.value.as_deref());
-        varint::put_signed(bytes, headers.into());
-        for header in &record.headers {
+        put_part(bytes, key);
+        put_part(bytes, value);
+        varint::put_signed(bytes, header_count.into());
+        for header in headers {
             put_part(bytes, Some(header.name.as_bytes()));
             put_part(bytes, header.value.as_deref());
         }

@@ -1,0 +1,137 @@
+//! Writes the changes of rows as records. Not here: transactions, and when to commit (`follow`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use levada_postgres::{Relation, Tuple};
+
+use super::halt::Halt;
+use super::open_keys::{LastRecord, OpenKeys};
+use super::tables::{LiveTable, Tables};
+use super::writer::Writer;
+use crate::context::MirrorContext;
+
+/// The methods take the id that a table has in the database. They skip the changes of marked and failed tables, and of
+/// those that the next check of the catalog will find.
+pub(super) struct ChangeWriter<'a> {
+    context: &'a MirrorContext,
+    pub(super) writer: &'a mut Writer,
+    pub(super) tables: Tables,
+    pub(super) open_keys: OpenKeys,
+    /// Of the live tables, by id.
+    indexes: BTreeMap<u32, usize>,
+    /// The tables that the stream describes with other columns.
+    misfits: BTreeSet<u32>,
+    /// The table or partition that the stream has described since the last change.
+    described: Option<u32>,
+    /// The key that the row of the present change had.
+    old_key: Vec<u8>,
+}
+
+impl<'a> ChangeWriter<'a> {
+    pub(super) fn new(context: &'a MirrorContext, writer: &'a mut Writer, tables: Tables) -> Self {
+        let ids = tables.live.iter().map(|table| table.stored.description.id);
+        Self {
+            context,
+            writer,
+            indexes: ids.zip(0..).collect(),
+            tables,
+            open_keys: OpenKeys::default(),
+            misfits: BTreeSet::new(),
+            described: None,
+            old_key: Vec::new(),
+        }
+    }
+
+    pub(super) fn describe(&mut self, relation: &Relation) {
+        self.described = Some(relation.id);
+        let Some(index) = self.indexes.get(&relation.id) else { return };
+        if self.tables.live[*index].stored.description.matches(relation) {
+            self.misfits.remove(&relation.id);
+        } else {
+            self.misfits.insert(relation.id);
+        }
+    }
+
+    pub(super) fn truncate(&mut self, ids: &[u32]) -> Result<(), Halt> {
+        self.described = None;
+        let mut tables = ids.iter().filter_map(|id| Some(&self.tables.live[*self.indexes.get(id)?]));
+        tables.find(|table| table.mark.is_none()).map_or(Ok(()), |table| Err(table.halt("it was truncated")))
+    }
+
+    pub(super) fn delete(&mut self, id: u32, old: Tuple<'_>) -> Result<(), Halt> {
+        let Some(index) = self.followed(id)? else { return Ok(()) };
+        self.read_old_key(index, old)?;
+        let table = &mut self.tables.live[index];
+        self.tables.is_changed |= table.stored.cut_rows.note(&self.old_key, &[], &[]);
+        self.open_keys.note(index, &self.old_key, self.writer.write(index, &self.old_key, None));
+        Ok(())
+    }
+
+    /// An insert or an update.
+    pub(super) async fn put(&mut self, id: u32, old: Option<Tuple<'_>>, new: Tuple<'_>) -> Result<(), Halt> {
+        let Some(index) = self.followed(id)? else { return Ok(()) };
+        let needs_previous = new.needs_previous(old);
+        if needs_previous || old.is_some() {
+            self.read_old_key(index, old.unwrap_or(new))?;
+        }
+        let previous = if needs_previous { Some(Box::pin(self.previous_value(index)).await?) } else { None };
+        let LiveTable { topic, converter, stored, .. } = &mut self.tables.live[index];
+        let row = converter.changed(new, old, previous.as_deref());
+        let row = row.map_err(|error| Halt::Mark(topic.name().clone(), error.to_string()))?;
+        if old.is_some() && row.key != self.old_key {
+            self.tables.is_changed |= stored.cut_rows.note(&self.old_key, &[], &[]);
+            self.open_keys.note(index, &self.old_key, self.writer.write(index, &self.old_key, None));
+        }
+        self.tables.is_changed |= stored.cut_rows.note(row.key, row.left_out, &stored.description.columns);
+        self.open_keys.note(index, row.key, self.writer.write(index, row.key, Some(row.value)));
+        if needs_previous {
+            self.open_keys.keep_value(index, row.key, row.value);
+        }
+        Ok(())
+    }
+
+    /// The index of the table of a change, if its changes are written.
+    fn followed(&mut self, id: u32) -> Result<Option<usize>, Halt> {
+        let described = self.described.take();
+        let Some(&index) = self.indexes.get(&id) else { return Ok(None) };
+        let table = &self.tables.live[index];
+        if table.mark.is_some() {
+            return Ok(None);
+        }
+        if self.misfits.contains(&id) {
+            return Err(table.halt("its columns have changed"));
+        }
+        // No description shows a partition that was attached and detached again between two checks.
+        if described.is_some_and(|other| other != id && !table.stored.description.partitions.contains(&other)) {
+            return Err(table.halt("its partitions have changed"));
+        }
+        Ok(Some(index))
+    }
+
+    fn read_old_key(&mut self, index: usize, tuple: Tuple<'_>) -> Result<(), Halt> {
+        let table = &mut self.tables.live[index];
+        match table.converter.key(tuple) {
+            Ok(key) => key.clone_into(&mut self.old_key),
+            Err(error) => return Err(table.halt(error)),
+        }
+        Ok(())
+    }
+
+    /// The value of the last record of the old key.
+    async fn previous_value(&mut self, index: usize) -> Result<Bytes, Halt> {
+        let table = &self.tables.live[index];
+        let value = match self.open_keys.find(index, &self.old_key) {
+            LastRecord::Value(value) => Some(value),
+            LastRecord::Open(offset) => self.writer.read_back(index, offset, &self.old_key).await?,
+            LastRecord::Committed => {
+                let MirrorContext { queries, owner, .. } = self.context;
+                let end = self.writer.committed_end(index);
+                let found = queries.stored_value(owner.principal(), &table.topic, end, &self.old_key).await;
+                found.map_err(|error| table.halt(format!("the previous record of a row cannot be read: {error}")))?
+            }
+            LastRecord::Unknown => None,
+        };
+        value.ok_or_else(|| table.halt("an update omits a large value, and the row's previous record is not known"))
+    }
+}

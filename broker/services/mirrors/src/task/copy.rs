@@ -1,0 +1,265 @@
+//! Writes the differences between the marked tables and one snapshot of the database, without a commit.
+//!
+//! Not here: giving way to the application (`watch`), and the changes of the other tables up to the snapshot
+//! (`follow`).
+
+use std::cmp::Reverse;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use levada_api::MirrorCopy;
+use levada_model::{Offset, Timestamp};
+use levada_postgres::{Connection, Lsn, PostgresError};
+use levada_processors::{Comparison, Side};
+use levada_threads::run_blocking;
+use tokio::task::yield_now;
+use tokio::time::sleep;
+
+use super::catalog::Catalog;
+use super::halt::Halt;
+use super::progress::Progress;
+use super::tables::Tables;
+use super::writer::{Writer, only_partition};
+use crate::context::MirrorContext;
+
+/// The memory of a comparison. The rest of a table goes to a temporary file.
+const COMPARISON_BYTES: usize = 8 << 20;
+/// After so many bytes of rows, a copy reports its progress and lets other tasks run.
+const STEP_BYTES: usize = 64 << 10;
+/// One read of a topic.
+const READ_BYTES: usize = 1 << 20;
+const READ_RECORDS: usize = 50_000;
+/// The server ends a session with a snapshot that stays idle, because its broker may be frozen.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) struct Copier<'a> {
+    pub(super) context: &'a MirrorContext,
+    pub(super) progress: &'a Progress,
+    pub(super) catalog: &'a Catalog,
+    pub(super) tables: &'a mut Tables,
+    pub(super) writer: &'a mut Writer,
+}
+
+/// What a copy has seen of the database.
+#[derive(Clone, Copy)]
+pub(super) struct Snapshot {
+    /// It has the transactions whose commit begins before this position.
+    pub(super) position: Lsn,
+    /// It has all commits before this time.
+    pub(super) as_of: Timestamp,
+}
+
+impl Copier<'_> {
+    /// With `replaces_slot`, it first makes a new slot.
+    pub(super) async fn run(mut self, cause: String, replaces_slot: bool) -> Result<Snapshot, Halt> {
+        let mut marked: Vec<_> = (0..self.tables.live.len()).collect();
+        marked.retain(|index| self.tables.live[*index].mark.is_some());
+        marked.sort_by_key(|index| Reverse(self.tables.live[*index].urgency));
+        let mut connection = self.context.connect().await?;
+        self.progress.begin_copy(MirrorCopy {
+            cause,
+            started_at: self.context.engine.now().0,
+            tables: marked.len() as u32,
+            estimated_rows: self.estimate_rows(&mut connection, &marked).await?,
+            ..MirrorCopy::default()
+        });
+        self.catalog.set_copy_session(Some(connection.process_id()));
+        let snapshot = self.take_snapshot(&mut connection, replaces_slot).await?;
+        for index in marked {
+            self.copy_table(&mut connection, index).await?;
+        }
+        self.catalog.set_copy_session(None);
+        connection.close().await;
+        Ok(snapshot)
+    }
+
+    async fn estimate_rows(&self, connection: &mut Connection, marked: &[usize]) -> Result<Option<u64>, Halt> {
+        let mut sum = None;
+        for index in marked {
+            if let Some(rows) = connection.estimate_rows(&self.tables.live[*index].stored.description).await? {
+                *sum.get_or_insert(0) += rows;
+            }
+        }
+        Ok(sum)
+    }
+
+    async fn take_snapshot(&mut self, connection: &mut Connection, replaces_slot: bool) -> Result<Snapshot, Halt> {
+        let slot = &self.context.slot;
+        if replaces_slot {
+            connection.drop_slot(slot).await?;
+            connection.create_slot(slot).await?;
+        }
+        let as_of = self.context.engine.now();
+        // With the process, so that the name differs from that of a session which has not ended yet.
+        let position = connection.begin_snapshot(&format!("{slot}_{}", connection.process_id())).await?;
+        self.progress.set_reason(None);
+        // Descriptions that are equal before and after the snapshot are also the snapshot's.
+        self.tables.verify(self.context, &self.catalog.publication(&[]).await?).await?;
+        Ok(Snapshot { position, as_of })
+    }
+
+    async fn copy_table(&mut self, connection: &mut Connection, index: usize) -> Result<(), Halt> {
+        let topic = self.tables.live[index].topic.clone();
+        self.progress.count_copied(topic.name(), 0, 0);
+        let old_end = self.writer.end(index);
+        let mut comparison = (old_end > self.tables.live[index].stored.start).then(|| self.new_comparison());
+        if let Err(error) = self.read_table(connection, index, &mut comparison).await? {
+            return Err(self.explain(index, error).await?);
+        }
+        if let Some(comparison) = comparison {
+            tokio::select! {
+                biased;
+                ended = keep_alive(connection) => match ended? {},
+                written = self.write_differences(index, comparison, old_end) => written?,
+            }
+        }
+        self.progress.end_table(topic.name());
+        Ok(())
+    }
+
+    /// Adds the database's rows to the comparison, or writes them if there is none. The inner error is that of the
+    /// table's statements or rows.
+    async fn read_table(
+        &mut self,
+        connection: &mut Connection,
+        index: usize,
+        comparison: &mut Option<Comparison>,
+    ) -> Result<Result<(), PostgresError>, Halt> {
+        let table = &self.tables.live[index];
+        loop {
+            match connection.lock_table(&table.stored.description).await {
+                Ok(true) => break,
+                Ok(false) => {
+                    let name = table.topic.name();
+                    self.progress.set_reason(Some(format!("the copy waits for a transaction that has locked {name}")));
+                }
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+        self.progress.set_reason(None);
+        // After a rewrite, the older snapshot would see no rows. From here on, the lock prevents one.
+        table.verify(&*self.catalog.publication(&[]).await?)?;
+        if let Err(error) = connection.start_copy(&table.stored.description).await {
+            return Ok(Err(error));
+        }
+        loop {
+            match self.read_rows(connection, index, comparison).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(connection.unlock_table().await),
+                Err(error) => return Ok(Err(error)),
+            }
+            if let Some(full) = comparison.take_if(|comparison| comparison.is_full()) {
+                *comparison = Some(work_on(full, Comparison::spill).await?.0);
+            }
+            if self.writer.is_full() && comparison.is_none() {
+                if self.writer.is_throttled() {
+                    // The table's lock must not wait for the quota, so the other rows wait in a comparison.
+                    *comparison = Some(self.new_comparison());
+                } else {
+                    self.writer.send().await?;
+                }
+            }
+            yield_now().await;
+        }
+    }
+
+    /// One step. Returns false after the last row.
+    async fn read_rows(
+        &mut self,
+        connection: &mut Connection,
+        index: usize,
+        comparison: &mut Option<Comparison>,
+    ) -> Result<bool, PostgresError> {
+        let table = &mut self.tables.live[index];
+        let mut rows = 0;
+        let mut bytes = 0;
+        while bytes < STEP_BYTES
+            && let Some(line) = connection.next_row().await?
+        {
+            let row = table.converter.copied(&line)?;
+            table.stored.cut_rows.note(row.key, row.left_out, &table.stored.description.columns);
+            match comparison {
+                Some(comparison) => comparison.add_value(Side::New, row.key, Some(row.value)),
+                None => drop(self.writer.write(index, row.key, Some(row.value))),
+            }
+            rows += 1;
+            bytes += line.len() + 1;
+        }
+        self.progress.count_copied(table.topic.name(), rows, if comparison.is_some() { 0 } else { rows });
+        Ok(bytes >= STEP_BYTES)
+    }
+
+    /// An error that is the table's own fails only that table.
+    async fn explain(&self, index: usize, error: PostgresError) -> Result<Halt, Halt> {
+        if error.is_transient() {
+            return Ok(error.into());
+        }
+        let table = &self.tables.live[index];
+        table.verify(&*self.catalog.publication(&[]).await?)?;
+        Ok(Halt::Uncopyable(Box::new(table.stored.description.clone()), format!("its copy has failed: {error}")))
+    }
+
+    /// Reads the topic up to `old_end`.
+    async fn write_differences(
+        &mut self,
+        index: usize,
+        mut comparison: Comparison,
+        old_end: Offset,
+    ) -> Result<(), Halt> {
+        let topic = self.tables.live[index].topic.clone();
+        let partition = only_partition(&topic)?;
+        let mut next = self.tables.live[index].stored.start;
+        while next < old_end {
+            let mut fetched = self.context.engine.read(&topic, &partition, next, READ_RECORDS, READ_BYTES).await?;
+            if fetched.next_offset == next {
+                return Err(Halt::Wait(format!("{} has an open transaction", topic.name())));
+            }
+            next = fetched.next_offset;
+            let add_all = move |comparison: &mut Comparison| {
+                for read in fetched.take_records() {
+                    let record = read.map_err(Halt::wait)?.record;
+                    if let Some(key) = &record.key {
+                        comparison.add_value(Side::Old, key, record.value.as_deref());
+                    }
+                }
+                if comparison.is_full() { comparison.spill().map_err(Halt::wait) } else { Ok(()) }
+            };
+            (comparison, ()) = work_on(comparison, add_all).await?;
+        }
+        loop {
+            let page;
+            (comparison, page) = work_on(comparison, Comparison::next_changes).await?;
+            for (_, record) in &page.records {
+                self.writer.write(index, record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+                if self.writer.is_full() {
+                    self.writer.send().await?;
+                }
+            }
+            self.progress.count_copied(topic.name(), 0, page.records.len() as u64);
+            if page.is_last {
+                run_blocking(move || drop(comparison)).await;
+                return Ok(());
+            }
+        }
+    }
+
+    fn new_comparison(&self) -> Comparison {
+        Comparison::new(self.context.engine.clone(), COMPARISON_BYTES)
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "an interval")]
+async fn keep_alive(connection: &mut Connection) -> Result<Infallible, Halt> {
+    loop {
+        sleep(PING_INTERVAL).await;
+        connection.query("SELECT").await?;
+    }
+}
+
+/// Runs one blocking call of a comparison.
+async fn work_on<T: Send + 'static, E: Into<Halt> + Send + 'static>(
+    mut comparison: Comparison,
+    work: impl FnOnce(&mut Comparison) -> Result<T, E> + Send + 'static,
+) -> Result<(Comparison, T), Halt> {
+    run_blocking(move || work(&mut comparison).map(|result| (comparison, result))).await.map_err(Into::into)
+}

@@ -1,0 +1,178 @@
+//! What a mirror's task stores in its internal topic beside the commit record, and what it reads there at a start.
+//!
+//! Not here: the form of the commit record (`levada_queries`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use levada_api::{MirrorTable, MirrorTableState as ShownState};
+use levada_metadata::{MirrorDoubt, MirrorHistory, MirrorTableState};
+use levada_model::limits::MIRROR_ROW_BYTES_MAX;
+use levada_model::{Offset, Timestamp, TopicName};
+use levada_postgres::{Column, Description};
+use levada_queries::CommitRecord;
+use serde::{Deserialize, Serialize};
+
+use super::halt::Halt;
+use super::progress::Progress;
+use super::rules::Source;
+use crate::context::MirrorContext;
+
+/// The key of the record with all [`StoredTable`]s. They are large, so only a commit that changes them has it.
+pub(super) const TABLES_KEY: &[u8] = b"tables";
+/// Most keys of a table's [`CutRows`].
+const CUT_KEYS_MAX: usize = 100;
+
+/// A table that a commit has with all its rows.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct StoredTable {
+    pub(super) description: Description,
+    /// As JSON text.
+    pub(super) declaration: String,
+    /// The log start of its topic when it was copied.
+    pub(super) start: Offset,
+    pub(super) cut_rows: CutRows,
+}
+
+/// The rows of a table that lack their largest values. Readers are warned while there is one.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct CutRows {
+    /// The names of the missing columns, by key.
+    columns: BTreeMap<String, Vec<String>>,
+    /// Whether there were more. Only a copy shows that they are gone.
+    has_more: bool,
+}
+
+/// The last commit; empty if there is none, or if it cannot be trusted.
+#[derive(Default)]
+pub(super) struct LastCommit {
+    pub(super) source: Option<Source>,
+    pub(super) as_of: Timestamp,
+    /// Each with its end.
+    pub(super) tables: BTreeMap<TopicName, (StoredTable, Offset)>,
+    /// Why it cannot be trusted, and the history that a copy mends.
+    pub(super) doubt: Option<(MirrorDoubt, MirrorHistory)>,
+}
+
+impl StoredTable {
+    pub(super) fn status(&self, name: &TopicName) -> MirrorTable {
+        let warnings = self.description.warnings.iter().map(|finding| finding.message.clone());
+        MirrorTable {
+            name: name.to_string(),
+            source: source_of(&self.description),
+            state: ShownState::Ready,
+            warnings: warnings.chain(self.cut_rows.warning()).collect(),
+            ..MirrorTable::default()
+        }
+    }
+}
+
+impl CutRows {
+    /// Notes the columns that the new record of a key lacks. Returns whether that has changed anything.
+    pub(super) fn note(&mut self, key: &[u8], left_out: &[usize], columns: &[Column]) -> bool {
+        if left_out.is_empty() && self.columns.is_empty() {
+            return false;
+        }
+        let key = String::from_utf8_lossy(key);
+        let was_cut = self.columns.remove(&*key).is_some();
+        if left_out.is_empty() {
+            return was_cut;
+        }
+        if self.columns.len() == CUT_KEYS_MAX {
+            return !std::mem::replace(&mut self.has_more, true);
+        }
+        self.columns.insert(key.into_owned(), left_out.iter().map(|index| columns[*index].name.clone()).collect());
+        true
+    }
+
+    /// It names no key, because all readers of the table get it.
+    pub(super) fn warning(&self) -> Option<String> {
+        let rows = match self.columns.len() {
+            _ if self.has_more => "many rows are".to_owned(),
+            0 => return None,
+            1 => "1 row is".to_owned(),
+            count => format!("{count} rows are"),
+        };
+        let names: BTreeSet<_> = self.columns.values().flatten().map(String::as_str).collect();
+        let names: Vec<_> = names.into_iter().collect();
+        let values = if names.is_empty() { "the largest values".to_owned() } else { names.join(", ") };
+        Some(format!("{rows} larger than {} MiB, and stored without {values}", MIRROR_ROW_BYTES_MAX >> 20))
+    }
+}
+
+impl LastCommit {
+    /// The earlier tasks must be fenced. It also makes the declarations that their last commit still lacks.
+    pub(super) async fn load(context: &MirrorContext, progress: &Progress) -> Result<Self, Halt> {
+        let image = context.engine.image();
+        let mirror = context.mirror().ok_or(Halt::wait("it is being deleted"))?;
+        if let Some(doubt) = image.mirror_doubt(&mirror) {
+            return Ok(Self { doubt: Some((doubt, image.mirror_history(&mirror))), ..Self::default() });
+        }
+        let record = context.queries.last_mirror_record(&mirror, CommitRecord::KEY).await?;
+        let tables = context.queries.last_mirror_record(&mirror, TABLES_KEY).await?;
+        // A copy mends whatever cannot be read.
+        let Some(last) = record.zip(tables).and_then(|(record, tables)| Self::parse(&record, &tables)) else {
+            return Ok(Self::default());
+        };
+        for (name, (table, _)) in &last.tables {
+            if mirror.tables.get(name) == Some(&MirrorTableState::Published) {
+                context.put_table(name, Some(table.declaration.clone())).await?;
+            }
+        }
+        if let Some(source) = last.source
+            && !progress.has_tables()
+        {
+            progress.set_tables(last.tables.iter().map(|(name, (table, _))| table.status(name)).collect());
+            progress.note_commit(source.position, last.as_of);
+        }
+        Ok(last)
+    }
+
+    fn parse(record: &[u8], tables: &[u8]) -> Option<Self> {
+        let record = CommitRecord::parse(record).ok()?;
+        let stored: BTreeMap<TopicName, StoredTable> = serde_json::from_slice(tables).ok()?;
+        let tables = stored.into_iter().filter_map(|(name, table)| {
+            let end = record.tables.get(&name)?.end;
+            Some((name, (table, end)))
+        });
+        let source = serde_json::from_str(record.source.get()).ok()?;
+        Some(Self { source: Some(source), as_of: record.as_of, tables: tables.collect(), doubt: None })
+    }
+}
+
+pub(super) fn source_of(description: &Description) -> String {
+    format!("{}.{}", description.schema, description.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use levada_postgres::ColumnKind;
+
+    use super::*;
+
+    #[test]
+    fn the_warning_of_cut_rows_ends_with_their_last_one_unless_some_were_not_counted() {
+        let columns = [Column {
+            number: 2,
+            name: "body".to_owned(),
+            type_id: 25,
+            type_modifier: -1,
+            kind: ColumnKind::String,
+            type_name: "text".to_owned(),
+            base_modifier: -1,
+            labels: None,
+        }];
+        let mut cut = CutRows::default();
+        assert!(cut.note(b"7", &[0], &columns));
+        assert!(!cut.note(b"8", &[], &columns));
+        assert_eq!(cut.warning().unwrap(), "1 row is larger than 8 MiB, and stored without body");
+        assert!(cut.note(b"7", &[], &columns));
+        assert_eq!(cut.warning(), None);
+
+        for left_out in [&[0][..], &[]] {
+            for key in 0..=CUT_KEYS_MAX {
+                cut.note(key.to_string().as_bytes(), left_out, &columns);
+            }
+        }
+        assert_eq!(cut.warning().unwrap(), "many rows are larger than 8 MiB, and stored without the largest values");
+    }
+}

@@ -1,0 +1,315 @@
+//! The tables of one attempt of a mirror's task: their topics, their marks and their failures, and the records with
+//! which a commit describes them. Their descriptions never change within an attempt.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_api::{MirrorTable, MirrorTableState as ShownState};
+use levada_engine::{PartitionHandle, Topic};
+use levada_model::{Offset, Record, Timestamp, TopicName};
+use levada_postgres::{Converter, Description, Publication};
+use levada_queries::{CommitRecord, DeclarationHash, TableCommit};
+use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
+use levada_sql::syntax::parse_type;
+use tokio::time::Instant;
+
+use super::halt::Halt;
+use super::rules::{Lessons, Source};
+use super::stored::{CutRows, StoredTable, TABLES_KEY, source_of};
+use super::writer::{Writer, only_partition};
+use crate::context::MirrorContext;
+
+/// How often a table asks again for a name that it could not have.
+const NAME_RETRY: Duration = Duration::from_secs(2);
+const LOST_RECORDS: &str = "its topic has lost records";
+
+pub(super) struct Tables {
+    publication: Arc<Publication>,
+    /// Those that get rows.
+    pub(super) live: Vec<LiveTable>,
+    /// Those whose queries fail, with their ends.
+    failed: Vec<(TopicName, Offset, MirrorTable)>,
+    /// Those without a topic, with the name that they could get later.
+    nameless: Vec<(Option<TopicName>, MirrorTable)>,
+    name_retry_at: Instant,
+    /// When a failed copy is tried again.
+    copy_retry_at: Option<Instant>,
+    /// Whether they differ from those of the last commit.
+    pub(super) is_changed: bool,
+}
+
+pub(super) struct LiveTable {
+    pub(super) topic: Arc<Topic>,
+    partition: Arc<PartitionHandle>,
+    pub(super) stored: StoredTable,
+    declaration: DeclarationHash,
+    pub(super) converter: Converter,
+    /// Why it needs a copy.
+    pub(super) mark: Option<String>,
+    /// Tables with a higher one are copied earlier. A table that has just changed may well change again soon.
+    pub(super) urgency: Option<usize>,
+}
+
+impl Tables {
+    /// Gives each table of the publication its topic, and marks those that cannot continue after the `last` commit.
+    pub(super) async fn place(
+        context: &MirrorContext,
+        publication: Arc<Publication>,
+        mut last: BTreeMap<TopicName, (StoredTable, Offset)>,
+        lessons: &Lessons,
+        cause_for_all: Option<&str>,
+    ) -> Result<Self, Halt> {
+        let mut tables = Self {
+            publication: publication.clone(),
+            live: Vec::new(),
+            failed: Vec::new(),
+            nameless: Vec::new(),
+            name_retry_at: Instant::now() + NAME_RETRY,
+            copy_retry_at: None,
+            is_changed: true,
+        };
+        let mut names = BTreeSet::new();
+        for description in &publication.tables {
+            let Some(name) = tables.take_name(context, description, &mut names) else { continue };
+            let declaration = tables.declare(&name, description, lessons);
+            // Readers need the earlier declaration until the copy commits.
+            let is_declared = context.engine.image().declarations.contains_key(&name);
+            let first_declaration = if is_declared { None } else { declaration.clone().ok() };
+            let topic = match context.put_table(&name, first_declaration).await {
+                Err(error) if error.is_of_table() => {
+                    let status = failed_status(name.to_string(), source_of(description), error.to_string());
+                    tables.nameless.push((Some(name), status));
+                    continue;
+                }
+                topic => topic?,
+            };
+            let partition = only_partition(&topic)?;
+            partition.refresh().await?;
+            match declaration {
+                Ok(declaration) => {
+                    let mut table = LiveTable::new(topic, partition, description, declaration);
+                    table.mark_or_continue(last.remove(&name), lessons, cause_for_all);
+                    tables.live.push(table);
+                }
+                Err(cause) => {
+                    let status = failed_status(name.to_string(), source_of(description), cause);
+                    tables.failed.push((name, partition.high_watermark(), status));
+                }
+            }
+        }
+        tables.add_departed(context, &names).await?;
+        Ok(tables)
+    }
+
+    /// Why the first marked table needs a copy.
+    pub(super) fn first_cause(&self) -> Option<String> {
+        self.live.iter().find_map(|table| Some(format!("{}: {}", table.topic.name(), table.mark.as_ref()?)))
+    }
+
+    /// Checks that the attempt may commit, if `latest` was read after the last change that it has written.
+    pub(super) async fn verify(&mut self, context: &MirrorContext, latest: &Arc<Publication>) -> Result<(), Halt> {
+        if !Arc::ptr_eq(latest, &self.publication) {
+            self.live.iter().try_for_each(|table| table.verify(latest))?;
+            if latest.id != self.publication.id || latest.tables != self.publication.tables {
+                return Err(Halt::Again("the tables of the publication have changed".to_owned()));
+            }
+        }
+        if let Some(table) = self.live.iter().find(|table| table.partition.log_start() > table.stored.start) {
+            return Err(table.halt(LOST_RECORDS));
+        }
+        // A user may drop a table that has left the publication.
+        if let Some(mirror) = context.mirror() {
+            self.is_changed |= self.failed.extract_if(.., |(name, ..)| !mirror.tables.contains_key(name)).count() > 0;
+        }
+        let now = Instant::now();
+        if self.copy_retry_at.is_some_and(|at| at <= now) {
+            return Err(Halt::Again("a failed copy is tried again".to_owned()));
+        }
+        if self.name_retry_at <= now {
+            self.name_retry_at = now + NAME_RETRY;
+            for name in self.nameless.iter().filter_map(|(name, _)| name.as_ref()) {
+                if context.put_table(name, None).await.is_ok() {
+                    return Err(Halt::Again(format!("the name {name} has become free")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The records of the internal topic for a commit of what the writer has.
+    pub(super) fn commit_records(&self, writer: &Writer, source: &Source, as_of: Timestamp) -> Vec<Record> {
+        let live = self.live.iter().enumerate().map(|(index, table)| {
+            let commit = TableCommit {
+                end: writer.end(index),
+                declaration: Some(table.declaration),
+                failure: None,
+                warnings: table.stored.cut_rows.warning().into_iter().collect(),
+                left_out_columns: table.stored.description.left_out.clone(),
+            };
+            (table.topic.name().clone(), commit)
+        });
+        let failed = self.failed.iter().map(|(name, end, status)| {
+            (name.clone(), TableCommit { end: *end, failure: status.reason.clone(), ..TableCommit::default() })
+        });
+        let mut records = Vec::new();
+        if self.is_changed {
+            let stored: BTreeMap<_, _> = self.live.iter().map(|table| (table.topic.name(), &table.stored)).collect();
+            let value = serde_json::to_vec(&stored).expect("plain data has a JSON form");
+            records.push(Record { key: Some(Bytes::from(TABLES_KEY)), value: Some(value.into()), headers: Vec::new() });
+        }
+        let source = serde_json::value::to_raw_value(source).expect("plain data has a JSON form");
+        records.push(CommitRecord { as_of, tables: live.chain(failed).collect(), source }.to_record());
+        records
+    }
+
+    pub(super) fn statuses(&self) -> Vec<MirrorTable> {
+        let live = self.live.iter().map(|table| {
+            let state = if table.mark.is_some() { ShownState::Pending } else { ShownState::Ready };
+            MirrorTable { state, reason: table.mark.clone(), ..table.stored.status(table.topic.name()) }
+        });
+        let failed = self.failed.iter().map(|(_, _, status)| status);
+        live.chain(failed.chain(self.nameless.iter().map(|(_, status)| status)).cloned()).collect()
+    }
+
+    fn take_name(
+        &mut self,
+        context: &MirrorContext,
+        description: &Description,
+        taken: &mut BTreeSet<TopicName>,
+    ) -> Option<TopicName> {
+        let cause = match context.table_name(&description.schema, &description.name) {
+            Ok(name) if taken.insert(name.clone()) => return Some(name),
+            Ok(name) => format!("another table has the name {name} too; rename one of them"),
+            Err(error) => format!("{error}; rename the table"),
+        };
+        let name = format!("{}{}", context.prefix, description.short_name());
+        self.nameless.push((None, failed_status(name, source_of(description), cause)));
+        None
+    }
+
+    /// The declaration of a table, or why its queries fail.
+    fn declare(&mut self, name: &TopicName, description: &Description, lessons: &Lessons) -> Result<String, String> {
+        if let Some(fault) = &description.fault {
+            return Err(fault.to_string());
+        }
+        if let Some((cause, retry_at)) = lessons.failure_of(description) {
+            self.copy_retry_at = Some(self.copy_retry_at.map_or(retry_at, |other| other.min(retry_at)));
+            return Err(cause.to_owned());
+        }
+        declaration_of(name, description)
+    }
+
+    /// Adds the tables of the mirror that the publication no longer has.
+    async fn add_departed(&mut self, context: &MirrorContext, published: &BTreeSet<TopicName>) -> Result<(), Halt> {
+        let Some(mirror) = context.mirror() else { return Ok(()) };
+        for name in mirror.tables.keys().filter(|name| !published.contains(name)) {
+            context.depart(name).await?;
+            let Some(topic) = context.engine.topic(name) else { continue };
+            let partition = only_partition(&topic)?;
+            partition.refresh().await?;
+            let cause = format!(
+                "it was dropped or renamed in the database, or has left the publication; publish it again, or run DROP \
+                 TABLE \"{name}\" DELETE TOPIC"
+            );
+            let source = name.as_str().strip_prefix(&context.prefix).unwrap_or(name.as_str());
+            let source = if source.contains('.') { source.to_owned() } else { format!("public.{source}") };
+            self.failed.push((
+                name.clone(),
+                partition.high_watermark(),
+                failed_status(name.to_string(), source, cause),
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl LiveTable {
+    fn new(topic: Arc<Topic>, partition: Arc<PartitionHandle>, description: &Description, declaration: String) -> Self {
+        Self {
+            declaration: DeclarationHash::of(&declaration),
+            stored: StoredTable {
+                description: description.clone(),
+                declaration,
+                start: partition.log_start(),
+                cut_rows: CutRows::default(),
+            },
+            topic,
+            partition,
+            converter: Converter::new(description),
+            mark: None,
+            urgency: None,
+        }
+    }
+
+    /// Ends the attempt, so that the next one copies this table.
+    pub(super) fn halt(&self, cause: impl ToString) -> Halt {
+        Halt::Mark(self.topic.name().clone(), cause.to_string())
+    }
+
+    /// Checks that the database still describes it in the same way.
+    pub(super) fn verify(&self, latest: &Publication) -> Result<(), Halt> {
+        let own = &self.stored.description;
+        match latest.tables.iter().find(|table| table.id == own.id) {
+            Some(table) if table == own => Ok(()),
+            Some(table) => Err(self.halt(change_between(own, table))),
+            None => Err(Halt::Again(format!("{} has left the publication", self.topic.name()))),
+        }
+    }
+
+    fn mark_or_continue(&mut self, last: Option<(StoredTable, Offset)>, lessons: &Lessons, cause: Option<&str>) {
+        let learned = lessons.mark_of(self.topic.name());
+        self.urgency = learned.map(|(urgency, _)| urgency);
+        let cause = match (cause.or(learned.map(|(_, cause)| cause)), last) {
+            (Some(cause), _) => cause,
+            (None, None) => "it has not been copied",
+            (None, Some((last, _))) if last.description != self.stored.description => {
+                change_between(&last.description, &self.stored.description)
+            }
+            (None, Some((last, end))) if last.start < self.stored.start || self.partition.high_watermark() < end => {
+                LOST_RECORDS
+            }
+            (None, Some((last, _))) => {
+                self.stored.cut_rows = last.cut_rows;
+                return;
+            }
+        };
+        self.mark = Some(cause.to_owned());
+    }
+}
+
+/// The declaration of a table as JSON text, or why SQL cannot have the table.
+pub(crate) fn declaration_of(name: &TopicName, description: &Description) -> Result<String, String> {
+    let mut columns = Vec::new();
+    for (index, column) in description.columns.iter().enumerate() {
+        columns.push(MirroredColumn {
+            name: column.name.clone(),
+            sql_type: parse_type(&column.kind.to_string()).map_err(|error| error.detail)?,
+            is_key: description.key.contains(&index),
+            database_type: DatabaseType {
+                name: column.type_name.clone(),
+                is_enum: column.labels.is_some(),
+                modifier: column.base_modifier,
+            },
+        });
+    }
+    let declaration = Declaration::of_mirror(name.as_str(), &columns).map_err(|error| error.detail)?;
+    Ok(serde_json::to_string(&declaration).expect("plain data has a JSON form"))
+}
+
+fn change_between(old: &Description, new: &Description) -> &'static str {
+    if old.id != new.id {
+        "another table has its name"
+    } else if old.columns != new.columns || old.key != new.key {
+        "its columns have changed"
+    } else if old.partitions != new.partitions {
+        "its partitions have changed"
+    } else {
+        "it was truncated, rewritten or altered"
+    }
+}
+
+fn failed_status(name: String, source: String, cause: String) -> MirrorTable {
+    MirrorTable { name, source, state: ShownState::Failed, reason: Some(cause), ..MirrorTable::default() }
+}

@@ -1,0 +1,313 @@
+//! The transactions of a mirror's task. It is the only writer of its topics, so it knows the offset of each record at
+//! once, and waits for the disk only before a commit. Each result of an append is compared with that offset.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_engine::{
+    AcceptedAppend, FetchRequest, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic, TopicPartition,
+    TransactionHandle, TransactionOutcome,
+};
+use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
+use levada_model::limits::{MIRROR_TRANSACTION_TIMEOUT_MS, READ_BYTES_FREE};
+use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Sequence, Timestamp, TransactionalId};
+use levada_partition::NewAppend;
+use tokio::time::{sleep, timeout};
+
+use super::halt::Halt;
+use super::progress::Progress;
+use crate::context::MirrorContext;
+
+/// So many bytes of records are appended together. A reader of one row reads its whole batch.
+const SEND_BYTES: usize = 256 << 10;
+/// About what a record takes in a batch besides its key and value.
+const RECORD_BYTES: usize = 10;
+/// With more bytes on their way to the disk, the task waits.
+const PENDING_BYTES_MAX: usize = 4 << 20;
+/// The same for the appends in the queue of one partition.
+const QUEUED_APPENDS_MAX: usize = 16;
+/// The task must also look after its slot while no coordinator answers.
+const FENCE_WAIT: Duration = Duration::from_secs(30);
+
+/// A table is its index in the list that [`open_tables`](Self::open_tables) got.
+pub(super) struct Writer {
+    context: MirrorContext,
+    progress: Arc<Progress>,
+    producer: Producer,
+    transaction: Option<TransactionHandle>,
+    /// The tables, and then the internal topic.
+    outputs: Vec<Output>,
+    unsent_bytes: usize,
+    /// Each with its expected offset, and its size.
+    pending: VecDeque<(AcceptedAppend, Offset, usize)>,
+    pending_bytes: usize,
+    /// The timestamp of the unsent records.
+    now: Timestamp,
+}
+
+struct Output {
+    topic: Arc<Topic>,
+    partition: Arc<PartitionHandle>,
+    /// The offset of the next record.
+    next: Offset,
+    /// As in the commit record.
+    end: Offset,
+    committed_end: Offset,
+    unsent: Option<Unsent>,
+    is_in_transaction: bool,
+}
+
+struct Unsent {
+    builder: BatchBuilder,
+    first: Offset,
+    bytes: usize,
+}
+
+impl Writer {
+    /// Fences the earlier attempts on all nodes. Returns when their last transaction has ended.
+    pub(super) async fn open(context: &MirrorContext, progress: &Arc<Progress>) -> Result<Self, Halt> {
+        let engine = &context.engine;
+        let fence = async {
+            // A task whose node has lost the lead must not fence its successor.
+            engine.catch_up().await?;
+            let topic = engine.open_topic(context.topic).await.ok_or(Halt::wait("its topic is being opened"))?;
+            if !only_partition(&topic)?.is_led_here() {
+                return Err(Halt::wait("it moves to another node"));
+            }
+            let id = TransactionalId::of_mirror(&context.name);
+            let producer = engine.transactions().start_producer(&id, MIRROR_TRANSACTION_TIMEOUT_MS).await?;
+            engine.transactions().wait_for_markers(&id).await?;
+            Ok((producer, Output::open(topic).await?))
+        };
+        let fenced = timeout(FENCE_WAIT, fence).await;
+        let (producer, commits) = fenced.map_err(|_| Halt::wait("the broker cannot begin a transaction"))??;
+        Ok(Self {
+            context: context.clone(),
+            progress: progress.clone(),
+            producer,
+            transaction: None,
+            outputs: vec![commits],
+            unsent_bytes: 0,
+            pending: VecDeque::new(),
+            pending_bytes: 0,
+            now: engine.now(),
+        })
+    }
+
+    /// Fails if a table cannot get records, so that the database makes no copy in vain.
+    pub(super) async fn open_tables(&mut self, topics: Vec<Arc<Topic>>) -> Result<(), Halt> {
+        for (index, topic) in topics.into_iter().enumerate() {
+            self.check(&topic)?;
+            self.outputs.insert(index, Output::open(topic).await?);
+        }
+        Ok(())
+    }
+
+    /// Adds a record to the open transaction, and returns its offset. The caller must [`send`](Self::send) when it
+    /// [is full](Self::is_full).
+    pub(super) fn write(&mut self, table: usize, key: &[u8], value: Option<&[u8]>) -> Offset {
+        if self.unsent_bytes == 0 {
+            self.now = self.context.engine.now();
+        }
+        let output = &mut self.outputs[table];
+        let offset = output.next;
+        let unsent = output.unsent.get_or_insert_with(|| {
+            let producer = Some((self.producer.id, self.producer.epoch, Sequence(0)));
+            let new = NewBatch { producer, transactional: true, ..NewBatch::default() };
+            Unsent { builder: BatchBuilder::new(new, 0), first: offset, bytes: 0 }
+        });
+        unsent.builder.push_parts(self.now, Some(key), value, &[]);
+        let bytes = RECORD_BYTES + key.len() + value.map_or(0, <[u8]>::len);
+        unsent.bytes += bytes;
+        self.unsent_bytes += bytes;
+        output.next = offset.advance(1);
+        output.end = output.next;
+        offset
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.unsent_bytes >= SEND_BYTES
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.unsent_bytes > 0 || self.transaction.is_some()
+    }
+
+    /// Whether the next [`send`](Self::send) waits for the owner's quota.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.context.engine.check_write_quota(&self.context.owner).is_err()
+    }
+
+    /// The end of a table's records, with those of the open transaction.
+    pub(super) fn end(&self, table: usize) -> Offset {
+        self.outputs[table].end
+    }
+
+    pub(super) fn committed_end(&self, table: usize) -> Offset {
+        self.outputs[table].committed_end
+    }
+
+    /// Appends the written records. It waits only if many are on their way.
+    pub(super) async fn send(&mut self) -> Result<(), Halt> {
+        let was_throttled = self.wait_for_quota().await;
+        self.append(false).await?;
+        while self.pending_bytes > PENDING_BYTES_MAX || self.has_long_queue() {
+            self.wait_for_oldest().await?;
+        }
+        self.progress.set_held_up(was_throttled);
+        Ok(())
+    }
+
+    /// The value of a record of the open transaction; none if that has another key, or is a tombstone.
+    pub(super) async fn read_back(&mut self, table: usize, offset: Offset, key: &[u8]) -> Result<Option<Bytes>, Halt> {
+        if offset >= self.outputs[table].partition.high_watermark() {
+            self.send().await?;
+            self.wait_for_all().await?;
+        }
+        let request = FetchRequest {
+            from: StartPosition::Offset(offset),
+            max_records: 1,
+            max_bytes: READ_BYTES_FREE,
+            wait: Duration::from_secs(1),
+            isolation: Isolation::ReadUncommitted,
+            filter: None,
+            form: ReadForm::Records,
+        };
+        let mut fetched =
+            self.context.engine.fetch_from(&self.outputs[table].topic, PartitionIndex(0), request).await?;
+        let first = fetched.take_records().next().and_then(Result::ok);
+        let found = first.filter(|read| read.offset == offset && read.record.key.as_deref() == Some(key));
+        Ok(found.and_then(|read| read.record.value))
+    }
+
+    /// Commits the written records with these of the internal topic. After an error, the outcome is not known.
+    pub(super) async fn commit(&mut self, records: &[Record]) -> Result<(), Halt> {
+        let was_throttled = self.wait_for_quota().await;
+        for record in records {
+            self.write(self.outputs.len() - 1, record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+        }
+        let transaction = self.append(true).await?;
+        self.wait_for_all().await?;
+        self.producer = self.context.engine.transactions().end(transaction, TransactionOutcome::Commit).await?;
+        self.transaction = None;
+        for output in &mut self.outputs {
+            output.committed_end = output.end;
+            if std::mem::take(&mut output.is_in_transaction) {
+                // The marker has an offset too.
+                output.next = output.next.advance(1);
+            }
+        }
+        self.progress.set_held_up(was_throttled);
+        Ok(())
+    }
+
+    /// Ends the open transaction at once, so that consumers do not wait for it. If this fails, the next attempt does
+    /// it.
+    pub(super) async fn abort(self) {
+        if let Some(transaction) = self.transaction
+            && let Err(error) = self.context.engine.transactions().end(transaction, TransactionOutcome::Abort).await
+        {
+            tracing::debug!(%transaction, %error, "a transaction of a mirror is aborted later");
+        }
+    }
+
+    /// Returns whether it had to wait. From here on, the task counts as held up.
+    #[expect(clippy::disallowed_methods, reason = "the quota names the wait")]
+    async fn wait_for_quota(&self) -> bool {
+        self.progress.set_held_up(true);
+        let mut has_waited = false;
+        // A commit without changes takes nothing of the quota.
+        while self.unsent_bytes > 0
+            && let Err(exceeded) = self.context.engine.check_write_quota(&self.context.owner)
+        {
+            self.progress.set_reason(Some(format!("it waits for a quota of its owner: {exceeded}")));
+            sleep(exceeded.wait).await;
+            has_waited = true;
+        }
+        if has_waited {
+            self.progress.set_reason(None);
+        }
+        has_waited
+    }
+
+    /// With `is_last`, the tables' appends share their sync with that of the internal topic.
+    async fn append(&mut self, is_last: bool) -> Result<TransactionHandle, Halt> {
+        let MirrorContext { engine, owner, .. } = &self.context;
+        let transaction = match self.transaction {
+            Some(transaction) => transaction,
+            None => *self.transaction.insert(engine.transactions().begin(self.producer).await?),
+        };
+        let mut added = Vec::new();
+        for output in self.outputs.iter().filter(|output| output.unsent.is_some()) {
+            self.check(&output.topic)?;
+            if !output.is_in_transaction {
+                added.push(TopicPartition { topic: output.topic.id(), partition: output.partition.index() });
+            }
+        }
+        if !added.is_empty() {
+            engine.transactions().add_partitions(transaction, &added).await?;
+        }
+        for output in &mut self.outputs {
+            let Some(Unsent { builder, first, bytes }) = output.unsent.take() else { continue };
+            output.is_in_transaction = true;
+            let is_table = !output.topic.name().is_internal();
+            let new = NewAppend::new(vec![builder.finish().expect("it is not compressed")], SequenceCheck::Assigned);
+            let append = output.partition.push(NewAppend { waits_for_next: is_last && is_table, ..new })?;
+            self.pending.push_back((append, first, bytes));
+            self.pending_bytes += bytes;
+            if is_table {
+                engine.charge_write(owner, bytes);
+            }
+        }
+        self.unsent_bytes = 0;
+        Ok(transaction)
+    }
+
+    /// The checks of a produce that apply.
+    fn check(&self, topic: &Topic) -> Result<(), Halt> {
+        let MirrorContext { engine, owner, .. } = &self.context;
+        if !topic.name().is_internal() {
+            engine.check_access(owner.principal(), Operation::Write, Resource::Topic(topic.name()))?;
+            engine.check_storage_quota(topic.name())?;
+        }
+        Ok(engine.check_disks(topic)?)
+    }
+
+    fn has_long_queue(&self) -> bool {
+        self.pending.len() >= QUEUED_APPENDS_MAX
+            && self.outputs.iter().any(|output| output.partition.waiting_appends() >= QUEUED_APPENDS_MAX)
+    }
+
+    async fn wait_for_all(&mut self) -> Result<(), Halt> {
+        while !self.pending.is_empty() {
+            self.wait_for_oldest().await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_oldest(&mut self) -> Result<(), Halt> {
+        let (append, expected, bytes) = self.pending.pop_front().expect("the caller has seen one");
+        self.pending_bytes -= bytes;
+        if append.result().await?.base_offset != expected {
+            // A new coordinator may write a marker twice.
+            return Err(Halt::Again("a topic has other offsets than expected".to_owned()));
+        }
+        Ok(())
+    }
+}
+
+impl Output {
+    async fn open(topic: Arc<Topic>) -> Result<Self, Halt> {
+        let partition = only_partition(&topic)?;
+        partition.refresh().await?;
+        let end = partition.high_watermark();
+        Ok(Self { topic, partition, next: end, end, committed_end: end, unsent: None, is_in_transaction: false })
+    }
+}
+
+pub(super) fn only_partition(topic: &Topic) -> Result<Arc<PartitionHandle>, Halt> {
+    let partition = topic.state().partition(PartitionIndex(0)).cloned();
+    partition.ok_or_else(|| Halt::Wait(format!("{} has no partition", topic.name())))
+}
