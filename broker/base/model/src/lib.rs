@@ -30,8 +30,8 @@ pub use identifiers::ids::{
 };
 pub use identifiers::module::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use identifiers::names::{
-    GroupName, InletName, InstanceId, MemberId, ModuleName, ModuleRef, NameError, ProcessorName, ProjectName, Subject,
-    TopicName, TransactionalId,
+    GroupName, InletName, InstanceId, MemberId, MirrorName, ModuleName, ModuleRef, NameError, ProcessorName,
+    ProjectName, Subject, TopicName, TransactionalId,
 };
 pub use identifiers::project::{DefinitionKind, ProjectMember};
 pub use records::dead_letter;

@@ -499,6 +499,20 @@ pub const INLET_OLD_SECRET_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
 pub const INLET_AGE_MS_DEFAULT: u64 = 300_000;
 /// Deliveries that a node lists for an inlet: so many good ones, so many failed ones, and so many without a valid credential.
 pub const INLET_DELIVERIES_LISTED_MAX: usize = 20;
+/// Most mirrors of a cluster.
+pub const MIRRORS_MAX: usize = 100;
+/// Most tables of a mirror.
+pub const MIRROR_TABLES_MAX: usize = 1_000;
+/// Most bytes of the document of a mirror, with its certificates.
+pub const MIRROR_DOCUMENT_BYTES_MAX: usize = 256 << 10;
+/// Largest row of a mirror. A larger one lacks its largest values, and its readers are warned.
+pub const MIRROR_ROW_BYTES_MAX: usize = 8 << 20;
+/// A mirror that cannot store drops its slot when that holds so much WAL, and copies later.
+pub const MIRROR_HELD_WAL_BYTES_MAX: u64 = 10 << 30;
+/// The longest transaction of a mirror, and so its longest copy.
+pub const MIRROR_TRANSACTION_TIMEOUT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+/// The lowest `min.compaction.lag.ms` of a mirror's tables. A query needs the rows that later commits have replaced.
+pub const MIRROR_COMPACTION_LAG_MS: u64 = 60_000;
 /// Largest frame of a Kafka Produce request (Kafka's `socket.request.max.bytes`).
 pub const KAFKA_PRODUCE_BYTES_MAX: usize = 100 << 20;
 /// Largest frame of any other Kafka request.

@@ -50,6 +50,7 @@ impl Image {
             }
             Command::DropPartitions { name, id, ends } => self.drop_partitions(name, *id, ends),
             Command::DeleteTopic { name } => {
+                self.release_table(name)?;
                 let topic = self.topics.remove(name).ok_or_else(|| Refusal::NotFound(name.clone()))?;
                 self.deletions.insert(topic.id, name.clone());
                 self.remove_stored(topic.id);
@@ -111,7 +112,13 @@ impl Image {
             Command::RegroupProcessor { name, layout } => self.regroup_state(name, layout),
             Command::PauseProcessor { name, paused } => self.pause_processor(name, *paused),
             Command::DeleteProcessor { name, keep_state } => self.delete_processor(name, *keep_state),
-            Command::Declare { name, declaration } => Ok(declare(&mut self.declarations, name, declaration.as_ref())),
+            Command::Declare { name, declaration } => {
+                match declaration {
+                    Some(_) => self.check_own_declaration(name)?,
+                    None => self.release_table(name)?,
+                }
+                Ok(declare(&mut self.declarations, name, declaration.as_ref()))
+            }
             Command::DeclareFunction { name, declaration } => {
                 Ok(declare(&mut self.functions, name, declaration.as_ref()))
             }
@@ -175,6 +182,7 @@ impl Image {
                 self.change_project(name, joined, released);
                 Ok(Applied::Done)
             }
+            Command::ChangeMirror { name, change } => self.change_mirror(name, change),
             Command::PutInlet { name, inlet } => self.put_inlet(name, inlet),
             Command::DeleteInlet { name } => {
                 self.inlets.remove(name);
@@ -262,6 +270,7 @@ impl Image {
                 None => topic.config.remove(setting),
             };
         }
+        self.check_mirrored_topic(name, partitions, [&old.config, &topic.config])?;
         if topic.rules().replication_factor != old.rules().replication_factor {
             self.check_factor(topic.rules().replication_factor)?;
         }

@@ -5,6 +5,7 @@
 
 mod access;
 mod draw;
+mod mirrors;
 mod nodes;
 mod processors;
 mod rebuilds;
@@ -14,7 +15,9 @@ mod topics;
 
 use std::sync::Arc;
 
-use levada_model::{DefinitionKind, FEATURE_LEVEL, FeatureLevel, Incarnation, ProjectMember, ProjectName, TopicId};
+use levada_model::{
+    DefinitionKind, FEATURE_LEVEL, FeatureLevel, Incarnation, ProjectMember, ProjectName, TopicId, TopicName,
+};
 
 use crate::{Command, Flaw, Image, ModuleUse, ResetImage, ResultMark, Rollback, TrialImage};
 use draw::{Draw, one_of};
@@ -60,6 +63,7 @@ impl Draw<'_> {
             (DefinitionKind::Module, self.module().to_string()),
             (DefinitionKind::Webhook, self.queue().to_string()),
             (DefinitionKind::Inlet, self.inlet_name().to_string()),
+            (DefinitionKind::Mirror, Self::mirror_name().to_string()),
         ];
         let (kind, name) = self.pick(&names);
         ProjectMember { kind, name }
@@ -75,8 +79,8 @@ impl Draw<'_> {
         let incarnation = image.nodes.get(node).map_or(0, |node| node.incarnation.0);
         let deletion = TopicId(self.id());
         one_of!(self, Command {
-                    8 => CreateTopic {
-                        name: self.topic_name(),
+                    9 => CreateTopic {
+                        name: if self.one_in(8) { TopicName::of_mirror(&Self::mirror_name()) } else { self.topic_name() },
                         id: TopicId(self.id()),
                         partitions: self.below(6),
                         config: self.list(0..4, Self::setting).into_iter().collect(),
@@ -187,6 +191,7 @@ impl Draw<'_> {
                     2 => DeleteWebhook { queue: self.queue() },
                     2 => PutInlet { name: self.inlet_name(), inlet: self.inlet() },
                     1 => DeleteInlet { name: self.inlet_name() },
+                    6 => ChangeMirror { name: Self::mirror_name(), change: self.mirror_change() },
                     4 => ChangeProject {
                         name: ProjectName::new(self.pick(&["shop", "chat"])).expect("within the rule"),
                         joined: self.list(0..8, Self::project_member),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessRefusal, AuditEntry, TrustChange};
 use levada_model::{
-    DirectoryId, FeatureLevel, GroupName, Incarnation, InletName, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset,
-    PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SchemaId, Timestamp, TopicId,
-    TopicName, limits,
+    DirectoryId, FeatureLevel, GroupName, Incarnation, InletName, LeaderEpoch, MirrorName, ModuleName, ModuleRef,
+    NodeId, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SchemaId,
+    Timestamp, TopicId, TopicName, limits,
 };
 use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde::{Deserialize, Serialize};
@@ -16,9 +16,9 @@ use serde_json::Value;
 use thiserror::Error;
 
 use crate::{
-    Cycle, InletImage, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec, RebalanceChange, RebuildChange,
-    Registration, RegistryChange, RegistryRefusal, ResetImage, RestoredTopicSpec, ResultMark, Rollback, StateLayout,
-    StoreChange, TableCommit, TierEntry, TrialImage, WebhookImage,
+    Cycle, InletImage, MirrorChange, MirroredTable, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec,
+    RebalanceChange, RebuildChange, Registration, RegistryChange, RegistryRefusal, ResetImage, RestoredTopicSpec,
+    ResultMark, Rollback, StateLayout, StoreChange, TableCommit, TierEntry, TrialImage, WebhookImage,
 };
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
@@ -353,6 +353,13 @@ pub enum Command {
         /// Its name.
         name: InletName,
     },
+    /// Creates, changes or deletes a mirror.
+    ChangeMirror {
+        /// Its name.
+        name: MirrorName,
+        /// Checked by the proposer.
+        change: MirrorChange,
+    },
     /// Changes the members of a project. A project without members is removed.
     ChangeProject {
         /// Its name.
@@ -512,4 +519,10 @@ pub enum Refusal {
     /// A change of the schema registry is not possible.
     #[error(transparent)]
     Registry(#[from] RegistryRefusal),
+    /// No mirror has that name.
+    #[error("there is no mirror {0}")]
+    NoMirror(MirrorName),
+    /// The topic or the declaration belongs to a mirror.
+    #[error(transparent)]
+    Mirrored(#[from] MirroredTable),
 }

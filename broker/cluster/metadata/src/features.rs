@@ -74,6 +74,7 @@ impl Command {
             Self::ChangeProject { .. } => vec![Feature::ProjectNames],
             Self::DeleteWebhook { .. } => vec![Feature::Webhooks],
             Self::PutInlet { .. } | Self::DeleteInlet { .. } => vec![Feature::Inlets],
+            Self::ChangeMirror { .. } => vec![Feature::Mirrors],
             Self::ChangeStore(change) => used(&[
                 (Feature::ObjectStore, true),
                 (Feature::StoreHealth, matches!(change, StoreChange::ChangeHealth { .. })),

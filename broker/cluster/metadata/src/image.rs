@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
 use levada_model::{
-    CleanupPolicy, ClusterId, ConfigError, Feature, GroupName, InletName, ModuleDigest, ModuleName, ModuleWorld,
-    Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SharedMap, Timestamp,
-    TopicConfig, TopicId, TopicName, WireFormat, dead_letter,
+    CleanupPolicy, ClusterId, ConfigError, Feature, GroupName, InletName, MirrorName, ModuleDigest, ModuleName,
+    ModuleWorld, Offset, PartitionIndex, Principal, ProcessorName, ProducerId, ProjectMember, ProjectName, SharedMap,
+    Timestamp, TopicConfig, TopicId, TopicName, WireFormat, dead_letter,
 };
 use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    InletImage, Misfit, ProcessorSpec, Rebalance, Rebuild, RegistryImage, ResetImage, ResultImage, StateImage,
-    StoreImage, StoredTopic, Topics, TrialImage, VersionNumbers, WebhookImage,
+    InletImage, MirrorImage, Misfit, ProcessorSpec, Rebalance, Rebuild, RegistryImage, ResetImage, ResultImage,
+    StateImage, StoreImage, StoredTopic, Topics, TrialImage, VersionNumbers, WebhookImage,
 };
 
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
@@ -87,6 +87,9 @@ pub struct Image {
     /// Inlets by name.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub inlets: SharedMap<InletName, Arc<InletImage>>,
+    /// Mirrors by name.
+    #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
+    pub mirrors: SharedMap<MirrorName, Arc<MirrorImage>>,
     /// The members of each project.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub projects: SharedMap<ProjectName, Arc<BTreeSet<ProjectMember>>>,
@@ -202,12 +205,13 @@ impl Image {
             registry: Arc::default(),
             webhooks: SharedMap::default(),
             inlets: SharedMap::default(),
+            mirrors: SharedMap::default(),
             projects: SharedMap::default(),
         }
     }
 
     /// The image for a backup: with principals and grants, but without credentials, logins, keys, invitations, webhooks, waiting audit
-    /// entries, the rebalance and the secrets of inlets.
+    /// entries, the rebalance and the secrets of inlets and mirrors.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let settings = AccessSettings { storage_quotas: self.access.settings.storage_quotas.clone(), ticket_key: None };
@@ -224,6 +228,7 @@ impl Image {
             rebalance: None,
             webhooks: SharedMap::default(),
             inlets: self.inlets.iter().map(|(name, inlet)| (name.clone(), Arc::new(inlet.without_secrets()))).collect(),
+            mirrors: self.mirrors.iter().map(|(name, row)| (name.clone(), Arc::new(row.without_secrets()))).collect(),
             ..self.clone()
         };
         image.release_deleted_members();

@@ -13,6 +13,7 @@ mod cycle;
 mod features;
 mod image;
 mod inlet;
+mod mirror;
 mod misfit;
 mod nodes;
 mod operator;
@@ -45,6 +46,9 @@ pub use features::DocumentFeature;
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
 pub use inlet::{InletImage, InletLogin};
 pub use levada_replication::{PartitionImage, Stage};
+pub use mirror::{
+    MirrorChange, MirrorDoubt, MirrorHistory, MirrorImage, MirrorPassword, MirrorSpec, MirrorTableState, MirroredTable,
+};
 pub use misfit::Misfit;
 pub use nodes::{NodeRefusal, Registration};
 pub use operator::{

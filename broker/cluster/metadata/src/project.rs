@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use levada_access::AccessChange;
 use levada_model::{
-    DefinitionKind, GroupName, InletName, ModuleName, ProcessorName, ProjectMember, ProjectName, Subject, TopicName,
+    DefinitionKind, GroupName, InletName, MirrorName, ModuleName, ProcessorName, ProjectMember, ProjectName, Subject,
+    TopicName,
 };
 
-use crate::{Command, Image, RebuildChange, RegistryChange};
+use crate::{Command, Image, MirrorChange, RebuildChange, RegistryChange};
 
 impl Image {
     /// Whether a definition exists. A queue always counts as existing, because only its coordinator knows it.
@@ -31,6 +32,7 @@ impl Image {
             DefinitionKind::Queue => GroupName::new(name).is_ok(),
             DefinitionKind::Webhook => GroupName::new(name).is_ok_and(|name| self.webhooks.contains_key(&name)),
             DefinitionKind::Inlet => InletName::new(name).is_ok_and(|name| self.inlets.contains_key(&name)),
+            DefinitionKind::Mirror => MirrorName::new(name).is_ok_and(|name| self.mirrors.contains_key(&name)),
             DefinitionKind::Grant => name.match_indices(" to ").any(|(index, word)| {
                 let to = &name[index + word.len()..];
                 let grants = self.access.subject(to).into_iter().flat_map(|subject| &subject.grants);
@@ -76,6 +78,7 @@ impl Command {
             | Self::DeleteProcessor { .. }
             | Self::DeleteWebhook { .. }
             | Self::DeleteInlet { .. }
+            | Self::ChangeMirror { change: MirrorChange::Delete, .. }
             | Self::Declare { declaration: None, .. }
             | Self::DeclareFunction { declaration: None, .. }
             | Self::Rebuild { change: RebuildChange::Finish { .. }, .. }

@@ -5,6 +5,7 @@ use std::fmt;
 use levada_access::QuotaExceeded;
 use levada_extension::{ModuleBusy, ModuleCallError};
 use levada_log::{AppendError, BatchError, ReadError, RecordsError, StorageError};
+use levada_metadata::MirroredTable;
 use levada_model::{
     Denied, LeaderEpoch, ModuleRef, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName,
     limits,
@@ -295,6 +296,9 @@ pub enum ProduceError {
     /// Clients cannot write to the broker's own topics.
     #[error("{0} is the broker's own topic and accepts no records of clients")]
     Internal(TopicName),
+    /// Only its mirror writes the topic.
+    #[error(transparent)]
+    Mirrored(#[from] MirroredTable),
     /// Records were wrong, each with its index in the request.
     #[error("{} of the records are wrong", .0.len())]
     Records(Vec<(usize, RecordFault)>),

@@ -1,6 +1,7 @@
 //! Why calls on topics are refused.
 
 use levada_log::StorageError;
+use levada_metadata::MirroredTable;
 use levada_model::{ConfigError, Denied, Offset, OlderNode, PartitionIndex, TopicName};
 use levada_partition::{FenceError, PartitionUnavailable};
 use thiserror::Error;
@@ -25,6 +26,9 @@ pub enum TopicError {
     /// The broker's own topics cannot be changed by this call.
     #[error("{0} is the broker's own topic and cannot be changed")]
     Internal(TopicName),
+    /// The topic belongs to a mirror.
+    #[error(transparent)]
+    Mirrored(#[from] MirroredTable),
     /// A setting was wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),

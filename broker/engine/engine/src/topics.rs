@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use levada_engine_errors::{ClusterError, ModuleError, OpenError, TopicError};
 use levada_membership::{Change, MetadataError};
-use levada_metadata::{Command, Image, ModuleSetting, Refusal};
+use levada_metadata::{Command, Image, MirrorChange, ModuleSetting, Refusal};
 use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
 use levada_module_registry::CheckedSettings;
 use levada_node_context::{CatchUp, Context};
@@ -314,6 +314,17 @@ impl TopicChanges {
         }
     }
 
+    /// Makes the mirror of a topic, if it has one, warn its readers and copy all tables.
+    pub(crate) async fn note_mirror_loss(&self, topic: &TopicName) -> Result<(), TopicError> {
+        let image = self.context.metadata.image();
+        let mut mirrors = image.mirrors.iter();
+        let found = mirrors.find(|(name, row)| row.tables.contains_key(topic) || TopicName::of_mirror(name) == *topic);
+        let Some((name, _)) = found else { return Ok(()) };
+        let command = Command::ChangeMirror { name: name.clone(), change: MirrorChange::NoteLoss };
+        let _change = self.begin_change().await?;
+        self.propose(&Principal::broker(), command, |newest| newest.mirrors.contains_key(name)).await.map(drop)
+    }
+
     /// Checks whether a topic could be created now, but not whether `who` may create it.
     #[boxed]
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
@@ -423,6 +434,7 @@ fn alter_command(name: &TopicName, change: &AlterTopic) -> Command {
 fn refused(refusal: Refusal) -> TopicError {
     match refusal {
         Refusal::Exists(name) => TopicError::Exists(name),
+        Refusal::Mirrored(table) => table.into(),
         Refusal::Assignment(reason) => TopicError::Assignment(reason),
         Refusal::NotFound(name) => TopicError::NotFound(name),
         Refusal::VersionMismatch { name, version } => TopicError::VersionMismatch { name, version },

@@ -5,7 +5,9 @@
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
-use levada_metadata::{Command, Image, RebalanceChange, RebuildChange, RegistryChange, Rollback, StoreChange};
+use levada_metadata::{
+    Command, Image, MirrorChange, RebalanceChange, RebuildChange, RegistryChange, Rollback, StoreChange,
+};
 use levada_model::{Compatibility, CredentialId, Feature, Principal, RegistryMode, TableConfig};
 use levada_replication::{ReplicaChange, RowChange};
 
@@ -128,6 +130,14 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
         }
         Command::PutInlet { name, .. } => ("put inlet", name.to_string()),
         Command::DeleteInlet { name } => ("delete inlet", name.to_string()),
+        Command::ChangeMirror { name, change } => match change {
+            MirrorChange::Put(_) => ("put mirror", name.to_string()),
+            MirrorChange::Pause(paused) => (if *paused { "pause mirror" } else { "resume mirror" }, name.to_string()),
+            MirrorChange::RequestCopy => ("copy mirror", name.to_string()),
+            MirrorChange::PutTable { name: table, .. } => ("put declaration", table.to_string()),
+            MirrorChange::Delete => ("delete mirror", name.to_string()),
+            MirrorChange::Depart(_) | MirrorChange::NoteLoss | MirrorChange::Copied(_) => return Vec::new(),
+        },
         _ => return Vec::new(),
     }]
 }

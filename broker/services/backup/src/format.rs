@@ -174,6 +174,11 @@ impl Mark {
         if let Some(handle) = handle {
             mark.is_confirmed = handle.refresh().await.is_ok() && handle.is_available();
             (mark.log_start, mark.high_watermark) = (handle.log_start(), handle.high_watermark());
+            // The transaction of a copy can be open for hours, and the mirror copies again after a restore.
+            let image = engine.image();
+            if image.topics.by_id(topic).is_some_and(|(name, _)| image.mirror_of(name).is_some()) {
+                mark.high_watermark = handle.last_stable_offset();
+            }
         }
         mark
     }

@@ -60,6 +60,7 @@ impl InletService {
             // The stored owner may lack the groups of the caller's login.
             self.check_owner(&new)?;
             check_count(&image, who, name)?;
+            image.check_unmirrored(&topic).map_err(|refusal| InletError::field("/topic", refusal))?;
             check_partition(&image, &topic, &document)?;
             let mut modules = Vec::new();
             if let Some(decoder) = Decoder::of(engine, name, &new) {

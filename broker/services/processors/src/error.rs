@@ -3,6 +3,7 @@
 use levada_access::QuotaExceeded;
 use levada_engine::{FenceError, GroupError, TransactionError};
 use levada_log::StorageError;
+use levada_metadata::MirroredTable;
 use levada_model::{ClusterError, Denied, OlderNode, ProcessorName, ShareUsed};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -43,6 +44,9 @@ pub enum ProcessorError {
     /// A rebuild is in the way, needs a confirmation, or has failed. The text says what to do.
     #[error("{0}")]
     Rebuild(String),
+    /// A statement would replace or drop a table of a mirror.
+    #[error(transparent)]
+    Mirrored(MirroredTable),
     /// A node does not know a feature of the request.
     #[error(transparent)]
     OlderNode(#[from] OlderNode),

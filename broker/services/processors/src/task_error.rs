@@ -99,7 +99,7 @@ impl From<ProduceError> for Halt {
     fn from(error: ProduceError) -> Self {
         match error {
             ProduceError::Closing => Self::Shutdown,
-            ProduceError::NotFound(_) | ProduceError::Internal(_) => Self::failed(error),
+            ProduceError::NotFound(_) | ProduceError::Internal(_) | ProduceError::Mirrored(_) => Self::failed(error),
             ProduceError::Transaction(error) => (*error).into(),
             // If a permission is missing, the runner stops the tasks until it is granted again.
             error @ (ProduceError::Denied(_)

@@ -61,6 +61,9 @@ impl WebhookService {
                 let reason = format!("there is no topic {}; create it first", replies.topic);
                 return Err(WebhookError::Document(vec![("/reply_topic".to_owned(), reason)]));
             }
+            if let Some(Err(refusal)) = webhook.replies.as_ref().map(|replies| image.check_unmirrored(&replies.topic)) {
+                return Err(WebhookError::Document(vec![("/reply_topic".to_owned(), refusal.to_string())]));
+            }
             check_count(&image, who, queue)?;
             let modules = RecordSteps::check(engine, who, &webhook.topic, &webhook.steps, &webhook.steps_text).await?;
             let webhook = Arc::new(webhook);

@@ -38,6 +38,8 @@ pub enum DefinitionKind {
     Inlet,
     /// One operation of a grant.
     Grant,
+    /// A mirror without its tables.
+    Mirror,
 }
 
 impl ProjectMember {

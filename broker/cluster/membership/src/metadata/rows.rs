@@ -44,6 +44,8 @@ const WEBHOOKS_CLUSTER_FORMAT: u32 = 9;
 const INLETS_CLUSTER_FORMAT: u32 = 10;
 /// The same for a file with projects.
 const PROJECTS_CLUSTER_FORMAT: u32 = 11;
+/// The same for a file with mirrors.
+const MIRRORS_CLUSTER_FORMAT: u32 = 12;
 /// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the journal.
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
@@ -127,7 +129,9 @@ struct ProcessorRow<S> {
 impl ClusterRow {
     /// The stored value for an image.
     pub(crate) fn encode(image: &Image) -> Vec<u8> {
-        let format = if !image.projects.is_empty() {
+        let format = if !image.mirrors.is_empty() {
+            MIRRORS_CLUSTER_FORMAT
+        } else if !image.projects.is_empty() {
             PROJECTS_CLUSTER_FORMAT
         } else if !image.inlets.is_empty() {
             INLETS_CLUSTER_FORMAT
@@ -155,7 +159,7 @@ impl ClusterRow {
 
     /// Reads the stored value.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(PROJECTS_CLUSTER_FORMAT, value)
+        decode(MIRRORS_CLUSTER_FORMAT, value)
     }
 }
 

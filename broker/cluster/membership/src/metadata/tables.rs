@@ -28,6 +28,7 @@ const DECLARATIONS: Table = TableDefinition::new("sql_declarations");
 const FUNCTIONS: Table = TableDefinition::new("sql_functions");
 const WEBHOOKS: Table = TableDefinition::new("webhooks");
 const INLETS: Table = TableDefinition::new("inlets");
+const MIRRORS: Table = TableDefinition::new("mirrors");
 const PROJECTS: Table = TableDefinition::new("projects");
 
 /// The image, and whether an earlier version wrote it, with the partitions in the topics' rows.
@@ -60,6 +61,7 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         registry: registry_tables::load(read)?,
         webhooks: load_by_name(read, WEBHOOKS, "webhook", rows::decode_plain)?,
         inlets: load_by_name(read, INLETS, "inlet", rows::decode_plain)?,
+        mirrors: load_by_name(read, MIRRORS, "mirror", rows::decode_plain)?,
         projects: load_by_name(read, PROJECTS, "project", rows::decode_plain)?,
     };
     Ok((image, is_old))
@@ -179,6 +181,7 @@ pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Res
     persist_by_name(write, DECLARATIONS, [&old.declarations, &new.declarations], rows::encode_plain)?;
     persist_by_name(write, WEBHOOKS, [&old.webhooks, &new.webhooks], rows::encode_plain)?;
     persist_by_name(write, INLETS, [&old.inlets, &new.inlets], rows::encode_plain)?;
+    persist_by_name(write, MIRRORS, [&old.mirrors, &new.mirrors], rows::encode_plain)?;
     persist_by_name(write, PROJECTS, [&old.projects, &new.projects], rows::encode_plain)?;
     persist_by_name(write, FUNCTIONS, [&old.functions, &new.functions], rows::encode_plain)
 }

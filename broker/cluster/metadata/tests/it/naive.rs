@@ -2,6 +2,7 @@
 //! its serialized form. Each module below has the model of one subject.
 
 mod access;
+mod mirrors;
 mod nodes;
 mod processors;
 mod rebalance;
@@ -25,6 +26,7 @@ use proptest::test_runner::{Config, RngSeed};
 use uuid::Uuid;
 
 use access::{NaiveAccess, NaiveTrust};
+use mirrors::NaiveMirror;
 use nodes::NaiveNodes;
 use processors::{NaiveProcessor, NaiveState};
 use rebalance::NaiveRebalance;
@@ -61,6 +63,7 @@ struct Naive {
     /// By the name of the queue.
     webhooks: BTreeMap<String, Arc<WebhookImage>>,
     inlets: BTreeMap<String, Arc<InletImage>>,
+    mirror: Option<NaiveMirror>,
 }
 
 /// What the image made of a command. The model reads from it what it does not predict: leaders, replicas and versions of rows.
@@ -78,7 +81,7 @@ impl Naive {
         let before = image.clone();
         let result = image.apply(&read);
         let outcome = Outcome { before: &before, after: image, applied: result.clone().ok() };
-        let is_taken = self.apply(command, &outcome);
+        let is_taken = self.passes_mirror(command) && self.apply(command, &outcome);
         assert_eq!(result.is_ok(), is_taken, "{command:?}: {result:?}");
         assert!(result.is_ok() || *image == before, "a refused command changed the image");
         if let Ok(Applied::Rows { changed }) = result {
@@ -135,6 +138,7 @@ impl Naive {
                 set(&mut self.functions, name.as_str(), declaration.clone());
                 true
             }
+            Command::ChangeMirror { change, .. } => self.change_mirror(change),
             Command::PutInlet { name, inlet } => {
                 let has_module =
                     inlet.decoder.iter().all(|(module, _)| self.modules.contains_key(module.name.as_str()));
@@ -268,6 +272,7 @@ impl Naive {
         }
         assert_eq!(image.next_producer_id.0, self.producer_ids);
         assert_eq!(image.deletions.keys().map(|id| id.0.as_u128()).collect::<BTreeSet<_>>(), self.deleted);
+        self.check_mirror(image);
         self.check_processors(image);
         self.check_topics(image);
     }

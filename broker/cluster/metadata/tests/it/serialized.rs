@@ -289,6 +289,28 @@ fn the_bytes_of_an_inlet_stay_as_they_are() {
 }
 
 #[test]
+fn the_bytes_of_a_mirror_stay_as_they_are() {
+    let id = "00000000-0000-0000-0000-000000000001";
+    let puts = [r#""unused""#, r#""missing""#, r#"{"secret":"s"}"#]
+        .map(|password| format!(r#"{{"put":{{"owner":"ada","document":"{{}}","password":{password}}}}}"#));
+    let copied = format!(r#"{{"copied":{{"cluster":"{id}","elections":[["{id}",0,3]],"losses":1}}}}"#);
+    let others = [
+        r#"{"pause":true}"#,
+        r#""request_copy""#,
+        r#"{"put_table":{"name":"a","declaration":"{}"}}"#,
+        r#"{"depart":"a"}"#,
+        r#""note_loss""#,
+        r#""delete""#,
+        &copied,
+    ];
+    for change in puts.iter().map(String::as_str).chain(others) {
+        let bytes = format!(r#"{{"format":18,"command":{{"change_mirror":{{"name":"m","change":{change}}}}}}}"#);
+        let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    }
+}
+
+#[test]
 fn the_bytes_of_a_webhook_stay_as_they_are() {
     let request =
         r#""url":"https://a.example/","concurrency":8,"timeout_ms":9,"steps":[],"steps_text":"[]","body":"value""#;

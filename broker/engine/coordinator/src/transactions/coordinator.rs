@@ -158,8 +158,10 @@ impl TransactionCoordinator {
         timeout_ms: u64,
         spare: Option<ProducerId>,
     ) -> TransactionStep<Result<Progress<Producer>, InitError>> {
-        // The producers of processors start here, too, and their ids are reserved.
-        if let Err(error) = Self::check_init(id, timeout_ms, TRANSACTION_TIMEOUT_MS_CEILING)
+        let max =
+            if id.is_of_mirror() { limits::MIRROR_TRANSACTION_TIMEOUT_MS } else { TRANSACTION_TIMEOUT_MS_CEILING };
+        // The producers of processors and mirrors start here, too, and their ids are reserved.
+        if let Err(error) = Self::check_init(id, timeout_ms, max)
             && (error != InitError::ReservedId || id.is_of_requests())
         {
             return TransactionStep::empty(Err(error));

@@ -219,6 +219,8 @@ impl Engine {
     ) -> Result<Vec<Truncated>, TopicError> {
         self.authorize(who, Operation::Delete, Resource::Topic(name))?;
         refuse_internal(name)?;
+        self.parts.context.existing_topic(name).await?;
+        self.parts.context.metadata.image().check_unmirrored(name)?;
         let truncated = self.parts.topics.truncate_topic(name, offsets).await?;
         self.parts.context.access.audit(TallyKind::Change, who, "truncate topic", name.as_str());
         Ok(truncated)
@@ -247,7 +249,12 @@ impl Engine {
         if !accept_loss {
             refuse_internal(name)?;
         }
-        let compacted = self.parts.compaction.compact_everywhere(name, wait, accept_loss).await?;
+        let compacted = self.parts.compaction.compact_everywhere(name, wait, accept_loss).await;
+        if accept_loss {
+            // Also after an error, because another replica may have made its gap.
+            self.parts.topics.note_mirror_loss(name).await?;
+        }
+        let compacted = compacted?;
         let action = if accept_loss { "compact topic, accepting loss" } else { "compact topic" };
         self.parts.context.access.audit(TallyKind::Change, who, action, name.as_str());
         Ok(compacted)

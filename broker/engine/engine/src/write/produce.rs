@@ -120,6 +120,7 @@ impl RecordWriter {
         if topic.is_deleted() {
             return Err(ProduceError::NotFound(topic.name().clone()));
         }
+        self.context.metadata.image().check_unmirrored(topic.name())?;
         // After a failover the task may run elsewhere, and a repeat would store old results after newer ones.
         self.begin_in(who, topic, ProduceRequest { fails_in_doubt: true, ..request }).await
     }
@@ -232,6 +233,7 @@ impl RecordWriter {
         if name.is_internal() {
             return Err(ProduceError::Internal(name.clone()));
         }
+        self.context.metadata.image().check_unmirrored(name)?;
         let topic = self.context.catalog.get(name);
         if topic.as_ref().is_some_and(|topic| topic.state().has_modules()) {
             self.context.access.meter(who).check(Quota::ModuleMs)?;
@@ -250,6 +252,8 @@ impl RecordWriter {
             known => known,
         };
         if topic.is_some() {
+            // This node may have learned of the topic only now.
+            self.context.metadata.image().check_unmirrored(name)?;
             return Ok(topic);
         }
         if !self.auto_create_topics {
@@ -267,7 +271,10 @@ impl RecordWriter {
     /// creates none.
     async fn create_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, ProduceError> {
         let new = CreateTopic { name: name.clone(), partitions: self.num_partitions, config: BTreeMap::new() };
-        self.topics.ensure_topic(who, new).await.map_err(ProduceError::AutoCreate)
+        let topic = self.topics.ensure_topic(who, new).await.map_err(ProduceError::AutoCreate)?;
+        // A mirror may have created it first.
+        self.context.metadata.image().check_unmirrored(name)?;
+        Ok(topic)
     }
 
     /// All checks before those of the partitions.

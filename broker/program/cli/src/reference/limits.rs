@@ -22,6 +22,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Dead letters", &["REJECT_RECORDS_MAX", "REDRIVE_RESULTS_MAX"]),
     ("Queues and webhooks", &["QUEUES_MAX"]),
     ("Inlets", &["INLETS_MAX"]),
+    ("Mirrors", &["MIRRORS_MAX"]),
     ("Transactions", &["TRANSACTION_STATE_PARTITIONS"]),
     ("Modules", &["MODULE_BYTES_MAX", "MODULE_QUEUE_JOBS_MAX", "MODULE_LOG_LINES_MAX"]),
     ("Processors", &["PROCESSOR_NAME_CHARS_MAX"]),

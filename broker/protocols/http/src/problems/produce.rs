@@ -61,6 +61,7 @@ pub(crate) fn problem(error: ProduceError, pointer: RecordPointer) -> Problem {
         ProduceError::DiskLow { .. } => Problem::new(ErrorCode::DiskLow, detail),
         ProduceError::NotFound(_) => Problem::new(ErrorCode::TopicNotFound, detail),
         ProduceError::Internal(_) => Problem::new(ErrorCode::InternalTopic, detail),
+        ProduceError::Mirrored(_) => Problem::new(ErrorCode::MirroredTopic, detail),
         ProduceError::Records(faults) => records(&faults, pointer),
         ProduceError::Empty => {
             Problem::new(ErrorCode::InvalidField, detail).at("/records", "at least one record is required")

@@ -64,6 +64,7 @@ impl From<TopicError> for ProblemResponse {
             TopicError::Exists(_) => ErrorCode::TopicExists,
             TopicError::Reserved(_) => ErrorCode::ReservedTopicName,
             TopicError::Internal(_) => ErrorCode::InternalTopic,
+            TopicError::Mirrored(_) => ErrorCode::MirroredTopic,
             TopicError::PartitionCount { .. } => ErrorCode::InvalidPartitionCount,
             TopicError::VersionMismatch { .. } => ErrorCode::PreconditionFailed,
             // Only bodies name partitions in these calls.

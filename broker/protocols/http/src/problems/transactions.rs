@@ -24,8 +24,13 @@ pub(crate) fn problem(error: TransactionError) -> Problem {
 pub(crate) fn problem_with_offsets(error: TransactionError, offsets: Option<&RequestOffsets<'_>>) -> Problem {
     match error {
         TransactionError::Produce { topic, place, error } => {
-            let is_about_topic =
-                matches!(*error, ProduceError::NotFound(_) | ProduceError::Internal(_) | ProduceError::Denied(_));
+            let is_about_topic = matches!(
+                *error,
+                ProduceError::NotFound(_)
+                    | ProduceError::Internal(_)
+                    | ProduceError::Mirrored(_)
+                    | ProduceError::Denied(_)
+            );
             let problem = produce::problem(*error, produce::in_records);
             let reason = problem.detail.clone();
             let problem = Problem { detail: format!("topic {topic}: {reason}"), ..problem };

@@ -75,7 +75,7 @@ fn refusal_code(error: &ProduceError, version: i16) -> ErrorCode {
     match error {
         ProduceError::Denied(denied) => denied_code(denied),
         ProduceError::NotFound(_) | ProduceError::AutoCreate(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        ProduceError::Internal(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
+        ProduceError::Internal(_) | ProduceError::Mirrored(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
         ProduceError::TooManyRecords | ProduceError::TooMuchText => ErrorCode::MESSAGE_TOO_LARGE,
         ProduceError::NotEnoughReplicas { .. } => ErrorCode::NOT_ENOUGH_REPLICAS,
         ProduceError::Cluster(error) => append_code(error),

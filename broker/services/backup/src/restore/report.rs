@@ -2,10 +2,10 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use levada_metadata::{BadObject, FinishedBackup, InletLogin, ObjectKind, TrialImage};
+use levada_metadata::{BadObject, FinishedBackup, InletLogin, MirrorPassword, ObjectKind, TrialImage};
 use levada_model::{
-    BackupId, ClusterId, GroupName, InletName, ModuleName, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp,
-    TopicName,
+    BackupId, ClusterId, GroupName, InletName, MirrorName, ModuleName, Offset, PartitionIndex, ProcessorName, StoreId,
+    Timestamp, TopicName,
 };
 use serde::Serialize;
 
@@ -37,6 +37,8 @@ pub struct RestoreReport {
     pub bad_objects: Vec<BadObject>,
     /// The processors that continue from their offsets, with their state, when they are resumed.
     pub paused_processors: Vec<ProcessorName>,
+    /// Those of them that are materialized views, which compute all their rows again.
+    pub paused_views: Vec<ProcessorName>,
     /// The processors that have lost their state. They are paused too, and begin at the first records of their sources.
     pub reset_processors: Vec<ProcessorName>,
     /// The processors and queries whose results will differ from those of a cluster that stopped at the backup.
@@ -45,6 +47,8 @@ pub struct RestoreReport {
     pub paused_queues: Vec<GroupName>,
     /// The inlets that accept no request until they get their secrets again.
     pub inlets_without_secrets: Vec<InletName>,
+    /// The mirrors that wait until they get their passwords again.
+    pub mirrors_without_passwords: Vec<MirrorName>,
     /// The trials that had not ended at the backup. Each has its remaining time again, from the restore on.
     pub trials: Vec<OpenTrial>,
     /// Whether no partition and no processor is behind in the backup.
@@ -112,6 +116,7 @@ impl RestoreReport {
             Some(OpenTrial { module: name.clone(), version, previous, remaining_ms: ends_at.0.abs_diff(backup.time.0) })
         });
         let inlets = image.inlets.iter().filter(|(_, inlet)| inlet.login == InletLogin::MissingSecret);
+        let mirrors = image.mirrors.iter().filter(|(_, mirror)| mirror.spec.password == MirrorPassword::Missing);
         let mut report = Self {
             store_id,
             backup: backup.id,
@@ -124,10 +129,12 @@ impl RestoreReport {
             behind: Vec::new(),
             bad_objects: bad.to_vec(),
             paused_processors: Vec::new(),
+            paused_views: image.processors.keys().filter(|name| image.is_view(name)).cloned().collect(),
             reset_processors: Vec::new(),
             unfit_processors: Vec::new(),
             paused_queues: queues.map(|group| group.name.clone()).collect(),
             inlets_without_secrets: inlets.map(|(name, _)| name.clone()).collect(),
+            mirrors_without_passwords: mirrors.map(|(name, _)| name.clone()).collect(),
             trials: trials.collect(),
             is_complete: Fit { backup, bad: &[] }.is_complete(),
             newest_complete_backup: None,
@@ -193,7 +200,10 @@ impl RestoreReport {
             return Ok(());
         }
         writeln!(f, "\nAll processors and queries are paused:")?;
-        write_list(f, "These continue where they were when you resume them", &self.paused_processors)?;
+        let mut continuing = self.paused_processors.clone();
+        continuing.retain(|name| !self.paused_views.contains(name));
+        write_list(f, "These continue where they were when you resume them", &continuing)?;
+        write_list(f, "These materialized views compute their rows again when you resume them", &self.paused_views)?;
         write_list(f, "These have lost their state, and begin at `earliest`", &self.reset_processors)?;
         if self.unfit_processors.is_empty() {
             return writeln!(f, "- All fit the restored topics: no row will be missing, or written twice.");
@@ -255,6 +265,11 @@ impl RestoreReport {
             f,
             "These inlets need their secrets again (levada inlet set NAME --secret)",
             &self.inlets_without_secrets,
+        )?;
+        write_list(
+            f,
+            "These mirrors need their passwords again (levada mirror set NAME URL), and then compare all tables",
+            &self.mirrors_without_passwords,
         )?;
         writeln!(
             f,

@@ -3,6 +3,7 @@
 mod calls;
 mod damage;
 mod inlets;
+mod mirrors;
 mod owners;
 mod queues;
 mod restores;

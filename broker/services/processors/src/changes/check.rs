@@ -135,7 +135,8 @@ fn check_topics(
             let mut names = spec.sources.iter().map(|source| dead_letter::topic_of(&source.topic));
             names.find_map(Result::err).map(|error| error.to_string())
         }
-        Then::DeadLetter(Some(_)) | Then::Skip | Then::Pause => None,
+        Then::DeadLetter(Some(topic)) => why_mirrored(engine, who, topic),
+        Then::Skip | Then::Pause => None,
     };
     wrong.extend(letters.map(|detail| ("/on_error/topic".to_owned(), detail)));
 }
@@ -179,8 +180,14 @@ fn unusable_output(
     {
         Some(format!("there is no topic {topic}"))
     } else {
-        sources.contains(topic).then(|| CYCLE.to_owned())
+        sources.contains(topic).then(|| CYCLE.to_owned()).or_else(|| why_mirrored(engine, who, topic))
     }
+}
+
+/// Why only a mirror writes this topic, if so. Without the permission, that denial is the error.
+fn why_mirrored(engine: &EngineHandle, who: &Principal, topic: &TopicName) -> Option<String> {
+    engine.check_access(who, Operation::Write, Resource::Topic(topic)).ok()?;
+    engine.image().check_unmirrored(topic).err().map(|refusal| refusal.to_string())
 }
 
 async fn check_modules(

@@ -445,6 +445,7 @@ fn refusal_error(refusal: Refusal, limit: usize) -> ProcessorError {
         }
         Refusal::StateConflict { field } => state_conflict(field, true),
         refusal @ Refusal::StateChanged(_) => ProcessorError::busy(refusal),
+        Refusal::Mirrored(table) => ProcessorError::Mirrored(table),
         // Refusals of changes of topics and modules.
         refusal => ProcessorError::Fenced(FenceError::new(refusal)),
     }

@@ -54,9 +54,10 @@ impl Attempt<'_> {
         }
         if self.kind_of_declaration(change) == Some(SqlChange::Replaced)
             && let Some(declaration) = &change.declaration
+            && let mut after = Image::clone(&self.image)
+            // A table of a mirror refuses it, and the statement then fails with that refusal.
+            && after.apply(declaration).is_ok()
         {
-            let mut after = Image::clone(&self.image);
-            after.apply(declaration).expect("a declaration is never refused");
             for reader in
                 self.queries().filter(|query| self.is_reader(query, declaration) && !self.is_materialized(query))
             {

@@ -23,7 +23,7 @@ impl Entry {
         if !reserved.contains_all(new) {
             self.changed = true;
             let fits = reserved.partitions.union(&new.partitions).count() <= RESERVED_PARTITIONS_MAX;
-            if ctx.allows_reservations && is_of_processor(&self.id) && fits {
+            if ctx.allows_reservations && is_of_task(&self.id) && fits {
                 reserved.add_all(new);
             }
         }
@@ -63,12 +63,13 @@ impl Entry {
     /// Whether a task may begin in the present epoch instead of its own. A task that was idle since the load does not know that
     /// its epoch was aborted for its unknown participants. It begins a transaction only when it has none, so it loses nothing.
     pub(super) fn may_skip_epoch(&self, outcome: TransactionOutcome, next: Producer) -> bool {
-        is_of_processor(&self.id)
+        is_of_task(&self.id)
             && (outcome, next) == (TransactionOutcome::Abort, self.record.producer)
             && !matches!(self.record.phase, Phase::Ending { .. })
     }
 }
 
-fn is_of_processor(id: &TransactionalId) -> bool {
+/// Whether the id is that of a processor's task, or of a mirror.
+fn is_of_task(id: &TransactionalId) -> bool {
     id.is_internal() && !id.is_of_requests()
 }

@@ -28,6 +28,7 @@ impl EngineHandle {
     #[boxed]
     pub async fn check_output_topic(&self, name: &TopicName) -> Result<(), ProduceError> {
         let topic = self.context.find_topic(name).await?.ok_or_else(|| ProduceError::NotFound(name.clone()))?;
+        self.image().check_unmirrored(name)?;
         self.context.storage_quotas.check(name)?;
         self.check_disks(&topic)
     }

@@ -132,7 +132,7 @@ impl EngineHandle {
         self.context.access.check(owner.principal(), Operation::Write, Resource::Topic(topic.name()))?;
         let bytes = request.records.iter().map(|it| it.record.size_bytes()).sum();
         let accepted = self.writer.produce_to(owner.principal(), topic, request).await?;
-        self.context.access.write_meter(owner).charge(Quota::BytesIn, bytes);
+        self.charge_write(owner, bytes);
         Ok(accepted)
     }
 
@@ -140,6 +140,11 @@ impl EngineHandle {
     /// within a batch would abort the outputs that have used up the quota.
     pub fn check_write_quota(&self, owner: &Owner) -> Result<(), QuotaExceeded> {
         self.context.access.write_meter(owner).check(Quota::BytesIn)
+    }
+
+    /// Counts bytes for that quota, which a service has pushed to a partition itself.
+    pub fn charge_write(&self, owner: &Owner, bytes: usize) {
+        self.context.access.write_meter(owner).charge(Quota::BytesIn, bytes);
     }
 
     /// Checks that the storage quotas let a topic get more records.

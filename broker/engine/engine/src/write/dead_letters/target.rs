@@ -53,6 +53,7 @@ impl DeadLetters {
         }
         let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
         let topic = self.topics.ensure_topic(who, new).await?;
+        self.context.metadata.image().check_unmirrored(name).map_err(ProduceError::from)?;
         // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the letter.
         let bytes_max = if sources[0].is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
         Ok(Target { topic, owner: owner.clone(), accepts_all, bytes_max })

@@ -147,7 +147,10 @@ impl Attempt<'_> {
     fn allows(&self, operation: Operation, member: &ProjectMember) -> bool {
         let name = &member.name;
         match member.kind {
-            DefinitionKind::Declaration | DefinitionKind::Topic | DefinitionKind::TopicSettings => {
+            DefinitionKind::Declaration
+            | DefinitionKind::Topic
+            | DefinitionKind::TopicSettings
+            | DefinitionKind::Mirror => {
                 TopicName::new(name).is_ok_and(|name| self.has_access(operation, Resource::Topic(&name)))
             }
             DefinitionKind::Function | DefinitionKind::Module => {
