@@ -1,9 +1,10 @@
 //! TLS for all listeners of a node: the certificate for clients with its reload, client certificates, and the keys of nodes.
-//! Also the words for a failed handshake, which the clients of TLS share.
+//! Also what its clients share: the words for a failed handshake, and the addresses that they may call.
 //!
 //! Not here: time-outs of handshakes, which each listener has, and who may do what (`levada_access`).
 
 mod acceptor;
+mod allow_list;
 mod authority;
 mod certificate;
 mod files;
@@ -14,6 +15,7 @@ mod stream;
 pub mod testing;
 
 pub use acceptor::{Acceptor, CertificateSource};
+pub use allow_list::{AllowEntry, AllowEntryError, AllowList, Destination, Interface};
 pub use authority::AUTHORITY_FILE;
 pub use files::{TlsError, write_private_file};
 pub use handshake_error::HandshakeError;

@@ -3,7 +3,6 @@
 
 use std::error::Error;
 use std::io::Read;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, iter};
@@ -15,7 +14,7 @@ use levada_engine::PermitPool;
 use levada_model::Principal;
 use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
 use levada_threads::run_blocking;
-use levada_tls::HandshakeError;
+use levada_tls::{AllowList, HandshakeError};
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderValue, RETRY_AFTER, VIA};
@@ -23,7 +22,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::addresses::{AllowList, Interface, Responses};
+use crate::addresses::{Responses, destination};
 use crate::document::origin_of;
 
 const USER_AGENT: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
@@ -118,10 +117,10 @@ pub(crate) fn open_with(builder: ClientBuilder, options: EndpointOptions) -> Res
 
 /// Checks the part of the rule that needs no DNS.
 pub(crate) fn check_url(allowed: &AllowList, responses: Responses, url: &Url) -> Result<(), String> {
-    if allowed.can_allow(url) {
+    let entry = destination(url);
+    if allowed.can_allow(entry) {
         return Ok(());
     }
-    let entry = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
     let origin = origin_of(url.as_str());
     let purpose = if responses == Responses::Stored { " for replies" } else { "" };
     Err(format!("the broker may not call {origin}{purpose}; start all nodes with {} {entry}", responses.flag()))
@@ -183,14 +182,16 @@ impl Endpoint for HttpEndpoint {
 }
 
 impl Resolve for Resolver {
-    fn resolve(&self, name: Name) -> Resolving {
+    /// The name is always that of the URL, because there is no redirect and no proxy.
+    fn resolve(&self, _: Name) -> Resolving {
         let options = self.0.clone();
         Box::pin(async move {
             let (lookups, user) = &options.lookups;
             let permit = lookups.take(user).await;
             // The thread keeps the permit: a time-out does not end a lookup.
             let flag = options.responses.flag();
-            let (allowed, _permit) = run_blocking(move || (allowed_addresses(&options, &name), permit)).await;
+            let (allowed, _permit) =
+                run_blocking(move || (options.allowed.resolve(destination(&options.url)), permit)).await;
             let allowed = allowed?;
             if allowed.is_empty() {
                 return Err(format!("{flag} allows no address of this name").into());
@@ -198,24 +199,6 @@ impl Resolve for Resolver {
             Ok(Box::new(allowed.into_iter()) as Addrs)
         })
     }
-}
-
-/// It blocks.
-fn allowed_addresses(options: &EndpointOptions, name: &Name) -> io::Result<Vec<SocketAddr>> {
-    let found = (name.as_str(), 0).to_socket_addrs()?;
-    Ok(found.filter(|it| options.allowed.allows(&options.url, it.ip(), interface_of(it.ip()))).collect())
-}
-
-/// A socket can only be bound to an address of its machine. With `ip_nonlocal_bind` it can be bound to any address, such as one for
-/// documentation, and then the test says nothing. Binding sends no packet.
-fn interface_of(address: IpAddr) -> Interface {
-    let address = address.to_canonical();
-    let unused: IpAddr = match address {
-        IpAddr::V4(_) => Ipv4Addr::new(203, 0, 113, 213).into(),
-        IpAddr::V6(_) => Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 0xd5).into(),
-    };
-    let is_own = UdpSocket::bind((address, 0)).is_ok() && UdpSocket::bind((unused, 0)).is_err();
-    if is_own { Interface::Own } else { Interface::Other }
 }
 
 async fn read_body(mut response: Response) -> PostResult {

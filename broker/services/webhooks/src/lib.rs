@@ -1,7 +1,7 @@
 //! Webhooks: workers inside the broker that post the records of a queue to a URL. They stand above the engine, and receive and
 //! acknowledge as any worker does. So retries, order and dead letters are those of the queue.
 //!
-//! A good place to start is `sender`, and then `intake` and `delivery`. `addresses` has the rule for what the broker may call.
+//! A good place to start is `sender`, and then `intake` and `delivery`.
 //!
 //! Not here: the rules of queues (`levada_coordinator`), and the steps (`levada_processors`). The tests are in `tests` beside the
 //! code, because most of them replace the network.
@@ -32,7 +32,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub use addresses::{AllowEntry, AllowEntryError, AllowedAddresses};
+pub use addresses::AllowedAddresses;
 pub use document::check_document;
 pub use error::WebhookError;
 pub use service::WebhookService;

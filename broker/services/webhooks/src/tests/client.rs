@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 
 use levada_engine::PermitPool;
 use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
+use levada_tls::AllowList;
 use levada_tls::testing::TestAuthority;
 use reqwest::{Certificate, Client, Identity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::*;
-use crate::addresses::{AllowList, Responses};
+use crate::addresses::Responses;
 use crate::client::{open_http, open_with};
 
 const BODY: &str = "the body";
