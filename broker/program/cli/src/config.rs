@@ -118,6 +118,11 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_WEBHOOK_REPLY_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_reply_allow: Option<Vec<String>>,
+    /// The databases to which mirrors may connect, in the form of `webhook-allow`, e.g. `db.example:5432`. `public`
+    /// allows all global addresses for a URL that requires TLS. Without it, no mirror connects.
+    #[arg(long, env = "LEVADA_MIRROR_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mirror_allow: Option<Vec<String>>,
     /// Largest request body in bytes, after decompression. [default: 16777216]
     #[arg(long, env = "LEVADA_MAX_BODY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -450,6 +455,7 @@ pub(crate) struct ServeConfig {
     pub(crate) allowed_origins: Vec<String>,
     pub(crate) webhook_allow: Vec<String>,
     pub(crate) webhook_reply_allow: Vec<String>,
+    pub(crate) mirror_allow: Vec<String>,
     pub(crate) max_body_bytes: usize,
     pub(crate) max_module_bytes: usize,
     pub(crate) modules: bool,
@@ -540,6 +546,7 @@ impl From<NodeOptions> for ServeConfig {
             shutdown_timeout,
             webhook_allow,
             webhook_reply_allow,
+            mirror_allow,
             engine,
             server,
             kafka,
@@ -560,6 +567,7 @@ impl From<NodeOptions> for ServeConfig {
             allowed_origins: server.allowed_origins,
             webhook_allow,
             webhook_reply_allow,
+            mirror_allow,
             max_body_bytes: server.max_body_bytes,
             max_module_bytes: server.max_module_bytes,
             modules: true,

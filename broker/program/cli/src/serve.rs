@@ -208,6 +208,7 @@ impl ServeConfig {
             owner_groups_ms: self.owner_groups_ms,
             webhook_allow: self.webhook_allow.clone(),
             webhook_reply_allow: self.webhook_reply_allow.clone(),
+            mirror_allow: self.mirror_allow.clone(),
             store: StoreSettings::default(),
             tls: TlsSettings {
                 is_self_signed: self.tls.is_some(),

@@ -17,11 +17,13 @@ use levada_extension::ModuleHost;
 use levada_http::{Backend, OptionError, Server, ServerOptions};
 use levada_inlets::InletService;
 use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions};
+use levada_mirrors::MirrorService;
 use levada_model::{MemoryBudget, SystemClock};
 use levada_processors::{ProcessorOptions, ProcessorService};
 use levada_queries::QueryService;
 use levada_tables::TableService;
 use levada_threads::boxed;
+use levada_tls::AllowList;
 use levada_webhooks::{AllowedAddresses, WebhookService};
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
@@ -218,8 +220,11 @@ pub async fn start_with(
     let (waits, gives_up) = oneshot::channel();
     let settings = options.engine.clone();
     let backups = options.store.backups;
-    let allowed = options.webhook_entries()?;
-    let opening = tokio::task::spawn_blocking(move || open(prepare(engine_options)?, &settings, backups, allowed));
+    let for_webhooks = options.webhook_entries()?;
+    let for_mirrors = options.mirror_entries()?;
+    let opening = tokio::task::spawn_blocking(move || {
+        open(prepare(engine_options)?, &settings, backups, for_webhooks, for_mirrors)
+    });
     let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
     let shutdown_timeout = options.shutdown_timeout;
     Ok(Node {
@@ -269,30 +274,33 @@ fn start_kafka(
         .map_err(|(address, error)| StartError::Kafka { address, error })
 }
 
-/// Opens the engine with the processors, the queries, the backups, the tables and the webhooks above it. Blocks.
+/// Opens the engine with all services above it. Blocks.
 fn open(
     options: EngineOptions,
     settings: &EngineSettings,
     backups: BackupOptions,
-    allowed: AllowedAddresses,
+    for_webhooks: AllowedAddresses,
+    for_mirrors: AllowList,
 ) -> Result<Backend, OpenError> {
-    let (engine, (processors, backup_service, tables, webhooks)) = Engine::open_with_all(options, |engine| {
+    let (engine, services) = Engine::open_with_all(options, |engine| {
         let options = ProcessorOptions {
             processors_max: settings.max_processors,
             ..ProcessorOptions::new(settings.streams_memory_bytes as u64)
         };
         let processors = Arc::new(ProcessorService::with_options(engine.clone(), options));
+        let queries = QueryService::new(processors.clone(), settings.sql_memory_bytes as u64);
         let backup_service = Arc::new(BackupService::new(engine.clone(), backups));
         let tables = Arc::new(TableService::new(engine.clone()));
-        let webhooks = Arc::new(WebhookService::new(engine, allowed));
+        let webhooks = Arc::new(WebhookService::new(engine.clone(), for_webhooks));
+        let mirrors = MirrorService::new(engine, queries.clone(), for_mirrors);
         (
-            vec![processors.clone(), backup_service.clone(), tables.clone(), webhooks.clone()],
-            (processors, backup_service, tables, webhooks),
+            vec![mirrors.clone(), processors.clone(), backup_service.clone(), tables.clone(), webhooks.clone()],
+            (processors, queries, backup_service, tables, webhooks, mirrors),
         )
     })?;
-    let queries = QueryService::new(processors.clone(), settings.sql_memory_bytes as u64);
+    let (processors, queries, backup_service, tables, webhooks, mirrors) = services;
     let inlets = Arc::new(InletService::new(processors.engine().clone()));
-    Ok(Backend { engine, processors, queries, backup_service, tables, webhooks, inlets })
+    Ok(Backend { engine, processors, queries, backup_service, tables, webhooks, inlets, mirrors })
 }
 
 /// Gives the engine to other nodes when it is open, and to clients when it is ready.

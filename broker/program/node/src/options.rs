@@ -10,7 +10,8 @@ use levada_model::MemoryBudget;
 use levada_model::limits::{
     JSON_INTEGER_MAX, PARTITIONS_MAX, PROCESSORS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS,
 };
-use levada_webhooks::{AllowEntry, AllowedAddresses};
+use levada_tls::{AllowEntry, AllowList};
+use levada_webhooks::AllowedAddresses;
 
 use crate::cluster_settings::ClusterSettings;
 use crate::jwt_keys::JwtSettings;
@@ -49,6 +50,8 @@ pub struct NodeOptions {
     pub webhook_allow: Vec<String>,
     /// The same for webhooks that store replies.
     pub webhook_reply_allow: Vec<String>,
+    /// The databases to which mirrors may connect; without entries, none.
+    pub mirror_allow: Vec<String>,
     /// The TLS for clients.
     pub tls: TlsSettings,
     /// The settings of the engine.
@@ -133,6 +136,7 @@ impl NodeOptions {
             owner_groups_ms: None,
             webhook_allow: Vec::new(),
             webhook_reply_allow: Vec::new(),
+            mirror_allow: Vec::new(),
             tls: TlsSettings::default(),
             engine: EngineSettings::with_memory(memory_bytes),
             server: ServerOptions { max_connections: default_connections(memory_bytes), ..ServerOptions::default() },
@@ -202,6 +206,11 @@ impl NodeOptions {
         })
     }
 
+    /// The checked entries of where mirrors may connect.
+    pub(crate) fn mirror_entries(&self) -> Result<AllowList, OptionError> {
+        Ok(AllowList(allow_entries("--mirror-allow", &self.mirror_allow)?.into()))
+    }
+
     /// Checks the memory. This comes first, because the defaults of other options follow it.
     ///
     /// # Errors
@@ -225,6 +234,7 @@ impl NodeOptions {
         self.tls.check()?;
         self.kafka_options()?;
         self.webhook_entries()?;
+        self.mirror_entries()?;
         self.engine.check()?;
         self.cluster.check(&self.server)?;
         OptionError::check_time("--shutdown-timeout-ms", self.shutdown_timeout)
