@@ -5,6 +5,7 @@
 //! records of an input. Not here: which records these are (`levada_queries`, `dry_runs`).
 
 mod compiled;
+mod flaws;
 mod group_queues;
 mod groups;
 mod input_queues;
@@ -35,6 +36,7 @@ use crate::steps::outcome::BatchOutcome;
 use crate::steps::slices::{SliceSize, Slices};
 use crate::tasks::mixed_sources::has_mixed_source;
 pub use compiled::CompiledDocument;
+use flaws::TracedResult;
 pub use groups::KeptGroups;
 use state::State;
 pub(crate) use steps::Steps;
@@ -58,6 +60,8 @@ pub struct MemoryRun {
     inputs: Vec<Input>,
     operator: Option<OperatorPart>,
     tally: Arc<Mutex<Tally>>,
+    /// See [`trace_flaws`](Self::trace_flaws).
+    traced: Option<Box<TracedResult>>,
     /// The number of records for the sink so far.
     given: u64,
 }
@@ -148,6 +152,7 @@ impl MemoryRun {
             inputs: Vec::new(),
             operator,
             tally,
+            traced: None,
             given: 0,
         })
     }
@@ -318,13 +323,19 @@ impl MemoryRun {
         let section = &batches[0].sections[0];
         let partition = (section.topic.clone(), section.partition);
         let role = *role;
+        let traced = self.traced.as_ref().map(|_| (batches[0].clone(), self.tally.lock().counts.findings.total()));
         let mut judged = self.steps[*steps].1.run_next(&self.slices, batches).await?;
-        let mut tally = self.tally.lock();
-        tally.note_partition(index, partition);
+        self.tally.lock().note_partition(index, partition);
         if role != InputRole::Copy {
-            tally.add_input(index, &judged)?;
+            self.tally.lock().add_input(index, &judged)?;
         }
-        drop(tally);
+        if let Some((batch, total_before)) = traced {
+            let counted = self.tally.lock().counts.findings.total() - total_before;
+            if counted > 0 {
+                // Few runs need this future, and all would have its size.
+                Box::pin(self.note_flaws(&batch, judged.flawed_offsets().collect(), counted)).await;
+            }
+        }
         let Some(operator) = &self.operator else {
             return Ok(self.give(judged, &|offset| Cause::of_record(Place { input: index, offset })));
         };

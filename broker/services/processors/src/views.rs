@@ -1,6 +1,8 @@
 //! What the task of a materialized view needs of the queries, which stand above this crate. Not here: that task
 //! (`tasks::view`).
 
+mod flawed_values;
+
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,6 +11,8 @@ use bytes::Bytes;
 use levada_metadata::ProcessorSpec;
 use levada_model::{Principal, Timestamp, TopicId};
 use sha2::{Digest, Sha256};
+
+pub use self::flawed_values::FlawedValues;
 
 /// The result of a call of [`ViewVersions`].
 pub type ViewFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -39,6 +43,8 @@ pub struct ViewVersion {
     pub is_whole: bool,
     /// Those of its rows. They may quote records.
     pub warnings: Vec<String>,
+    /// Whose rows these concern.
+    pub flawed_values: FlawedValues,
     /// Whether the clock can change it.
     pub reads_clock: bool,
     /// The number of records that were read for it.

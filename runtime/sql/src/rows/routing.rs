@@ -117,6 +117,13 @@ impl RoutingTerm {
         excluded.count() == keys.len()
     }
 
+    /// The name of its column, if that is a plain one which `=` does not convert.
+    #[must_use]
+    pub fn unconverted_name(&self) -> Option<String> {
+        let Purpose::Equality(None) = self.column.0.purpose else { return None };
+        Some(parse_expression(&self.column.0.text).ok()?.as_column()?.text.clone())
+    }
+
     /// The same condition on a column of another source. None if that column has another type.
     pub(crate) fn moved_to(&self, row: &ProcessorRow, name: Name) -> Option<Self> {
         let own = &self.column.0;
@@ -158,6 +165,13 @@ impl RoutingColumn {
         let value = bind_converted(column, conversion.clone(), &mut chain)?;
         let text = Bound::new(Type::String, Node::Call(Box::new(key_text), vec![value]), "");
         Some(Self::of_program(row, column.to_string(), Purpose::Equality(conversion), grouped_by(chain, vec![text])))
+    }
+
+    /// None unless the column has this type.
+    pub(crate) fn unconverted(row: &ProcessorRow, name: Name, ty: &Type) -> Option<Self> {
+        let column = Expr { span: name.span, kind: ExprKind::Column { source: None, name } };
+        let bound = bind(&column, &mut RowChain::of_source(row).ok()?).ok()?;
+        if bound.ty() == ty { Self::new(row, &column, None) } else { None }
     }
 
     /// A column that is compared with a time of this type. A value of another type has [`Route::All`].
@@ -298,6 +312,18 @@ impl RouteValue {
     #[must_use]
     pub fn time_ms(self) -> i64 {
         self.0.cast_signed()
+    }
+
+    /// Another program gives a value the same bits only if it has the same [`hash_id`](Self::hash_id).
+    #[must_use]
+    pub fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    /// Differs between programs that hash values differently.
+    #[must_use]
+    pub fn hash_id() -> u64 {
+        Self::of(Value::Int(0)).0
     }
 
     fn of_number(digits: &[u8]) -> Option<Self> {

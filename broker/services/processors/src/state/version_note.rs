@@ -9,6 +9,7 @@ use levada_model::{PartitionIndex, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::Definition;
+use crate::views::FlawedValues;
 
 /// The default is that of a view without a version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,8 @@ pub(crate) struct VersionNote {
     pub(crate) as_of: Option<Timestamp>,
     pub(crate) reads_clock: bool,
     pub(crate) warnings: Vec<String>,
+    #[serde(default)]
+    pub(crate) flawed_values: FlawedValues,
     /// Why there is no later version.
     pub(crate) failure: Option<String>,
 }

@@ -78,10 +78,10 @@ impl Processors {
             return Vec::new();
         };
         let committed = join_all(all.iter().map(|definition| self.ask_coordinator(definition, freshness))).await;
-        let (mut answers, notes): (Vec<_>, Vec<_>) =
+        let (mut answers, mut notes): (Vec<_>, Vec<_>) =
             committed.into_iter().map(|answer| (answer.findings, answer.note)).unzip();
         if let Some(selected) = topic.zip(term) {
-            drop_unselected(image, selected, &all, &mut answers);
+            drop_unselected(image, selected, &all, &mut answers, &mut notes);
         }
         let mut omissions = self.describe_flaws(who, image, result, &all);
         omissions.extend(topic.and_then(|topic| rebuild_progress(image, topic)));
@@ -107,10 +107,11 @@ impl Processors {
             }
             if let Some(note) = note {
                 let no_details = (!may_read).then_some(no_details.as_str());
+                let record_keys = note.flawed_values.checksum();
                 for VersionDoubt { effect, cause, key } in version_doubts(&self.engine, definition, note, no_details) {
                     let text = format!("{}: {cause}", self.describe_effect(who, result, written, &effect));
                     let key = format!("{} {} {key}", result.name, definition.name);
-                    omissions.push(Omission { text, key, is_known: true, record_keys: 0, own_cause: None });
+                    omissions.push(Omission { text, key, is_known: true, record_keys, own_cause: None });
                 }
             }
             let record_keys = findings.as_ref().and_then(|findings| findings.omitted_keys()).map_or(0, BTreeSet::len);

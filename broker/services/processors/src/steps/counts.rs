@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::findings::{Fate, Findings, SKIPPED_BY_RULE, Totals, Warning, WarningRule, join_warnings};
 use super::outcome::{BatchOutcome, Flaw};
+use crate::views::FlawedValues;
 
 /// The counts of [`ProcessorTask`](levada_api::ProcessorTask). The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -28,6 +29,9 @@ pub(crate) struct Counts {
     pub(crate) steps_out: Vec<u64>,
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub(crate) findings: Findings,
+    /// Only in the run of a materialized view: the values of so many of the findings' records.
+    #[serde(skip)]
+    pub(crate) flawed_values: Option<Box<(FlawedValues, u64)>>,
 }
 
 impl Counts {

@@ -138,6 +138,11 @@ impl Findings {
         self.version
     }
 
+    /// The number of records, each once for each of its causes.
+    pub(crate) fn total(&self) -> u64 {
+        self.causes.values().map(|finding| finding.count).sum()
+    }
+
     /// Counts records. `first` returns the place of the first one, and what is wrong with it.
     pub(crate) fn count(
         &mut self,

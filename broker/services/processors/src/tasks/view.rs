@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use levada_engine::{Committed, PartitionHandle, ProduceRecord, Topic};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, limits};
@@ -157,7 +158,7 @@ impl ViewTask {
         versions: &mut Box<dyn ViewVersions>,
         ends: &Ends,
     ) -> Result<Option<String>, Halt> {
-        let ViewVersion { as_of, changes, is_whole, warnings, reads_clock, read } =
+        let ViewVersion { as_of, changes, is_whole, warnings, flawed_values, reads_clock, read } =
             match until_stopped(&self.plan, versions.next()).await? {
                 Ok(version) => version,
                 Err(ViewError::Unavailable(reason)) => return Err(Halt::Restart(reason)),
@@ -182,7 +183,7 @@ impl ViewTask {
         self.counts.records_in += read;
         self.counts.records_out += written;
         let document = self.plan.definition.image.version;
-        let note = VersionNote { document, as_of: Some(as_of), reads_clock, warnings, failure: None };
+        let note = VersionNote { document, as_of: Some(as_of), reads_clock, warnings, flawed_values, failure: None };
         let has_new_note = note != VersionNote { as_of: note.as_of, ..self.note.clone() };
         self.note = note;
         let has_moved = ends.iter().any(|(partition, end)| self.positions.get(&place_of(partition)) != Some(end));
@@ -263,7 +264,7 @@ impl ViewTask {
     }
 
     /// Waits until the next version is due. `work` is the CPU time of the last one, which had these ends.
-    async fn wait(&self, versions: &mut dyn ViewVersions, ends: &Ends, work: Duration) -> DeferredPosition {
+    async fn wait(&mut self, versions: &mut dyn ViewVersions, ends: &Ends, work: Duration) -> DeferredPosition {
         let now = Instant::now();
         let rest_end = now + (work * REST_FACTOR).max(Duration::from_millis(self.plan.spec.commit_interval_ms));
         let is_due = if self.note.failure.is_some() {
@@ -271,11 +272,7 @@ impl ViewTask {
             false
         } else {
             sleep_until(now + work.max(Duration::from_millis(self.refresh_ms().unwrap_or(0)))).await;
-            tokio::select! {
-                biased;
-                () = versions.until_due() => true,
-                () = self.until_news(ends) => self.has_sink_changed(),
-            }
+            versions.until_due().now_or_never().is_some() || self.stay_present(versions, ends).await
         };
         let deferred = self.plan.control.deferred_positions.defer();
         let without_request = async {
@@ -290,6 +287,18 @@ impl ViewTask {
             () = without_request => {}
         }
         deferred
+    }
+
+    /// Waits while the version is the present one, and notes until when that was. So the age of a failed view does not
+    /// count the quiet time before the failure. Returns whether the next version is due.
+    async fn stay_present(&mut self, versions: &mut dyn ViewVersions, ends: &Ends) -> bool {
+        let is_due = tokio::select! {
+            biased;
+            () = versions.until_due() => true,
+            () = self.until_news(ends) => self.has_sink_changed(),
+        };
+        self.note.as_of = Some(self.processors.engine.now());
+        is_due
     }
 
     /// Returns when a source has records after these ends, which need not concern the query, or a topic has changed.

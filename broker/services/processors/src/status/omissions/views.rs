@@ -47,7 +47,8 @@ pub(super) fn version_doubts(
 /// The wait for writers reports a paused view that has records to process.
 fn why_old(engine: &EngineHandle, view: &Definition, note: &VersionNote, no_details: Option<&str>) -> Option<String> {
     if let Some(failure) = &note.failure {
-        return Some(format!("its next version has failed: {}", no_details.unwrap_or(failure)));
+        let which = if note.as_of.is_some() { "next" } else { "first" };
+        return Some(format!("its {which} version has failed: {}", no_details.unwrap_or(failure)));
     }
     if let Some(denial) = why_denied(engine, &view.image) {
         return Some(format!("it has stopped: {}", no_details.unwrap_or(&denial)));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_api::HOLDER_WARNING;
 use levada_engine::{Presented, TicketScope};
 use levada_harness::{me, name, pass, record, request, simulate};
 use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
@@ -121,6 +122,45 @@ fn all_holders_are_warned_if_the_key_does_not_say_whose_rows_lack_the_record() {
         assert!(!is_warned(&node, of_ana).await);
         node.write("visits", &[(&"k".repeat(OMITTED_KEYS_BYTES_MAX), "{}", 1)]).await;
         assert!(is_warned(&node, of_ana).await, "the keys do not fit");
+    });
+}
+
+#[test]
+fn the_warning_of_a_materialized_view_reaches_only_the_holders_whose_records_cause_it() {
+    on_one_node(async |node| {
+        node.sql(&format!(
+            "{VISITS}; CREATE TABLE orders (id INT PRIMARY KEY, c STRING, day INT, n INT);
+             CREATE MATERIALIZED VIEW kept AS SELECT c AS who, SUM(n) AS n FROM visits GROUP BY c;
+             CREATE MATERIALIZED VIEW sums AS SELECT day, c AS who, SUM(10 / n) AS n FROM orders GROUP BY c, day;
+             CREATE MATERIALIZED VIEW large AS SELECT id, c AS who FROM orders WHERE n > 5;
+             CREATE MATERIALIZED VIEW lowered AS SELECT LOWER(c) AS who, n FROM orders;
+             CREATE MATERIALIZED VIEW top AS SELECT c AS who, n FROM orders ORDER BY n LIMIT 1;
+             CREATE MATERIALIZED VIEW failing AS SELECT c AS who, 1 / COUNT(n) AS n FROM orders GROUP BY c"
+        ))
+        .await;
+        let mut open_page = follow(&node, "LIVE SELECT * FROM large WHERE who = 'ana'", None).await;
+        lines_of(&mut open_page, "").await;
+        visit(&node, "ben", 0, json!({"n": "many"})).await;
+        visit(&node, "cy", 0, json!({"n": "few"})).await;
+        node.write("orders", &[("1", r#"{"c":"ben","day":1,"n":"many"}"#, 1), ("2", r#"{"c":"ana","n":1}"#, 1)]).await;
+        for view in ["kept", "sums", "large", "lowered", "top", "failing"] {
+            let are_apart = ["kept", "sums", "large"].contains(&view);
+            for (who, expected) in [("ben", true), ("ana", !are_apart)] {
+                let sql = format!("SELECT * FROM {view} WHERE who = '{who}'");
+                assert_eq!(is_warned(&node, &sql).await, expected, "{sql}");
+                assert!(!warnings_of(&node.sql(&sql).await).is_empty(), "{sql} with a token");
+            }
+        }
+        assert!(is_warned(&node, "SELECT * FROM kept WHERE who = 'cy'").await);
+        assert!(lines_of(&mut open_page, "").await.iter().all(|line| line["type"] == "progress"));
+
+        // The view keeps its rows, and its warning the same words.
+        node.write("orders", &[("1", r#"{"c":"ana","n":"many"}"#, 2)]).await;
+        let lines = lines_of(&mut open_page, "").await;
+        assert!(lines.iter().any(|line| line["warnings"] == json!([HOLDER_WARNING])), "{lines:?}");
+        assert!(!is_warned(&node, "SELECT * FROM large WHERE who = 'ben'").await);
+        node.write("orders", &[("3", "no JSON", 2)]).await;
+        assert!(is_warned(&node, "SELECT * FROM large WHERE who = 'ben'").await, "it belongs to no customer");
     });
 }
 

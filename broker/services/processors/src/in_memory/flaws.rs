@@ -1,0 +1,79 @@
+//! Notes the [values](FlawedValues) of the records for which the steps of a materialized view's run warn.
+
+use std::collections::BTreeSet;
+
+use levada_api::ProcessorDocument;
+use levada_extension::{CallBatch, CallSection};
+use levada_model::{Offset, Timestamp};
+use levada_sql::plan::{Column, QueryPlan};
+use levada_sql::{Route, RoutingColumn};
+
+use super::MemoryRun;
+use crate::steps::routes::RouteReader;
+use crate::views::FlawedValues;
+
+/// The only stage of a view, and the columns of its result.
+pub(super) struct TracedResult {
+    stage: ProcessorDocument,
+    columns: Vec<Column>,
+}
+
+impl MemoryRun {
+    /// Call it before the first record, if the run is the only stage of the plan.
+    pub fn trace_flaws(&mut self, plan: &QueryPlan) {
+        let stage = plan.stages[0].document.clone();
+        self.traced = Some(Box::new(TracedResult { stage, columns: plan.columns.clone() }));
+    }
+
+    /// They know no column if one of the query's warnings has another cause than the traced records.
+    #[must_use]
+    pub fn flawed_values(&self, warnings: &[String]) -> FlawedValues {
+        let counts = &self.tally.lock().counts;
+        let are_own = counts.warnings(Timestamp(0)).count() == warnings.len();
+        match counts.flawed_values.as_deref() {
+            Some((values, total)) if are_own && *total == counts.findings.total() => values.clone(),
+            Some(_) | None => FlawedValues::default(),
+        }
+    }
+
+    /// The records of a batch at these offsets have raised the total of the findings by `counted`.
+    pub(super) async fn note_flaws(&mut self, batch: &CallBatch, offsets: BTreeSet<Offset>, counted: u64) {
+        let TracedResult { stage, columns } = self.traced.as_deref().expect("the caller has checked it");
+        let earlier = self.tally.lock().counts.flawed_values.take();
+        let (mut values, total) = match earlier {
+            Some(earlier) => *earlier,
+            None => (FlawedValues::new(columns.iter().map(|column| column.name.clone())), 0),
+        };
+        let flawed = only_offsets(batch, &offsets);
+        for Column { name, sql_type, .. } in columns {
+            let mut routes = Vec::new();
+            if values.knows(name)
+                && let Some(column) = RoutingColumn::passed_by(stage, name, sql_type)
+            {
+                let reader = RouteReader::new(&self.engine, &batch.sections[0].topic, &column);
+                routes = reader.read(self.user.who(), &flawed).await.unwrap_or_default();
+            }
+            if routes.len() < offsets.len() {
+                values.add(name, Route::All);
+            }
+            routes.iter().for_each(|record| values.add(name, record.sure_route()));
+        }
+        self.tally.lock().counts.flawed_values = Some(Box::new((values, total + counted)));
+    }
+}
+
+fn only_offsets(batch: &CallBatch, offsets: &BTreeSet<Offset>) -> CallBatch {
+    let mut sections = Vec::new();
+    for section in &batch.sections {
+        let mut records = Vec::new();
+        let mut record_count = 0;
+        for record in section.read().flatten().filter(|record| offsets.contains(&record.offset)) {
+            record.write_with([record.key, record.value], &[], &mut records);
+            record_count += 1;
+        }
+        if record_count > 0 {
+            sections.push(CallSection { records: records.into(), record_count, ..section.clone() });
+        }
+    }
+    CallBatch { moment: batch.moment, sections }
+}
