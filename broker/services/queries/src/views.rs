@@ -12,7 +12,7 @@ use levada_api::{SinkRow, SqlRequest};
 use levada_engine::FetchError;
 use levada_metadata::ProcessorSpec;
 use levada_model::Principal;
-use levada_processors::{RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};
+use levada_processors::{FlawedValues, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};
 use levada_sql::ViewLayout;
 use levada_sql::syntax::parse_statements;
 use levada_threads::{CpuWork, run_for};
@@ -93,6 +93,7 @@ impl ViewQuery {
             changes: Vec::new(),
             is_whole: false,
             warnings: version.warnings.clone(),
+            flawed_values: open.run.flawed_values().clone(),
             reads_clock: !open.run.prepared().plan.live.clock_uses.is_empty(),
             read: open.run.read() - read_before,
         };
@@ -108,7 +109,11 @@ impl ViewQuery {
         }
         match &self.open.insert(open).last {
             Some(Err(reason)) => Err(ViewError::Failed(reason.clone())),
-            _ => Ok(next),
+            Some(Ok(stored)) if let Some(warning) = stored.keys.twin_warning() => {
+                next.warnings.push(warning);
+                Ok(ViewVersion { flawed_values: FlawedValues::default(), ..next })
+            }
+            Some(Ok(_)) | None => Ok(next),
         }
     }
 
@@ -213,7 +218,7 @@ impl Replaced {
 }
 
 fn view_error(cause: QueryCause) -> ViewError {
-    if cause.is_temporary() || matches!(cause, QueryCause::Fetch(FetchError::Closing)) {
+    if cause.is_temporary() || cause.awaits_commit() || matches!(cause, QueryCause::Fetch(FetchError::Closing)) {
         ViewError::Unavailable(cause.to_string())
     } else {
         ViewError::Failed(cause.to_string())

@@ -49,6 +49,14 @@ impl ViewLayout {
         Ok(key)
     }
 
+    /// Whether the value of the key is a text. None unless the key is one `JSON` column, in which the number 7 and the
+    /// text `"7"` have the same [`key`](Self::key).
+    #[must_use]
+    pub fn has_text_key(&self, row: &str) -> Option<bool> {
+        let [(_, Type::Json)] = &self.key[..] else { return None };
+        Some(read_values(row, &self.key).is_ok_and(|values| values[0].is_json_string()))
+    }
+
     /// The key columns of a row with their values, for a message.
     #[must_use]
     pub fn describe_key(&self, row: &str) -> String {

@@ -1,22 +1,26 @@
 //! The statements that make stored definitions again. Queries and views have their own texts, in which only a `?` is
 //! replaced.
 
+use std::collections::BTreeSet;
+
 use levada_api::RowFormat;
-use levada_model::RecordPart;
+use levada_model::{RecordPart, json};
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::catalog::{Declaration, FunctionDeclaration, FunctionScript};
 use super::{lists, trees};
 use crate::error::SqlError;
-use crate::syntax::{List, Name, ObjectKind, ParameterPlace, parameter_places, string_literal};
+use crate::syntax::{
+    Expr, ExprKind, List, Name, ObjectKind, ParameterPlace, Query, parameter_places, parse_statements, string_literal,
+};
 
 /// A statement with a literal in place of each `?`. In a few places that has another meaning, as in `GROUP BY 1`, so
 /// compare the plans.
 pub fn with_values(statement: &str, params: &[Box<RawValue>]) -> Result<String, SqlError> {
-    let mut text = statement.to_owned();
+    let mut edits = results_of_empty_lists(statement, params)?;
     for (index, ParameterPlace { span, is_list, quantifier, follows_minus }) in
-        parameter_places(statement).into_iter().enumerate().rev()
+        parameter_places(statement).into_iter().enumerate()
     {
         let value = trees::parameter(index, params, span)?;
         let mut literal = match lists::elements(&value) {
@@ -25,19 +29,58 @@ pub fn with_values(statement: &str, params: &[Box<RawValue>]) -> Result<String, 
             _ if follows_minus => format!("({value})"),
             _ => value.to_string(),
         };
-        let place = span.start as usize..span.end as usize;
-        if text[..place.start].ends_with(char::is_alphanumeric) {
+        if statement[..span.start as usize].ends_with(char::is_alphanumeric) {
             literal.insert(0, ' ');
         }
-        if text[place.end..].starts_with(char::is_alphanumeric) {
+        if statement[span.end as usize..].starts_with(char::is_alphanumeric) {
             literal.push(' ');
         }
-        text.replace_range(place, &literal);
-        if let Some((span, words)) = quantifier {
-            text.replace_range(span.start as usize..span.end as usize, words);
-        }
+        edits.push((span.start, span.end, literal));
+        edits.extend(quantifier.map(|(span, words)| (span.start, span.end, words.to_owned())));
+    }
+    edits.sort_by_key(|(start, end, _)| (*start, *end));
+    let mut text = statement.to_owned();
+    for (start, end, new) in edits.into_iter().rev() {
+        text.replace_range(start as usize..end as usize, &new);
     }
     Ok(text)
+}
+
+/// SQL has no empty list, and `IN (NULL)` is NULL. These insertions give each such test its result, as `lists` does.
+fn results_of_empty_lists(statement: &str, params: &[Box<RawValue>]) -> Result<Vec<(u32, u32, String)>, SqlError> {
+    let mut edits = Vec::new();
+    let statements = parse_statements(statement)?;
+    let queries = statements.iter().filter_map(|statement| statement.query()).flat_map(Query::all_queries);
+    // A query of `WITH` can be there several times.
+    let mut seen = BTreeSet::new();
+    for query in queries {
+        let filters: Vec<_> = query.condition.iter().chain(query.join_conditions()).flat_map(filter_terms).collect();
+        for test in query.expressions().into_iter().flat_map(Expr::parts) {
+            if let ExprKind::In { list, is_negated, .. } = &test.kind
+                && let [Expr { kind: ExprKind::Parameter(index), .. }] = list[..]
+                && params.get(index).is_some_and(|value| is_empty_list(value.get()))
+                && (*is_negated || filters.iter().all(|term| term.span != test.span))
+                && seen.insert(index)
+            {
+                let result = if *is_negated { " OR TRUE)" } else { " AND FALSE)" };
+                edits.push((test.span.start, test.span.start, "(".to_owned()));
+                edits.push((test.span.end, test.span.end, result.to_owned()));
+            }
+        }
+    }
+    Ok(edits)
+}
+
+fn is_empty_list(value: &str) -> bool {
+    value.starts_with('[') && json::elements(value).next().is_none()
+}
+
+/// The parts of a condition in which NULL has the effect of FALSE.
+fn filter_terms(condition: &Expr) -> Vec<&Expr> {
+    match &condition.kind {
+        ExprKind::And(terms) | ExprKind::Or(terms) => terms.iter().flat_map(filter_terms).collect(),
+        _ => vec![condition],
+    }
 }
 
 impl Declaration {

@@ -266,8 +266,9 @@ pub(super) fn in_clauses(error: ProcessorError, query: &ProcessorName, span: Spa
     match error {
         ProcessorError::Document(fields) => {
             let details = fields.into_iter().map(|(field, detail)| match clause_of(&field) {
-                Some(clause) => format!("{clause}: {detail}"),
-                None => detail,
+                // No single clause closes a cycle.
+                Some(clause) if !detail.starts_with("the processors form a cycle") => format!("{clause}: {detail}"),
+                Some(_) | None => detail,
             });
             SqlError::invalid(span, details.collect::<Vec<_>>().join("; ")).into()
         }

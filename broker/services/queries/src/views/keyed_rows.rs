@@ -11,20 +11,29 @@ use levada_sql::ViewLayout;
 
 /// About the memory for one identity, besides its bytes.
 const ENTRY_BYTES: usize = 80;
+/// Before the key of a *twin*: the later of two rows such as `7` and `"7"`, whose keys have the same text.
+const TWIN_PREFIX: &[u8] = "\u{FFFE}".as_bytes();
 
 /// The keys of one version. The *identity* of a row is the text of its key columns, or else its hash.
 pub(super) struct KeyedRows {
     layout: Arc<ViewLayout>,
     /// Only without key columns. A key then is the identity with a number, which counts equal rows.
     hasher: Option<RowHasher>,
-    /// The number of rows with each identity.
-    counts: HashMap<Vec<u8>, u32>,
+    identities: HashMap<Vec<u8>, Entry>,
     identity_bytes: usize,
+    twins: usize,
+}
+
+/// The rows with one identity.
+struct Entry {
+    count: u32,
+    /// See [`ViewLayout::has_text_key`].
+    has_text_key: Option<bool>,
 }
 
 impl KeyedRows {
     pub(super) fn new(layout: Arc<ViewLayout>, hasher: Option<RowHasher>) -> Self {
-        Self { layout, hasher, counts: HashMap::new(), identity_bytes: 0 }
+        Self { layout, hasher, identities: HashMap::new(), identity_bytes: 0, twins: 0 }
     }
 
     /// Moves to the next version, and returns the deleted keys and then the changed rows. A row that is both removed
@@ -46,17 +55,25 @@ impl KeyedRows {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.counts.len() * ENTRY_BYTES + self.identity_bytes
+        self.identities.len() * ENTRY_BYTES + self.identity_bytes
+    }
+
+    /// A query reads a twin as any row, but a look-up by its key does not find it.
+    pub(super) fn twin_warning(&self) -> Option<String> {
+        let warning = "its key has had a text beside another value with that text, such as \"7\" and 7, and a join by \
+                       the key may miss one of these rows: CAST the key to STRING in its query";
+        (self.twins > 0).then(|| warning.to_owned())
     }
 
     /// Returns the key that is free now: of equal rows, that with the highest number.
     fn remove(&mut self, row: &str) -> Result<Bytes, String> {
-        let identity = self.identity_of(row)?;
-        let count = self.counts.get_mut(&identity).expect("an earlier version has added the row");
-        let number = *count;
-        *count -= 1;
+        let (identity, _) = self.identity_of(row)?;
+        let entry = self.identities.get_mut(&identity).expect("an earlier version has added the row");
+        let number = entry.count;
+        entry.count -= 1;
         if number == 1 {
-            self.counts.remove(&identity);
+            self.twins -= usize::from(is_twin(&identity, entry.has_text_key));
+            self.identities.remove(&identity);
             self.identity_bytes -= identity.len();
         }
         Ok(self.key_of(identity, number))
@@ -64,11 +81,12 @@ impl KeyedRows {
 
     /// Returns the key of the row.
     fn add(&mut self, row: &str) -> Result<Bytes, String> {
-        let identity = self.identity_of(row)?;
-        let count = self.counts.entry(identity.clone()).or_default();
-        *count += 1;
-        let number = *count;
+        let (identity, has_text_key) = self.identity_of(row)?;
+        let entry = self.identities.entry(identity.clone()).or_insert(Entry { count: 0, has_text_key });
+        entry.count += 1;
+        let number = entry.count;
         if number == 1 {
+            self.twins += usize::from(is_twin(&identity, has_text_key));
             self.identity_bytes += identity.len();
         } else if self.hasher.is_none() {
             return Err(format!(
@@ -79,11 +97,20 @@ impl KeyedRows {
         Ok(self.key_of(identity, number))
     }
 
-    fn identity_of(&self, row: &str) -> Result<Vec<u8>, String> {
-        match self.hasher {
-            Some(hasher) => Ok(hasher.hash(row.as_bytes()).to_string().into_bytes()),
-            None => self.layout.key(row),
+    /// With [`ViewLayout::has_text_key`].
+    fn identity_of(&self, row: &str) -> Result<(Vec<u8>, Option<bool>), String> {
+        if let Some(hasher) = self.hasher {
+            return Ok((hasher.hash(row.as_bytes()).to_string().into_bytes(), None));
         }
+        let plain = self.layout.key(row)?;
+        let has_text_key = self.layout.has_text_key(row);
+        if has_text_key.is_none() {
+            return Ok((plain, None));
+        }
+        let twin = [TWIN_PREFIX, &plain].concat();
+        let is_twin = self.identities.get(&twin).is_some_and(|entry| entry.has_text_key == has_text_key)
+            || self.identities.get(&plain).is_some_and(|entry| entry.has_text_key != has_text_key);
+        Ok((if is_twin { twin } else { plain }, has_text_key))
     }
 
     fn key_of(&self, mut identity: Vec<u8>, number: u32) -> Bytes {
@@ -92,6 +119,11 @@ impl KeyedRows {
         }
         identity.into()
     }
+}
+
+/// The prefix alone is the key of NULL.
+fn is_twin(identity: &[u8], has_text_key: Option<bool>) -> bool {
+    has_text_key.is_some() && identity.strip_prefix(TWIN_PREFIX).is_some_and(|plain| !plain.is_empty())
 }
 
 fn text_of(row: &[u8]) -> Result<&str, String> {

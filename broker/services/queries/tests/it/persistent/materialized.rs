@@ -170,8 +170,10 @@ fn two_rows_with_one_key_leave_the_last_version_with_its_age_until_a_write_mends
         node.sql("CREATE MATERIALIZED VIEW v PRIMARY KEY (desk) AS SELECT desk, id FROM staff").await;
         node.sql("CREATE TABLE later AS SELECT desk, id FROM v WHERE id < 3").await;
         results(&node, "later").await;
-        pass(Duration::from_secs(90)).await;
+        // The rows are right during this time, so it is no part of their age.
+        pass(Duration::from_mins(5)).await;
         node.sql("INSERT INTO staff VALUES (4, 'door', 1), (5, 'roof', 1)").await;
+        pass(Duration::from_secs(91)).await;
         let (ids, warnings) = read(&node, "v", "id").await;
         assert_eq!(ids, json!([1, 2, 3]));
         assert_says(&warnings, "v is as of ");
@@ -189,6 +191,30 @@ fn two_rows_with_one_key_leave_the_last_version_with_its_age_until_a_write_mends
         let reader = principal(&node, "reader", &["read topic v"]).await;
         let lines = node.try_sql(&reader, sql_request("SELECT * FROM v")).await.expect("it may read the view");
         assert_says(warnings_of(&lines).concat(), "has failed: the details need the permission");
+        as_operator(&node, "CREATE MATERIALIZED VIEW w PRIMARY KEY (n) AS SELECT n FROM staff").await;
+        assert_says(read(&node, "w", "n").await.1, "w has no version yet: its first version has failed");
+    });
+}
+
+#[test]
+fn a_number_and_its_text_in_a_key_of_json_stay_two_rows() {
+    on_one_node(async |node| {
+        node.sql("CREATE TABLE t (id STRING PRIMARY KEY, j JSON)").await;
+        let query = "SELECT j, COUNT(*) AS n FROM t GROUP BY j";
+        node.sql(&format!("CREATE MATERIALIZED VIEW v AS {query}")).await;
+        // The twin stays when the other row leaves, and gets the plain key with its next change.
+        for (id, j, has_twin) in
+            [("a", json!(7), false), ("b", json!("7"), true), ("c", json!("7"), true), ("a", json!(null), true)]
+                .into_iter()
+                .chain([("d", json!("7"), false), ("e", json!(7), true), ("e", json!("x"), false)])
+        {
+            node.write("t", &[(id, &json!({"j": j}).to_string(), 1)]).await;
+            let lines = node.sql("SELECT * FROM v ORDER BY j").await;
+            let expected = node.rows(&format!("{query} ORDER BY j")).await;
+            assert_eq!(rows_of(&lines), expected, "{id} {j}");
+            assert_eq!(warnings_of(&lines).concat().contains("may miss one of these rows"), has_twin, "{id} {j}");
+        }
+        assert_eq!(keys(&node, "v").await, ["7", "x", "\u{FFFE}"]);
     });
 }
 
@@ -259,6 +285,24 @@ fn a_view_is_stored_with_the_values_of_its_parameters() {
         let request = serde_json::from_str(&json!({"sql": sql, "params": ["it's", 1, 1]}).to_string());
         node.try_sql(&me(), request.expect("a request")).await.expect("it is created");
         assert_eq!(node.rows("SELECT * FROM v").await, [json!({"id": 2, "word": "it's"})]);
+        for query in [
+            "id FROM staff WHERE id IN (?)",
+            "id FROM staff WHERE n = 1 AND (id + 1) NOT IN (?)",
+            "id FROM staff WHERE id = 1 OR desk <> ALL(?)",
+            "id FROM staff WHERE NOT desk = ANY(?) AND id NOT IN (?)",
+            "id, desk IN (?) AS is_listed FROM staff",
+        ] {
+            let params: Vec<_> = query.matches('?').map(|_| json!([])).collect();
+            let mut results = Vec::new();
+            for sql in [
+                format!("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {query}; SELECT * FROM v ORDER BY id"),
+                format!("SELECT {query} ORDER BY id"),
+            ] {
+                let request = serde_json::from_str(&json!({"sql": sql, "params": params}).to_string());
+                results.push(rows_of(&node.try_sql(&me(), request.expect("a request")).await.expect(&sql)));
+            }
+            assert_eq!(results[0], results[1], "{query}");
+        }
     });
 }
 
@@ -303,6 +347,8 @@ fn a_view_follows_the_clock_and_its_sources_and_says_when_it_cannot() {
         assert_eq!(read(&node, "v", "id").await, (json!([1, 2, 3]), String::new()));
 
         node.sql("CREATE MATERIALIZED VIEW last AS SELECT MAX(id) AS id FROM v").await;
+        let cycle = node.error("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id FROM last").await.to_string();
+        assert!(cycle.contains("form a cycle") && !cycle.contains("KAFKA_TOPIC"), "{cycle}");
         let lines = node.sql("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, n FROM staff").await;
         assert_eq!(warnings_of(&lines).concat(), "");
         let lines = node.sql("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id AS person, n FROM staff").await;
