@@ -11,13 +11,14 @@ mod transactions;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_access::Quota;
 use levada_api::SqlDone;
 use levada_engine::{Idempotence, Topic, Turn};
 use levada_extension::murmur2;
 use levada_metadata::Image;
-use levada_model::{Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
+use levada_model::{Backoff, Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
 use levada_processors::ProcessorError;
 use levada_sql::SqlError;
 use levada_sql::plan::{ChangePlan, Plan, RowEdit};
@@ -35,7 +36,10 @@ use crate::statements::Answer;
 use crate::tombstones::key_form;
 
 /// A row is read at most so often.
-const READS_MAX: usize = 50;
+const READS_MAX: u32 = 50;
+/// After so many of these reads, it waits before each further one, so that it outlasts the burst of a producer.
+const READS_AT_ONCE: u32 = 10;
+const READ_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 /// One append has at most so many rows, and about so many bytes.
 const APPEND_ROWS_MAX: usize = 1_000;
 const APPEND_BYTES: usize = 1 << 20;
@@ -180,13 +184,16 @@ impl Change<'_> {
         }
         let _turn =
             if has_turn { None } else { Some(self.take_turn(rows.iter().map(|row| &row.key[..]).collect()).await) };
-        for _ in 0..READS_MAX {
+        for read in 0..READS_MAX {
             let mut outdated = BTreeSet::new();
             for rows in self.divide(rows) {
                 outdated.extend(self.store(rows).await?);
             }
             if outdated.is_empty() {
                 return Ok(());
+            }
+            if read >= READS_AT_ONCE {
+                sleep_until(Instant::now() + READ_BACKOFF.wait_after(read - READS_AT_ONCE)).await;
             }
             let prepared = self.prepare(Some(&outdated)).await?;
             (rows, _) = self.select(&prepared).await?;
@@ -248,7 +255,8 @@ impl Change<'_> {
     fn too_busy(&self) -> QueryCause {
         let name = &self.plan.name;
         QueryCause::Busy(format!(
-            "other writers have replaced a row of {name} after each of {READS_MAX} reads: try again"
+            "other writers have replaced a row of {name} after each of {READS_MAX} reads: try again, or let a \
+             producer that writes this key without a pause use UPDATE or a table of its own"
         ))
     }
 }

@@ -18,6 +18,8 @@ use crate::query::{GAP_OFFSETS_MAX, prepare_plan, start_inner};
 
 /// In the warning of a query whose function has failed for a row.
 const MODULE_FAILED: &str = " skipped, because module ";
+/// Follows the words "3 records" in the warning of a query that could not read or compute a value.
+const VALUE_FAILED: &str = "gave NULL for ";
 
 /// The record of a row.
 pub(super) struct StoredRow {
@@ -29,7 +31,10 @@ impl Change<'_> {
     /// With `keys`, the query may leave the rows of other keys out.
     pub(super) async fn prepare(&self, keys: Option<&BTreeSet<Vec<u8>>>) -> Result<Arc<PreparedQuery>, QueryCause> {
         let mut plan = self.plan.query.clone();
-        if let (Some(keys), [table]) = (keys, &mut plan.sources[..]) {
+        if let Some(keys) = keys
+            && !self.reads_table_twice()
+            && let Some(table) = plan.sources.iter_mut().find(|source| source.topic == self.plan.topic)
+        {
             table.keys = Some(keys.iter().cloned().collect());
         }
         let prepared = prepare_plan(self.service, self.script, self.statement, plan, &self.image, &self.used_names);
@@ -43,13 +48,17 @@ impl Change<'_> {
             let state = self.topic.state_full();
             let ends: BTreeMap<_, _> =
                 state.partitions().map(|partition| (partition.index(), partition.last_stable_offset())).collect();
-            let mut rows = self.run_query(prepared, &mut memory).await?;
+            let (mut rows, warnings) = self.run_query(prepared, &mut memory).await?;
             if self.reads_table_twice() {
                 for row in &mut rows {
                     row.is_too_new = ends.get(&row.partition).is_none_or(|end| row.offset >= *end);
                 }
             }
             if self.add_keys(&mut rows, &mut memory).await? {
+                if !rows.is_empty() && warnings.iter().any(|warning| is_failed_value(warning)) {
+                    self.check_values(&rows).await?;
+                }
+                warnings.into_iter().for_each(|warning| self.warn(warning));
                 return Ok((rows, memory));
             }
         }
@@ -78,7 +87,26 @@ impl Change<'_> {
         Ok(found.collect())
     }
 
-    async fn run_query(&mut self, prepared: &Arc<PreparedQuery>, memory: &mut Share) -> Result<Vec<Row>, QueryCause> {
+    /// Fails if a value that has failed may be in these rows or in an inner query. Its NULL could replace the value, or
+    /// select a row that the user wants to keep. A warning does not name all its records, so the query runs again.
+    async fn check_values(&self, rows: &[Row]) -> Result<(), QueryCause> {
+        let keys = rows.iter().map(|row| row.key.clone()).collect();
+        let prepared = self.prepare(Some(&keys)).await?;
+        let mut memory = self.service.indexes.memory.for_query(self.who);
+        let (_, warnings) = self.run_query(&prepared, &mut memory).await?;
+        let Some(failure) = warnings.iter().find(|warning| is_failed_value(warning)) else { return Ok(()) };
+        Err(self.invalid(format!(
+            "the statement would change rows by a value that has failed: {failure}; correct the expression, or set the \
+             value by the key of its row, or read it with TRY_CAST(ROWVALUE->field AS type)"
+        )))
+    }
+
+    /// The rows, and the warnings.
+    async fn run_query(
+        &self,
+        prepared: &Arc<PreparedQuery>,
+        memory: &mut Share,
+    ) -> Result<(Vec<Row>, Vec<String>), QueryCause> {
         let mut lines = start_inner(self.service, self.who, prepared.clone()).await?;
         let mut rows = Vec::new();
         let mut warnings = Vec::new();
@@ -105,14 +133,12 @@ impl Change<'_> {
         let check = move || {
             rows.sort_unstable_by_key(|row| (row.partition, row.offset));
             if let Some(edit) = &plan.edit {
-                rows.iter().try_for_each(|row| edit.check(&row.values, &warnings))?;
+                rows.iter().try_for_each(|row| edit.check(&row.values))?;
             }
             Ok((rows, warnings))
         };
         let checked = run_for(self.who, CpuWork::Parse, memory.bytes(), check).await;
-        let (rows, warnings) = checked.map_err(|detail| self.invalid(detail))?;
-        warnings.into_iter().for_each(|warning| self.warn(warning));
-        Ok(rows)
+        checked.map_err(|detail| self.invalid(detail))
     }
 
     /// Returns false if a record is gone. Nothing then says which row to read again.
@@ -153,4 +179,9 @@ impl Row {
     fn new(values: &str, (partition, offset): (PartitionIndex, Offset)) -> Self {
         Self { partition, offset, key: Vec::new(), values: values.to_owned(), record_bytes: 0, is_too_new: false }
     }
+}
+
+/// The warning about the writer of a source begins with that source, and lasts when its cause is mended.
+fn is_failed_value(warning: &str) -> bool {
+    warning.splitn(3, ' ').nth(2).is_some_and(|cause| cause.starts_with(VALUE_FAILED))
 }

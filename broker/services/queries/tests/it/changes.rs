@@ -73,6 +73,52 @@ fn statements_take_any_condition_and_count_their_rows_and_a_bad_value_changes_no
 }
 
 #[test]
+fn no_row_changes_by_a_value_that_cannot_be_read() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 1, 0); {}", TABLE.replace(" t ", " u "))).await;
+        node.write("t", &[("b", r#"{"n":"many","m":0}"#, 1)]).await;
+        node.write("u", &[("a", r#"{"n":"few"}"#, 1), ("b", r#"{"n":1}"#, 1)]).await;
+        check(
+            &node,
+            r#"UPDATE t SET n = COALESCE(n, 0) + 1; -- error: "many"
+            UPDATE t SET m = 1 WHERE n IS NULL; -- error: "many"
+            DELETE FROM t WHERE n IS NULL; -- error: "many"
+            DELETE FROM t WHERE id NOT IN (SELECT id FROM t WHERE n > 0); -- error: "many"
+            DELETE FROM t WHERE NOT EXISTS (SELECT 1 FROM u WHERE u.id = t.id AND u.n > 0); -- error: "few"
+            SELECT ROWVALUE->n AS v FROM t WHERE m = 0 ORDER BY id; -- rows: [1,"many"]
+            UPDATE t SET m = NULLIF(m, 0) WHERE n > 0; -- warning: "many"
+            UPDATE t SET n = n + 1 WHERE n > 0 AND id IN (SELECT id FROM u); -- warning: "many"
+            UPDATE t SET m = m + 1 WHERE id = 'b';
+            UPDATE t SET n = 0 WHERE TRY_CAST(ROWVALUE->n AS INT) IS NULL;
+            SELECT ARRAY[n, m] AS v FROM t ORDER BY id; -- rows: [[2,null],[0,1]]"#,
+        )
+        .await;
+    });
+}
+
+#[test]
+fn an_update_outlasts_a_burst_of_writes_to_its_key_and_says_what_to_do_about_endless_ones() {
+    simulate(1, async {
+        let cluster = start("('a', 0, 0)").await;
+        let leader = cluster.leader("t", 0).await;
+        let node = cluster.node(cluster.other_than(&[leader]));
+        // Each of its records waits for the followers, so it always has one that no query sees yet.
+        let producer = async || {
+            loop {
+                produce(&cluster.node(leader), "t", vec![record("a", r#"{"n":10}"#)]).await;
+            }
+        };
+        let error = tokio::select! {
+            error = node.error(VOTE) => error.to_string(),
+            () = producer() => unreachable!("it has no end"),
+        };
+        assert!(error.contains("use UPDATE or a table of its own"), "{error}");
+        let burst = tokio::time::timeout(Duration::from_secs(2), producer());
+        assert_eq!(join(changed(&node, VOTE), burst).await.0, 1);
+    });
+}
+
+#[test]
 fn a_row_keeps_its_partition_headers_time_and_each_byte_that_is_not_set() {
     on_one_node(async |node| {
         node.create_table("t", 3).await;
@@ -133,7 +179,7 @@ fn each_format_of_values_is_changed_in_place() {
         check(
             &node,
             "UPDATE bare SET a = NULL; -- error: would delete the row
-            UPDATE part SET a = STRUCT(x := 1 / (a->x - 2)); -- error: a part of a would become NULL",
+            UPDATE part SET a = STRUCT(x := 1 / (a->x - 2)); -- error: division by zero",
         )
         .await;
     });

@@ -8,7 +8,7 @@ use std::ops::Range;
 use levada_api::{RowFormat, SinkSchema};
 use levada_model::json;
 
-use crate::faults::{GAVE_NULL, excerpt};
+use crate::faults::excerpt;
 use crate::formats::delimited::{self, Part};
 use crate::formats::{ValueLayout, encoded};
 use crate::syntax::Name;
@@ -65,22 +65,12 @@ impl RowEdit {
         sizes.sum()
     }
 
-    /// Checks the new values in a row of the query, which has ended with these warnings.
+    /// Checks the new values in a row of the query.
     ///
     /// # Errors
-    /// If one does not fit its column, or may be NULL only because its expression has failed.
-    pub fn check(&self, row: &str, warnings: &[String]) -> Result<(), String> {
-        let failure = warnings.iter().find(|warning| warning.contains(GAVE_NULL));
-        for assignment in &self.assignments {
-            let value = assignment.value(row)?;
-            if let (Some(failure), NewValue::Computed { .. }) = (failure, &assignment.new)
-                && has_null(&value)
-            {
-                let part = if value.is_null() { "" } else { "a part of " };
-                return Err(format!("{part}{} would become NULL, and {failure}", assignment.column));
-            }
-        }
-        Ok(())
+    /// If one does not fit its column.
+    pub fn check(&self, row: &str) -> Result<(), String> {
+        self.assignments.iter().try_for_each(|assignment| assignment.value(row).map(drop))
     }
 
     /// The new value of a record. With `has_schema`, both values are the JSON of a schema.
@@ -238,12 +228,4 @@ fn with_undeclared(new: &str, old: &str, sql_type: &Type) -> String {
     }
     let members = members.iter().map(|(name, value)| format!("{}:{value}", Value::String(name.clone()).to_json()));
     format!("{{{}}}", members.collect::<Vec<_>>().join(","))
-}
-
-fn has_null(value: &Value<'_>) -> bool {
-    match value {
-        Value::Array(elements) => elements.iter().any(has_null),
-        Value::Map(members) | Value::Struct(members) => members.iter().any(|(_, member)| has_null(member)),
-        _ => value.is_null(),
-    }
 }
