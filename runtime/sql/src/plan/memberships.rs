@@ -19,7 +19,7 @@ use crate::coercion::comparison_type;
 use crate::conversion::key_text;
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_PARAMETER_DEPTH_MAX;
-use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, Source, SourceInput, SubqueryKind};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Query, SelectItem, Source, SourceInput, Subquery, SubqueryKind};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -94,8 +94,12 @@ impl Memberships<'_> {
     /// `of_page` has the terms with values of the page that each row must meet too.
     fn take_from_term(&mut self, term: &mut Expr, of_page: &[Expr]) {
         match &mut term.kind {
-            ExprKind::And(terms) | ExprKind::Or(terms) => {
-                terms.iter_mut().for_each(|term| self.take_from_term(term, of_page));
+            ExprKind::And(terms) => terms.iter_mut().for_each(|term| self.take_from_term(term, of_page)),
+            ExprKind::Or(terms) => {
+                for term in terms {
+                    self.write_as_in(term);
+                    self.take_from_term(term, of_page);
+                }
             }
             ExprKind::Query(subquery) if subquery.kind == SubqueryKind::In && subquery.operands.len() == 1 => {
                 let Some(plan) = self.plan_inner(&subquery.query) else { return };
@@ -108,6 +112,17 @@ impl Memberships<'_> {
                 self.add(narrowed.unwrap_or(plan));
             }
             _ => (),
+        }
+    }
+
+    /// A join cannot select the rows for one branch of an `OR`, so an `EXISTS` there becomes `IN (SELECT …)`.
+    fn write_as_in(&mut self, branch: &mut Expr) {
+        let ExprKind::Query(subquery) = &mut branch.kind else { return };
+        if let Some(as_in) = exists_as_in(subquery)
+            && self.plan_inner(&as_in.query).is_some()
+        {
+            self.needs.add(Feature::CurrentRows);
+            **subquery = as_in;
         }
     }
 
@@ -192,6 +207,46 @@ fn parameters(expr: &Expr) -> impl Iterator<Item = usize> {
     expr.parts()
         .into_iter()
         .filter_map(|part| if let ExprKind::Parameter(index) = part.kind { Some(index) } else { None })
+}
+
+/// For `EXISTS (SELECT 1 FROM m WHERE m.room = p.room AND …)`: `p.room IN (SELECT m.room FROM m WHERE …)`.
+/// It is true for the same rows, unless its query still names an outer column, and so cannot be planned alone.
+fn exists_as_in(exists: &Subquery) -> Option<Subquery> {
+    let query = &*exists.query;
+    let Query { joins, group_by, window: None, having: None, qualify: None, limit: None, offset: None, .. } = query
+    else {
+        return None;
+    };
+    // An aggregate would give a row in each case.
+    let has_call = query.items.iter().any(|item| match item {
+        SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => {
+            trees::find_call(value, &|_| true).is_some()
+        }
+        SelectItem::All { .. } => false,
+    });
+    let is_grouped = has_call || !group_by.values.is_empty() || !group_by.sets.is_empty();
+    let is_ordered = !query.order_by.is_empty() || !query.distinct_on.is_empty();
+    if exists.kind != SubqueryKind::Exists || !joins.is_empty() || is_grouped || is_ordered {
+        return None;
+    }
+    let own_name = match query.from.as_ref()? {
+        Source { alias: Some(name), .. } | Source { input: SourceInput::Stored(name), .. } => name,
+        Source { .. } => return None,
+    };
+    let mut terms = trees::conjuncts(query.condition.clone()?);
+    let (index, [outer, inner]) = terms.iter().enumerate().find_map(|(index, term)| {
+        let ExprKind::Binary { operator: Operator::Equal, left, right } = &term.kind else { return None };
+        let pair = [[left, right], [right, left]].into_iter().find(|[outer, inner]| {
+            let is_outer = matches!(&outer.kind, ExprKind::Column { source: Some(source), .. }
+                if !source.text.eq_ignore_ascii_case(&own_name.text));
+            is_outer && matches!(inner.kind, ExprKind::Column { .. })
+        })?;
+        Some((index, pair.map(|operand| (**operand).clone())))
+    })?;
+    terms.remove(index);
+    let items = vec![SelectItem::Value { value: inner, alias: None }];
+    let query = Arc::new(Query { items, condition: trees::all(terms), ..query.clone() });
+    Some(Subquery { kind: SubqueryKind::In, operands: vec![outer], query })
 }
 
 /// The inner query of `value IN (SELECT …)` with only the values that the page asks for, if one of its terms is an

@@ -10,7 +10,8 @@ use crate::syntax::{Expr, Name, SelectItem, parse_expression};
 
 const TOO_LATE: &str = "the query works on the rows of all customers before it tests this value, so the holder of the ticket \
     could learn about them: select the rows with `column = ?` or `(buyer = ? OR seller = ?)` in the WHERE of their source, \
-    joined by AND, or store the result with CREATE … AS SELECT and select from that";
+    joined by AND,";
+const OR_STORE: &str = "or store the result with CREATE … AS SELECT and select from that";
 
 impl Selection<'_> {
     pub(super) fn check(&self, result: &Relation) -> Result<(), SqlError> {
@@ -23,8 +24,18 @@ impl Selection<'_> {
             late = late.or_else(|| result.inputs_first().into_iter().find_map(|rows| self.find_equality(rows)));
         }
         match late {
-            Some(span) => Err(SqlError::invalid(span, TOO_LATE)),
+            Some(span) => Err(SqlError::invalid(span, format!("{TOO_LATE}{} {OR_STORE}", self.or_by_membership()))),
             None => self.check_sources(result, strongest),
+        }
+    }
+
+    /// The remedy that only a bounded query has.
+    fn or_by_membership(&self) -> &'static str {
+        match self.planner.mode {
+            Mode::Bounded => {
+                " or by an equality with selected rows, as in `room IN (SELECT room FROM members WHERE member = ?)`,"
+            }
+            Mode::Push | Mode::Persistent => "",
         }
     }
 
@@ -55,16 +66,10 @@ impl Selection<'_> {
         if let Some(index) = source_of(rows).filter(|index| self.strengths[*index] < needed) {
             let source = &self.sources[index];
             let value = if needed.has_ticket_value { "?" } else { "value" };
-            let by_join = match self.planner.mode {
-                Mode::Bounded => {
-                    " or by an equality with selected rows, as in `room IN (SELECT room FROM members WHERE member = ?)`,"
-                }
-                Mode::Push | Mode::Persistent => "",
-            };
+            let by_join = self.or_by_membership();
             let detail = format!(
                 "the query reads the rows of all customers in {}, so the holder of the ticket could learn about them: \
-                 select its rows with `column = {value}` too, if need be in an inner query,{by_join} or store the result with \
-                 CREATE … AS SELECT and select from that",
+                 select its rows with `column = {value}` too, if need be in an inner query,{by_join} {OR_STORE}",
                 Name::exact(&source.name)
             );
             return Err(SqlError::invalid(source.span, detail));

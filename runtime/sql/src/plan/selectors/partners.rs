@@ -61,8 +61,11 @@ impl Partners {
                 JoinResult::Pairs(_) if terms.iter().any(|term| rejects_null(term) && other.has_columns_of(term)) => {
                     join.keys.clone()
                 }
-                JoinResult::Aggregates { .. } if side == 0 => {
-                    terms.iter().filter_map(|term| equality_with_value(term, join, &rows.inputs[0])).collect()
+                JoinResult::Aggregates { calls, .. } if side == 0 => {
+                    let needs_partner = terms.iter().any(|term| rejects_no_rows(term, calls));
+                    let keys = if needs_partner { &join.keys[..] } else { &[] };
+                    let values = terms.iter().filter_map(|term| equality_with_value(term, join, &rows.inputs[0]));
+                    values.chain(keys.iter().cloned()).collect()
                 }
                 _ => deciding_equalities(join, side).into_iter().cloned().collect(),
             };
@@ -256,6 +259,40 @@ fn equality_with_value(term: &Expr, join: &OnceJoin, outer: &Relation) -> Option
     let value = if name.text == "EARLIEST_BY_OFFSET" { arguments.first()? } else { return None };
     let is_inner = trees::columns(value).iter().all(|used| join.columns[1].iter().any(|(name, _)| *name == used.text));
     is_inner.then(|| [(**own).clone(), value.clone()])
+}
+
+/// Whether a term is sure to drop a row for which the inner query with these calls has no rows, as
+/// `(SELECT COUNT(*) …) > 0` and `(SELECT role …) = 'admin'` do.
+fn rejects_no_rows(term: &Expr, calls: &[(String, Expr)]) -> bool {
+    let [result] = trees::columns(term)[..] else { return false };
+    let call = calls.iter().find(|(column, _)| *column == result.text);
+    let Some((_, Expr { kind: ExprKind::Call { name, .. }, .. })) = call else { return false };
+    match name.text.to_ascii_uppercase().as_str() {
+        "COUNT" | "COUNT_DISTINCT" => rejects_zero(term),
+        "EARLIEST_BY_OFFSET" | "MIN" | "MAX" => rejects_null(term),
+        _ => false,
+    }
+}
+
+/// Whether a term compares its column with a whole number, and is false for 0.
+fn rejects_zero(term: &Expr) -> bool {
+    let ExprKind::Binary { operator, left, right } = &term.kind else { return false };
+    let [Some(left), Some(right)] = [left, right].map(|operand| match &operand.kind {
+        ExprKind::Column { .. } => Some(0),
+        ExprKind::Number(digits) => digits.parse::<i64>().ok(),
+        _ => None,
+    }) else {
+        return false;
+    };
+    match operator {
+        Operator::Equal => left != right,
+        Operator::NotEqual => left == right,
+        Operator::Less => left >= right,
+        Operator::LessOrEqual => left > right,
+        Operator::Greater => left <= right,
+        Operator::GreaterOrEqual => left < right,
+        _ => false,
+    }
 }
 
 /// Whether a term is sure to drop a row in which its column is NULL.

@@ -29,7 +29,19 @@ const QUERIES: [(&str, &str); 10] = [
 ];
 
 /// The spellings of a membership, which no push query has. The orders are the holder's own rows.
-const MEMBERSHIPS: [(&str, &str); 12] = [
+const MEMBERSHIPS: [(&str, &str); 15] = [
+    (
+        "in-count",
+        "SELECT n FROM sales s WHERE (SELECT COUNT(*) FROM orders o WHERE o.shop = s.shop AND o.shop = ?) > 0",
+    ),
+    (
+        "in-role",
+        "SELECT n FROM sales s WHERE (SELECT MAX(n) FROM orders o WHERE o.shop = s.shop AND o.shop = ?) IS NOT NULL",
+    ),
+    (
+        "in-or",
+        "SELECT n FROM sales s WHERE shop = ? OR EXISTS (SELECT 1 FROM orders o WHERE o.shop = s.shop AND o.shop = ?)",
+    ),
     ("in-tested", "SELECT n FROM sales s WHERE ? IN (SELECT o.shop FROM orders o WHERE o.shop = s.shop)"),
     (
         "in-padded",

@@ -63,6 +63,10 @@ fn each_spelling_gives_the_rows_of_a_token_without_a_warning() {
         p.n FROM posts p LEFT JOIN members b ON b.room = p.room AND b.member = ? WHERE b.id IS NOT NULL ⇒ [1,2,3]
         n FROM posts p WHERE ? IN (SELECT member FROM members b WHERE b.room = p.room) ⇒ [1,2,3]
         n FROM posts WHERE ? IN (author, room) ⇒ [1]
+        n FROM posts p WHERE (SELECT COUNT(*) FROM members b WHERE b.room = p.room AND b.member = ?) > 0 ⇒ [1,2,3]
+        n FROM posts p WHERE 1 = (SELECT COUNT(id) FROM members b WHERE b.room = p.room AND b.member = ?) ⇒ [1,2,3]
+        n FROM posts p WHERE (SELECT b.n FROM members b WHERE b.room = p.room AND b.member = ?) = 1 ⇒ [1,2]
+        n FROM posts p WHERE author = ? OR EXISTS (SELECT 1 FROM members b WHERE p.room = b.room AND member = ? AND b.n = 0) ⇒ [1,3]
         n FROM posts WHERE team = (SELECT team FROM people WHERE id = ?) ⇒ [1,2,3]
         p.n FROM posts p JOIN rooms r ON r.id = p.room WHERE r.team = ? ⇒ [1,2,3]
         n FROM feed WHERE team = ? ⇒ [1,2,3]
@@ -103,6 +107,32 @@ fn each_spelling_gives_the_rows_of_a_token_without_a_warning() {
             assert!(faults.is_empty(), "{kind}\n{}", faults.join("\n"));
         });
     }
+}
+
+#[test]
+fn a_spelling_that_may_admit_other_rows_is_rejected_with_one_that_works() {
+    on_one_node(async |node| {
+        declare(&node, KINDS[0]).await;
+        let own = "FROM members b WHERE b.room = p.room AND b.member = ?";
+        for condition in [
+            format!("(SELECT COUNT(*) {own}) >= 0"),
+            format!("(SELECT COUNT(*) {own}) < 1"),
+            format!("(SELECT COUNT(*) {own}) > $"),
+            format!("(SELECT COUNT(*) {own}) > 0 OR n = 1"),
+            format!("(SELECT COALESCE(MAX(b.n), 1) {own}) = 1"),
+            format!("(SELECT b.n {own}) IS NULL"),
+            format!("author = ? OR NOT EXISTS (SELECT 1 {own})"),
+            format!("author = ? OR EXISTS (SELECT 1 {own} AND b.n < p.n)"),
+            "EXISTS (SELECT 1 FROM members b WHERE CAST(b.id AS STRING) = CONCAT(?, '/', p.room))".to_owned(),
+        ] {
+            let text = format!("SELECT n FROM posts p WHERE {condition}");
+            let error = node.queries.check_ticket_query(&me(), &ticket_query(&text)).await.expect_err(&text);
+            assert!(
+                error.to_string().contains("room IN (SELECT room FROM members WHERE member = ?)"),
+                "{text}: {error}"
+            );
+        }
+    });
 }
 
 #[test]
