@@ -87,6 +87,7 @@ export class Chart implements Api.Chart {
   #describeTrouble(): string | undefined {
     const { error, isOld, ageMs } = this.#query.state;
     if (error) return `The query has failed: ${error.detail}`;
+    if (this.#query.missingName) return 'The query waits for a source that is missing.';
     if (this.#isDisconnected) {
       const orTicket = typeof this.#options.ticket === 'function' ? ', or the page has got no ticket' : '';
       return `There is no connection to the broker${orTicket}. Trying again.`;

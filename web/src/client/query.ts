@@ -51,6 +51,7 @@ export class Query<R = Row> implements Api.Query<R> {
   #columns?: SqlLine;
   #header?: Header;
   #cursor?: string;
+  #missingName?: string;
   /** How far the present subscription has come. */
   #progress: 'requested' | 'planned' | 'has-rows' = 'requested';
 
@@ -93,6 +94,11 @@ export class Query<R = Row> implements Api.Query<R> {
     return this.#rows.isCut;
   }
 
+  /** The error for which it waits, if its last request has lacked a source. */
+  get missingName(): string | undefined {
+    return this.#missingName;
+  }
+
   get state(): QueryState<R> {
     return this.#published;
   }
@@ -121,7 +127,7 @@ export class Query<R = Row> implements Api.Query<R> {
     if (this.#end === 'closed' || JSON.stringify(params) === JSON.stringify(this.params)) return;
     this.#options = { ...this.#options, params: [...params] };
     this.#channel?.close();
-    this.#channel = this.#end = this.#columns = this.#cursor = undefined;
+    this.#channel = this.#end = this.#columns = this.#cursor = this.#missingName = undefined;
     const isOld = this.#header !== undefined;
     this.#set({ isOld, isLoading: !isOld, isFresh: false, ageMs: 0, error: undefined });
     this.#runIfWanted();
@@ -214,6 +220,7 @@ export class Query<R = Row> implements Api.Query<R> {
 
   /** The cursor of a named query does not fit a ticket with other parameters. The new result then replaces the rows. */
   #canStartAgain({ code, detail }: Problem): boolean {
+    this.#missingName = undefined;
     if (code === 'query-changed') {
       this.#cursor = undefined;
       return true;
@@ -226,6 +233,7 @@ export class Query<R = Row> implements Api.Query<R> {
         : this.#columns?.live && this.#progress === 'has-rows';
     if (mayLackName && MISSING_NAME.includes(code)) {
       if (!this.#state.warnings.includes(detail)) this.#warn(detail);
+      this.#missingName = detail;
       this.#setWarnings([detail]);
       return true;
     }
@@ -294,6 +302,7 @@ export class Query<R = Row> implements Api.Query<R> {
       this.#rows.add({ key: line.key, row: (line.row ?? null) as R | null });
     } else if (line.type === 'columns') {
       this.#columns = line;
+      this.#missingName = undefined;
       this.#progress = 'planned';
       this.#rows.begin(line, line.resumed ?? false);
       if (!line.resumed && !line.live) this.#setWarnings([]);

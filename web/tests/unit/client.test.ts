@@ -497,8 +497,10 @@ test('a live query waits for a missing name, and ends with an error of its rows'
     await vi.advanceTimersByTimeAsync(5000);
   }
   expect(store.state).toMatchObject({ rows: [{ n: 1 }], isFresh: false, warnings: ['no view'] });
+  expect(store).toHaveProperty('missingName', 'no view');
   await acceptQuery(LIVE);
   send(row(2, 'a'), version());
+  expect(store).toHaveProperty('missingName', undefined);
   expect(store.state).toMatchObject({ rows: [{ n: 2 }], isFresh: true, warnings: [] });
   socket.receive({ type: 'error', problem: MISSING });
   await acceptQuery(LIVE);
