@@ -10,7 +10,7 @@ use levada_engine::{Idempotence, ProduceRecord, ProduceRequest, TransactionOutco
 use levada_harness::{me, name, p, pass, request, simulate};
 use levada_history::Dice;
 use levada_model::{Offset, TransactionalId};
-use levada_soak::{quick_or_full, soak};
+use levada_soak::{quick_or_full, seeds};
 use serde_json::{Value, json};
 
 use super::{Page, now_ms};
@@ -80,7 +80,7 @@ struct World {
 #[test]
 fn each_viewer_has_the_result_of_its_query_run_once() {
     let mut seen = BTreeSet::<&str>::new();
-    for seed in 0..2 * soak() {
+    for seed in seeds(2) {
         seen.extend(simulate(seed, Box::pin(run(seed))));
     }
     assert!(seen.len() >= 15, "too few queries have had rows: {seen:#?}");
