@@ -106,6 +106,9 @@ impl<'a> Value<'a> {
             {
                 return fit_decimal(number, *precision, *scale);
             }
+            Type::Decimal { precision, scale } if let Some(number) = cut_fraction(text, *scale) => {
+                return fit_decimal(number, *precision, *scale);
+            }
             Type::Decimal { .. } => parse_number(text).map(|number| number.cast(ty)).transpose()?,
             Type::Bytes => parse_base64(text).map(|bytes| Self::Bytes(bytes.into())),
             Type::Timestamp | Type::Date => Some(doubts.time_of_text(text, ty)?),
@@ -319,6 +322,16 @@ fn fit_int(number: i64, ty: &Type) -> Result<Value<'static>, Failure> {
     } else {
         Ok(Value::Int(number))
     }
+}
+
+/// A plain number with more digits than any `DECIMAL` has, up to the digit that decides its rounding. As a double, it would keep
+/// only 17 digits.
+fn cut_fraction(text: &str, scale: u8) -> Option<Decimal> {
+    let (whole, fraction) = text.split_once('.')?;
+    if whole.contains('_') || !fraction.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    text.get(..whole.len() + 2 + usize::from(scale))?.parse().ok()
 }
 
 fn fit_decimal(mut number: Decimal, precision: u8, scale: u8) -> Result<Value<'static>, Failure> {

@@ -12,6 +12,7 @@ mod lambdas;
 mod numbers;
 mod over;
 mod patterns;
+mod postgres;
 mod prepared;
 #[cfg(test)]
 mod reference;
@@ -28,16 +29,17 @@ use levada_model::{Feature, Needs};
 
 pub(crate) use aggregates::{Aggregate, Basis, Statistic};
 pub(crate) use over::{OverFunction, over_function};
+pub(crate) use postgres::{uuid_text, with_texts};
 
 use crate::call::{Arguments, Call, Function};
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::syntax::{Name, closest};
+use crate::syntax::{Name, NamedType, closest};
 use crate::types::Type;
 use crate::value::Failure;
 
 /// The functions, under the headings of the manual.
-const SUBJECTS: [(&str, &[FunctionInfo]); 15] = [
+const SUBJECTS: [(&str, &[FunctionInfo]); 16] = [
     ("Aggregates", aggregates::FUNCTIONS),
     ("Functions with OVER", over::FUNCTIONS),
     ("NULL and comparisons", conditions::FUNCTIONS),
@@ -53,6 +55,7 @@ const SUBJECTS: [(&str, &[FunctionInfo]); 15] = [
     ("Arrays and maps", arrays::FUNCTIONS),
     ("Sets and series", sets::FUNCTIONS),
     ("Lambdas", lambdas::FUNCTIONS),
+    ("From PostgreSQL", postgres::FUNCTIONS),
 ];
 /// Other names of functions, each before the name in the table.
 const ALIASES: &[(&str, &str)] = &[
@@ -67,6 +70,8 @@ const ALIASES: &[(&str, &str)] = &[
     ("GETDATE", "NOW"),
     ("GET_JSON_OBJECT", "EXTRACTJSONFIELD"),
     ("IIF", "IF"),
+    ("JSONB_BUILD_ARRAY", "JSON_BUILD_ARRAY"),
+    ("JSONB_BUILD_OBJECT", "JSON_BUILD_OBJECT"),
     ("JSON_EXTRACT_STRING", "EXTRACTJSONFIELD"),
     ("JSON_VALID", "IS_JSON_STRING"),
     ("JSON_VALUE", "EXTRACTJSONFIELD"),
@@ -74,8 +79,10 @@ const ALIASES: &[(&str, &str)] = &[
     ("POW", "POWER"),
     ("PROCTIME", "NOW"),
     ("REGEXP_MATCHES", "REGEXP_LIKE"),
+    ("ROW_TO_JSON", "TO_JSON"),
     ("STRING_SPLIT", "SPLIT"),
     ("TODAY", "CURRENT_DATE"),
+    ("TO_JSONB", "TO_JSON"),
     ("TRUNCATE", "TRUNC"),
     ("WEEKOFYEAR", "WEEK"),
     // Aggregates.
@@ -89,10 +96,11 @@ const ALIASES: &[(&str, &str)] = &[
     ("ARG_MAX", "MAX_BY"),
     ("LISTAGG", "STRING_AGG"),
     ("GROUP_CONCAT", "STRING_AGG"),
+    ("JSONB_AGG", "JSON_AGG"),
 ];
 /// Functions of other products, and what to write instead.
 const ALTERNATIVES: [(&[&str], &str); 9] = [
-    (&["ANY", "SOME", "ALL"], "value = ANY (SELECT …), value IN (…), or ARRAY_CONTAINS(array, value)"),
+    (&["ANY", "SOME", "ALL"], "value = ANY (SELECT …), or value = ANY (array), with one of =, <>, <, <=, > and >="),
     (&["MODE"], "GROUP BY value ORDER BY COUNT(*) DESC LIMIT 1"),
     (
         &[
@@ -129,6 +137,9 @@ const LATER_FUNCTIONS: &[(Feature, &[&str])] = &[
     (Feature::SqlDialectFunctions, &["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"]),
     (Feature::SqlSeries, &["GENERATE_ARRAY"]),
     (Feature::SqlSha256, &["SHA256"]),
+    (Feature::SqlPostgres, &["ARRAY_ANY", "CARDINALITY", "CONTAINS_ALL", "CONTAINS_ANY", "TO_UUID"]),
+    (Feature::SqlPostgres, &["JSON_AGG", "JSON_BUILD_ARRAY", "JSON_BUILD_OBJECT", "ROW_TO_JSON", "TO_JSON"]),
+    (Feature::SqlPostgres, &["JSONB_AGG", "JSONB_BUILD_ARRAY", "JSONB_BUILD_OBJECT", "TO_JSONB"]),
 ];
 /// The functions that read the clock if they have no argument.
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
@@ -263,6 +274,9 @@ pub(crate) fn exploded_type(array: &Type, span: Span) -> Result<Type, SqlError> 
 
 /// The error for a name that is not built in, and none of the `declared` functions.
 pub(crate) fn unknown_function(name: &Name, declared: &[String]) -> SqlError {
+    if let Some(named) = NamedType::of(name) {
+        return named.unknown();
+    }
     if let Some((_, instead)) = ALTERNATIVES.iter().find(|(names, _)| names.iter().any(|other| name.is(other))) {
         return SqlError::invalid(name.span, format!("no function {name}: write {instead}"));
     }

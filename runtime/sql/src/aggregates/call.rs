@@ -10,7 +10,7 @@ use super::state::{GroupState, Layout};
 use super::tail::Tails;
 use crate::expression::Bound;
 use crate::faults::{Fault, FaultKind, Faults};
-use crate::functions::{Aggregate, Statistic};
+use crate::functions::{Aggregate, Statistic, with_texts};
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::mixed_kinds::{ValueUse, text_beside_number};
 use crate::scaled::Scaled;
@@ -102,6 +102,8 @@ pub(super) enum Output {
 pub(super) enum Ending {
     Plain,
     NullIfEmpty,
+    /// The array as JSON, or NULL.
+    Json,
     /// One text with this separator, or NULL.
     Joined(String),
 }
@@ -346,8 +348,11 @@ impl ListCall {
 impl Ending {
     fn of(&self, values: Vec<Value<'static>>) -> Result<Value<'static>, StateError> {
         match self {
-            Self::NullIfEmpty | Self::Joined(_) if values.is_empty() => Ok(Value::Null),
+            Self::NullIfEmpty | Self::Json | Self::Joined(_) if values.is_empty() => Ok(Value::Null),
             Self::Plain | Self::NullIfEmpty => Ok(Value::Array(values.into())),
+            Self::Json => with_texts(Value::Array(values.into()))
+                .and_then(|array| array.convert(&Type::Json))
+                .map_err(|_| StateError::TooManyBytes),
             Self::Joined(separator) => {
                 let mut joined = String::new();
                 for (index, value) in values.iter().enumerate() {

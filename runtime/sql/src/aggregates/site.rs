@@ -85,7 +85,7 @@ impl CallSite<'_> {
     fn check_distinct(&self) -> Result<(), SqlError> {
         let detail = match self.function {
             _ if !self.clauses.is_distinct => return Ok(()),
-            Aggregate::CollectList | Aggregate::ArrayAgg | Aggregate::StringAgg => {
+            Aggregate::CollectList | Aggregate::ArrayAgg | Aggregate::JsonAgg | Aggregate::StringAgg => {
                 let value = self.arguments[0].to_string();
                 if self.clauses.order_by.iter().all(|item| item.value.to_string() == value) {
                     return Ok(());
@@ -181,11 +181,13 @@ impl CallSite<'_> {
         let ending = match self.function {
             Aggregate::StringAgg => Ending::Joined(self.separator()?),
             Aggregate::ArrayAgg => Ending::NullIfEmpty,
+            Aggregate::JsonAgg => Ending::Json,
             _ => Ending::Plain,
         };
         let mut ty = argument.ty().clone();
         let result = match output {
             _ if self.function == Aggregate::StringAgg => Type::String,
+            _ if self.function == Aggregate::JsonAgg => Type::Json,
             Output::First | Output::Only => ty.clone(),
             Output::Length => Type::BigInt,
             Output::Array(_) | Output::Repeated(_) => Type::Array(ty.clone().into()),
@@ -215,6 +217,7 @@ impl CallSite<'_> {
                 Aggregate::CollectList
                 | Aggregate::CollectSet
                 | Aggregate::ArrayAgg
+                | Aggregate::JsonAgg
                 | Aggregate::First
                 | Aggregate::Last
                 | Aggregate::Attr,
@@ -234,6 +237,7 @@ impl CallSite<'_> {
             }
             Aggregate::CollectList
             | Aggregate::ArrayAgg
+            | Aggregate::JsonAgg
             | Aggregate::StringAgg
             | Aggregate::First
             | Aggregate::Last
@@ -283,7 +287,7 @@ impl CallSite<'_> {
                     Output::First,
                 )
             }
-            Aggregate::CollectList | Aggregate::ArrayAgg | Aggregate::StringAgg => {
+            Aggregate::CollectList | Aggregate::ArrayAgg | Aggregate::JsonAgg | Aggregate::StringAgg => {
                 let keep = if function == Aggregate::CollectList { COLLECTED } else { Keep::AtMost(usize::MAX) };
                 match (self.clauses.is_distinct, is_keyed) {
                     (true, _) => (sorted, keep, Output::Array(usize::MAX)),

@@ -292,6 +292,15 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         code: Code::Aggregate(Aggregate::ArrayAgg),
     },
     FunctionInfo {
+        name: "JSON_AGG",
+        signatures: &["JSON_AGG([DISTINCT] T [ORDER BY ...]) -> JSON"],
+        summary: "`TO_JSON` of `ARRAY_AGG`. NULL without rows.",
+        example: "JSON_AGG(x ORDER BY x)",
+        result: "[1,3,3,null]",
+        arguments: 1..=1,
+        code: Code::Aggregate(Aggregate::JsonAgg),
+    },
+    FunctionInfo {
         name: "STRING_AGG",
         signatures: &["STRING_AGG([DISTINCT] T [, separator] [ORDER BY ...]) -> STRING"],
         summary: "The values as one text, in the order of `ARRAY_AGG`. The default separator is a comma. NULL without values.",
@@ -363,6 +372,7 @@ pub(crate) enum Aggregate {
     LatestByOffset,
     CollectList,
     ArrayAgg,
+    JsonAgg,
     StringAgg,
     CollectSet,
     TopK,

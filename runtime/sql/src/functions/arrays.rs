@@ -314,7 +314,11 @@ fn map_values(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 /// Adds to the work for the record, because each of so many comparisons may read all of the largest JSON among these values.
-fn spend_comparisons(args: &mut Arguments<'_, '_>, count: usize, values: &[Value<'_>]) -> Result<(), Failure> {
+pub(super) fn spend_comparisons(
+    args: &mut Arguments<'_, '_>,
+    count: usize,
+    values: &[Value<'_>],
+) -> Result<(), Failure> {
     let sizes = values.iter().filter(|value| matches!(value, Value::Json(_))).map(Value::size_bytes);
     args.spend(count.saturating_mul(sizes.max().unwrap_or(0)) / 64)
 }

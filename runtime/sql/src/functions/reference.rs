@@ -25,8 +25,8 @@ const NOTES: &[(&str, &str)] = &[
 Aggregates ignore NULL, unless their description says otherwise. Sums are exact, and a DOUBLE counts as its shortest decimal: the sum
 of 0.1 and 0.2 is 0.3 in any order. A JSON value that is no number counts as a failure, and is not in the sum.
 
-Each call can have `FILTER (WHERE condition)` after it. `COUNT`, `SUM`, `AVG`, `COLLECT_LIST`, `ARRAY_AGG` and `STRING_AGG` can have `DISTINCT`.
-Of rows that are equal in the `ORDER BY` of a call, the one with the smaller value comes first. A `fraction` is a constant from 0 to 1.
+Each call can have `FILTER (WHERE condition)` after it. `COUNT`, `SUM`, `AVG`, `COLLECT_LIST`, `ARRAY_AGG`, `JSON_AGG` and `STRING_AGG` can have
+`DISTINCT`. Of rows that are equal in the `ORDER BY` of a call, the one with the smaller value comes first. A `fraction` is a constant from 0 to 1.
 
 `COUNT_DISTINCT`, exact percentiles, and `SUM` and `AVG` with `DISTINCT` keep all different values of a group. Over a table, aggregates such as
 `MIN`, `MAX_BY` and `TOPK` keep them too. These values need [room](sql-queries.md#large-groups), but their number has no limit, except in sliding
@@ -110,6 +110,13 @@ seconds. A TIME has the parts from `HOUR` down, and an [interval](sql.md#interva
     ),
     ("JSON in text", "These functions take the text of a JSON value, or a field that has an object or an array.\n"),
     ("URLs", "A part that the URL lacks is NULL. A text with a space is no URL. Escapes such as `%20` are decoded.\n"),
+    (
+        "From PostgreSQL",
+        "\
+These functions compute [PostgreSQL's forms](sql-postgres.md). In an `ARRAY`, NULL equals no element. The functions that build JSON, and
+`JSON_AGG`, write times as texts in ISO 8601, and bytes as `\\x` with hexadecimal digits. They take the alias of a source for its whole row.
+",
+    ),
 ];
 
 #[test]

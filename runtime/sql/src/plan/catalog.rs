@@ -119,7 +119,7 @@ pub struct Declaration {
     /// Each declaration in a format with schemas has it. The metadata know by this member that older nodes cannot read the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schemas: Option<NamedSchemas>,
-    /// A query has made it, and all nodes had feature level 15.
+    /// A mirror has made it, or a query has and all nodes had feature level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selected: Option<Selected>,
 }
@@ -132,6 +132,9 @@ pub struct Selected {
     pub(super) keys: Vec<String>,
     pub(super) meanings: ColumnMeanings,
     pub(super) older: Option<OlderQuery>,
+    /// A mirror has made the declaration, and no query.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_mirrored: bool,
 }
 
 /// A query from before level 15 that another one has replaced. That one keeps the order of its columns, its state and its rows.
@@ -270,7 +273,7 @@ impl Selected {
     /// For the result of a query with these columns, in the order of its select list.
     pub(super) fn new(columns: &[Column], meanings: ColumnMeanings, older: Option<OlderQuery>) -> Self {
         let keys = columns.iter().filter(|column| column.is_key && older.is_none());
-        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, older }
+        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, older, is_mirrored: false }
     }
 }
 

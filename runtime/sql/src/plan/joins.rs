@@ -17,7 +17,7 @@ use super::names::Names;
 use super::outputs::Outputs;
 use super::planner::{Mode, Wish};
 use super::relation::{Operation, Relation};
-use super::{lateral, trees};
+use super::{lateral, meanings, trees};
 use crate::error::{Span, SqlError};
 use crate::syntax::{self, Expr, ExprKind, JoinCondition, Name};
 use crate::types::Type;
@@ -169,6 +169,7 @@ fn merge(name: &Name, kind: JoinKindWord, names: &mut Names<'_>) -> Result<Expr,
         JoinKindWord::Full => coalesce(&left, &right),
     };
     names.merge(name, value);
+    meanings::check_using([&left, &right], names);
     let condition = trees::equal(left, right);
     names.check_result(&condition, &Type::Boolean).and(Ok(condition))
 }

@@ -14,20 +14,13 @@ const AS_ONE_VALUE: &str = "is a list or an object, but is compared as one value
 /// Writes out the lists in a resolved expression, and warns of those that stay one value.
 pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlError> {
     expr.children_mut().into_iter().try_for_each(|child| write_out(child, names))?;
-    if let ExprKind::In { value, list, is_negated } = &mut expr.kind
+    if let ExprKind::In { value, list, is_negated } = &expr.kind
         && let [only] = &list[..]
         && let Some(elements) = elements(only)
         && !is_one_value(&elements, value, names)
     {
-        let span = only.span;
-        *list = elements.into_iter().cloned().collect();
-        if list.is_empty() {
-            // SQL has no empty list. The test stays beside its result, because it may be the selector of a ticket.
-            list.push(Expr { kind: ExprKind::Null, span });
-            let is_negated = *is_negated;
-            let terms = vec![expr.clone(), Expr { kind: ExprKind::Boolean(is_negated), span: expr.span }];
-            expr.kind = if is_negated { ExprKind::Or(terms) } else { ExprKind::And(terms) };
-        }
+        *expr =
+            membership((**value).clone(), elements.into_iter().cloned().collect(), *is_negated, [expr.span, only.span]);
     }
     match whole_value(expr, names) {
         // The holder of a ticket gets no warning about the text.
@@ -43,6 +36,21 @@ pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlErr
         None => (),
     }
     Ok(())
+}
+
+/// `value [NOT] IN (list)`, also for an empty list. The places are those of the whole test and of the list.
+pub(super) fn membership(value: Expr, mut list: Vec<Expr>, is_negated: bool, [span, of_list]: [Span; 2]) -> Expr {
+    let is_empty = list.is_empty();
+    if is_empty {
+        list.push(Expr { kind: ExprKind::Null, span: of_list });
+    }
+    let test = Expr { kind: ExprKind::In { value: value.into(), list, is_negated }, span };
+    if !is_empty {
+        return test;
+    }
+    // SQL has no empty list. The test stays beside its result, because it may be the selector of a ticket.
+    let terms = vec![test, Expr { kind: ExprKind::Boolean(is_negated), span }];
+    Expr { kind: if is_negated { ExprKind::Or(terms) } else { ExprKind::And(terms) }, span }
 }
 
 /// Whether the tested value is such a list itself: an `ARRAY`, or the key of several columns.

@@ -5,8 +5,9 @@
 //! `age > INTERVAL '2' DAY` becomes `age * INTERVAL '1' DAY > INTERVAL '2' DAY`. Stored documents thus keep their meaning.
 //!
 //! This file has the walk, and how a meaning passes through a function. The operators are in `operators`, and the places that
-//! change an expression in `uses`.
+//! change an expression in `uses`. The types of mirrored columns are in `database`.
 
+mod database;
 mod operators;
 mod uses;
 
@@ -15,7 +16,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::database::{DatabaseMeaning, Usage, check_clause, check_using};
+use self::database::{read_json_text, read_json_texts};
 use super::names::Names;
+use super::postgres::JSON_BUILDERS;
 use super::trees;
 use crate::calendar::{DAY_MS, Interval};
 use crate::functions::listed_name;
@@ -56,6 +60,8 @@ pub(super) enum Meaning {
     Difference(#[serde(skip)] Vec<Arc<str>>),
     /// A column of an inner query that is a `DECIMAL` only because of a literal with a point. It matters only for `ratios`.
     Fraction,
+    /// A type of PostgreSQL that the type in SQL does not show.
+    Database(DatabaseMeaning),
 }
 
 /// The meanings of the columns of a stored result, by their names.
@@ -125,13 +131,24 @@ impl Meaning {
             (one, other) if one == other => one,
             (Some(Self::Milliseconds | Self::Scaled), Some(Self::Milliseconds | Self::Scaled)) => Some(Self::Scaled),
             (Some(one), Some(other)) if one.is_length() && other.is_length() => Some(Self::OtherUnit),
+            (Some(one), Some(other)) if one.is_local() && other.is_local() => Some(Self::LocalTime),
             (one, other) if one.iter().chain(&other).any(Self::can_be_local) => Some(Self::MixedTime),
-            (one, other) => one.into_iter().chain(other).find(Self::is_length),
+            (one, other) => {
+                one.into_iter().chain(other).find(|meaning| meaning.is_length() || meaning.is_of_database())
+            }
         }
     }
 
+    fn is_local(&self) -> bool {
+        matches!(self, Self::LocalTime | Self::Database(DatabaseMeaning::FineLocalTime))
+    }
+
     fn can_be_local(&self) -> bool {
-        matches!(self, Self::LocalTime | Self::MixedTime)
+        self.is_local() || *self == Self::MixedTime
+    }
+
+    fn is_of_database(&self) -> bool {
+        matches!(self, Self::Database(_))
     }
 
     fn is_length(&self) -> bool {
@@ -143,6 +160,10 @@ impl ColumnMeanings {
     pub(super) fn of(&self, column: &Name) -> Option<Meaning> {
         let index = column.find(self.0.keys().map(String::as_str)).ok()??;
         self.0.values().nth(index).cloned()
+    }
+
+    pub(super) fn has_database_types(&self) -> bool {
+        self.0.values().any(Meaning::is_of_database)
     }
 }
 
@@ -157,7 +178,8 @@ impl Operand<'_> {
 
     /// Its meaning after an operation that gives a time.
     fn local_time(&self) -> Option<Meaning> {
-        self.meaning.clone().filter(Meaning::can_be_local)
+        let meaning = self.meaning.as_ref()?;
+        meaning.can_be_local().then(|| if meaning.is_local() { Meaning::LocalTime } else { Meaning::MixedTime })
     }
 }
 
@@ -178,6 +200,7 @@ impl Walk<'_> {
             // Most conditions are of this kind, and need not ask what a stored column means.
             ExprKind::Binary { left, right, .. }
                 if is_comparison(expr)
+                    && !self.names.planner.notes.has_database_types.get()
                     && left.as_column().is_some()
                     && matches!(right.kind, ExprKind::Number(_) | ExprKind::String(_)) =>
             {
@@ -192,14 +215,23 @@ impl Walk<'_> {
         let wants_intervals = wants_intervals(expr, wants_interval);
         let meanings: Vec<_> = expr.children_mut().into_iter().map(|it| self.visit(it, wants_intervals)).collect();
         self.variables.truncate(outer);
-        self.finish(expr, meanings, wants_interval)
+        self.check_database_types(expr, &meanings);
+        let notes = &self.names.planner.notes;
+        let meaning = self.finish(expr, meanings, wants_interval);
+        let meaning = notes.cast_at(expr.span).map(Meaning::Database).or(meaning);
+        if meaning.as_ref().is_some_and(Meaning::is_of_database) {
+            notes.has_database_types.set(true);
+        }
+        meaning
     }
 
     /// For an expression whose children have these meanings.
     fn finish(&self, expr: &mut Expr, meanings: Vec<Option<Meaning>>, wants_interval: bool) -> Option<Meaning> {
         match &expr.kind {
             _ if is_comparison(expr) => {
-                self.compare(&mut operands(expr, meanings));
+                let mut operands = operands(expr, meanings);
+                read_json_texts(&mut operands);
+                self.compare(&mut operands);
                 None
             }
             ExprKind::Binary { operator: Operator::Concat, .. } => self.concatenate(expr, meanings),
@@ -207,8 +239,12 @@ impl Walk<'_> {
             ExprKind::Cast { value, to } => {
                 self.warn_of_base64(value, to);
                 let is_number = to.contains(|part| part.is_number() || *part == Type::Json);
-                meanings[0].clone().filter(|meaning| is_number || meaning.can_be_local())
+                match meanings[0].clone()? {
+                    Meaning::Database(meaning) => meaning.after_cast(to),
+                    meaning => (is_number || meaning.can_be_local()).then_some(meaning),
+                }
             }
+            ExprKind::Field { .. } => meanings[0].clone().filter(Meaning::is_of_database),
             ExprKind::Negate(_) | ExprKind::Index { .. } => meanings[0].clone(),
             ExprKind::Array(_) => self.choose(operands(expr, meanings)),
             ExprKind::Case { operand, otherwise, .. } => {
@@ -260,6 +296,11 @@ impl Walk<'_> {
         let mut operands = operands(expr, meanings);
         match (function, count) {
             ("COALESCE" | "IFNULL" | "GREATEST" | "LEAST" | "ARRAY_CONCAT", _) => self.choose(operands),
+            _ if JSON_BUILDERS.contains(&function) => {
+                let casts = operands.into_iter().filter(|operand| matches!(operand.expr.kind, ExprKind::Cast { .. }));
+                casts.for_each(|cast| read_json_text(cast.expr));
+                Some(Meaning::Database(DatabaseMeaning::Json))
+            }
             ("IF", 3) => self.choose(operands.split_off(1)),
             ("LAG" | "LEAD", 3) => self.choose(operands.into_iter().take(3).step_by(2).collect()),
             // `WITHIN GROUP` has the value.
@@ -314,6 +355,7 @@ impl Walk<'_> {
     /// The meaning of a value that is one of these.
     fn choose(&self, mut choices: Vec<Operand<'_>>) -> Option<Meaning> {
         self.align(&mut choices);
+        read_json_texts(&mut choices);
         // Beside a moment, a literal without an offset is a moment too.
         let can_mix = choices.iter().any(|choice| choice.local_time().is_some() && !trees::is_constant(choice.expr));
         let meaning = Meaning::of_choices(choices.into_iter().map(|choice| {

@@ -16,13 +16,13 @@ use super::planner::Planner;
 use super::select::Select;
 use super::trees::{self, rewrite};
 use super::typing::{Module, Place, Typing};
-use super::{clock, lists, memberships, ratios};
+use super::{clock, lists, memberships, postgres, ratios};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
 use crate::functions::{is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function};
 use crate::limits::{SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 use crate::rows::pseudo_column;
-use crate::syntax::{Expr, ExprKind, Name, OverWindow, Query, Subquery, SubqueryKind};
+use crate::syntax::{Expr, ExprKind, Name, NamedType, OverWindow, Query, Subquery, SubqueryKind};
 use crate::types::Type;
 
 /// The start of the resolved name of a column of the outer query. Its number follows, and its text for errors.
@@ -163,8 +163,12 @@ impl<'a> Names<'a> {
                     Err(error) => self.outer_column(Some(source), name)?.ok_or(error)?,
                 },
                 ExprKind::Column { source: None, name } => self.column_or_alias(name, aliases)?,
-                ExprKind::Call { name, .. } => {
+                ExprKind::Call { name, .. } if NamedType::of(name).is_some() => return Ok(false),
+                ExprKind::Call { name, arguments, .. } => {
                     *name = self.function(name)?;
+                    if !is_in_lambda {
+                        postgres::write_out_rows(name, arguments, self);
+                    }
                     if aliases.is_empty() || is_in_lambda || !self.is_aggregate(name) {
                         return Ok(false);
                     }
@@ -197,6 +201,7 @@ impl<'a> Names<'a> {
             );
             return Err(SqlError::too_large(expr.span, detail));
         }
+        postgres::write_out(&mut resolved, self)?;
         lists::write_out(&mut resolved, self)?;
         meanings::settle(&mut resolved, self);
         ratios::widen(&mut resolved, self)?;
@@ -537,7 +542,7 @@ impl<'a> Names<'a> {
         let catalog = self.planner.catalog;
         let Some(declaration) = catalog::find_function(name, catalog)? else {
             self.planner.notes.needs.borrow_mut().merge(needs_of(name));
-            let is_known = is_built_in(&name.text) || name.is("GROUPING");
+            let is_known = is_built_in(&name.text) || name.is("GROUPING") || postgres::is_quantifier(name);
             return is_known
                 .then(|| name.text.to_ascii_uppercase())
                 .ok_or_else(|| unknown_function(name, &catalog.function_names()));

@@ -3,7 +3,7 @@
 
 mod costs;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use levada_model::Needs;
 
 use super::advice::OR_LIVE;
 use super::catalog::OlderQuery;
-use super::meanings::{ColumnMeanings, Meaning};
+use super::meanings::{ColumnMeanings, DatabaseMeaning, Meaning};
 use super::names::{NamedSource, Names};
 use super::planner::{Mode, Planner};
 use super::relation::Relation;
 use super::select::{Heading, Select};
 use super::trees;
 use super::types::OpenFields;
-use crate::error::SqlError;
+use crate::error::{Span, SqlError};
 use crate::functions::reads_clock;
 use crate::slips::SLIPS_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Query};
@@ -31,6 +31,10 @@ pub(super) const OR_MATERIALIZED: &str = ", such as a LIVE SELECT. Or store the 
 pub(super) struct Notes {
     /// Whether the query replaces one from before feature level 15. Where that was right, it must get the same stages.
     pub(super) continues_older: bool,
+    /// Whether a value so far has a [`Meaning::Database`]. Other queries need not look for one.
+    pub(super) has_database_types: Cell<bool>,
+    /// The types of the casts to `uuid` and to enums, by their places. The trees no longer show them.
+    casts: RefCell<HashMap<(u32, u32), DatabaseMeaning>>,
     /// By the index of the source.
     stored: RefCell<HashMap<usize, Rc<ColumnMeanings>>>,
     /// The texts of the subtractions of `JSON` whose results the query uses as intervals.
@@ -91,6 +95,13 @@ impl<'a> Planner<'a> {
         meanings.clone()
     }
 
+    /// Whether a column of a stored source so far has this type.
+    pub(super) fn has_source_with(&self, wanted: &DatabaseMeaning) -> bool {
+        let wanted = Meaning::Database(wanted.clone());
+        let count = self.sources.borrow().len();
+        (0..count).any(|index| self.stored_meanings(index).0.values().any(|meaning| *meaning == wanted))
+    }
+
     /// What the columns and the fields of a result mean, if it is stored. The second pass reports an error, in better words.
     pub(super) fn meanings_of(&self, result: &Select<'_>) -> ColumnMeanings {
         let mut all = ColumnMeanings::default();
@@ -134,6 +145,15 @@ impl Notes {
         if corrections.iter().all(|known| known.written != written) {
             corrections.push(Correction { fault, written: written.to_owned() });
         }
+    }
+
+    pub(super) fn add_cast(&self, span: Span, to: DatabaseMeaning) {
+        self.casts.borrow_mut().insert((span.start, span.end), to);
+    }
+
+    /// What the expression at this place means, if it was such a cast.
+    pub(super) fn cast_at(&self, span: Span) -> Option<DatabaseMeaning> {
+        self.casts.borrow().get(&(span.start, span.end)).cloned()
     }
 
     pub(super) fn add_subtractions_of_times(&self, texts: &[Arc<str>]) {

@@ -6,6 +6,7 @@
 mod aggregates;
 mod build;
 mod inner;
+mod keyed_groups;
 mod over;
 mod sources;
 mod subqueries;
@@ -20,6 +21,7 @@ use super::advice::reads_clock;
 use super::bounds::NoColumns;
 use super::catalog::{Column, column_index};
 use super::joins::JoinClause;
+use super::meanings::Usage;
 use super::names::{NamedSource, Names};
 use super::outputs::Outputs;
 use super::planner::{Mode, Planner, Wish};
@@ -218,12 +220,17 @@ impl<'a> Select<'a> {
             self.order.push(SortItem { value, order: item.order });
         }
         self.distinct_on = query.distinct_on.iter().map(|value| self.sort_value(value)).collect::<Result<_, _>>()?;
+        meanings::check_clause(Usage::Order, self.order.iter().map(|item| &item.value), &self.names);
+        let distinct = if query.is_distinct { self.outputs.values() } else { self.distinct_on.iter().collect() };
+        self.check_equal_values(&groups.iter().collect::<Vec<_>>());
+        self.check_equal_values(&distinct);
         let has_calls = self.results().into_iter().any(|value| self.names.find_aggregate(value).is_some());
         if has_calls || is_all || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
             let values =
                 self.outputs.named.iter_mut().map(|it| &mut it.value).chain(&mut self.having).chain(&mut self.qualify);
             let values = values.chain(&mut self.distinct_on).chain(self.order.iter_mut().map(|it| &mut it.value));
             meanings::settle_results(values, &groups, &self.names);
+            self.aggregate_keyed_columns(&groups)?;
             self.outputs.note_changes();
             self.groups = Some(groups);
         } else {

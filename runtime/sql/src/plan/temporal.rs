@@ -4,7 +4,7 @@
 
 use levada_model::Feature;
 
-use super::catalog::{self, Catalog};
+use super::catalog::{self, Catalog, Declaration};
 use super::names::Names;
 use super::planner::Planner;
 use super::relation::{Operation, Relation};
@@ -34,6 +34,12 @@ pub(super) fn apply_current_rows(source: &Source, rows: &mut Relation, planner: 
     Ok(())
 }
 
+/// Whether a bounded query reads a source as if it had `FOR CURRENT ROWS`. The records of a mirrored table have the times
+/// at which they were copied, so its history is not that of the database.
+pub(super) fn implies_current_rows(source: &Source, declaration: &Declaration) -> bool {
+    declaration.is_mirrored() && source.as_of.is_none()
+}
+
 /// Checks the time of a join that has `FOR SYSTEM_TIME AS OF`, and notes the join for [`check_joins`].
 pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) -> Result<(), SqlError> {
     let Some(time) = &clause.source.as_of else { return Ok(()) };
@@ -45,7 +51,7 @@ pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) ->
     if !of_first.is_some_and(|(origin, from)| is_time(&origin.name, from, planner.catalog)) {
         planner.warn(format!(
             "each record gets the table's row of its own time, and not that of FOR SYSTEM_TIME AS OF {}: name the stream's time there, \
-             which is ROWTIME, or the column of its property TIMESTAMP",
+             which is ROWTIME, or the column of its property TIMESTAMP. Or write FOR CURRENT ROWS",
             names.shown(&time)
         ));
     }

@@ -43,7 +43,7 @@ impl<'a> Expansion<'a> {
             self.query(query, 1)?;
             query.check_limits()?;
             query.views = self.used.iter().map(|(view, _)| view.clone()).collect();
-            query.needs = self.needs;
+            query.needs.merge(self.needs);
         }
         Ok(Cow::Owned(expanded))
     }

@@ -214,6 +214,12 @@ impl Parser<'_> {
     }
 }
 
+/// The words with which a type can begin.
+pub(super) fn type_names() -> Vec<&'static str> {
+    let plain = PLAIN_TYPES.into_iter().chain(OTHER_NAMES).chain(SIZED_NAMES).map(|(words, _)| words);
+    plain.chain(["DECIMAL", "NUMERIC", "ARRAY", "MAP", "STRUCT"]).collect()
+}
+
 fn levels_of(sql_type: &Type) -> usize {
     match sql_type {
         Type::Array(inner) | Type::Map(inner) => 1 + levels_of(inner),

@@ -6,6 +6,7 @@ use super::calls::AggregateClauses;
 use super::lexer::{Token, TokenKind};
 use super::name::Name;
 use super::parser::Parser;
+use super::postgres::POSTGRES_OPERATORS;
 use super::tree::{Expr, ExprKind, Operator, Precedence};
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_DEPTH_MAX, SQL_PATTERNS_MAX};
@@ -72,6 +73,7 @@ impl Parser<'_> {
         match token.kind {
             TokenKind::Symbol("[" | "::" | "->>") => Some(Precedence::Operand),
             TokenKind::Symbol("->") => (!self.ahead(1).is("*")).then_some(Precedence::Operand),
+            TokenKind::Symbol(symbol) if POSTGRES_OPERATORS.contains(&symbol) => Some(Precedence::Concat),
             TokenKind::Symbol(_) => self.next_operator().map(Operator::precedence),
             _ if self.is_at("AT TIME ZONE") => Some(Precedence::Operand),
             _ if token.is("ILIKE") => self.is_value_ahead(1).then_some(Precedence::Comparison),
@@ -106,6 +108,7 @@ impl Parser<'_> {
             Precedence::Or => self.conditions(left, "OR", Precedence::And).map(ExprKind::Or),
             Precedence::And => self.conditions(left, "AND", Precedence::Not).map(ExprKind::And),
             Precedence::Comparison => self.predicate(left.into()),
+            Precedence::Concat => self.postgres_operation(left),
             _ => self.access(left.into()),
         }
     }
@@ -184,6 +187,9 @@ impl Parser<'_> {
         let span = value.span;
         if self.take_newer("INTERVAL") {
             return Ok(Expr::call("INTERVAL", vec![*value], span).kind);
+        }
+        if self.is_at_named_type() {
+            return self.cast_to_named_type(*value);
         }
         Ok(ExprKind::Cast { value, to: self.sql_type()? })
     }
@@ -341,6 +347,7 @@ impl Parser<'_> {
     }
 
     fn column_or_time(&mut self) -> Result<ExprKind, SqlError> {
+        self.skip_schema();
         let name = self.name()?;
         let is_moment = name.is("TIMESTAMPTZ") && self.peek().kind == TokenKind::String;
         if is_moment || (name.is("TIMESTAMP") && self.take("WITH TIME ZONE")) {
@@ -427,7 +434,7 @@ impl Parser<'_> {
         Ok(Expr::call("EXPLODE", vec![self.node(cube.kind, start)?], start).kind)
     }
 
-    fn count_pattern(&mut self, function: &Name) -> Result<(), SqlError> {
+    pub(super) fn count_pattern(&mut self, function: &Name) -> Result<(), SqlError> {
         self.patterns += usize::from(function.text.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("REGEXP_")));
         if self.patterns > SQL_PATTERNS_MAX {
             let detail = format!("a statement has at most {SQL_PATTERNS_MAX} regular expressions: combine some with |");

@@ -4,9 +4,9 @@ use super::name::is_reserved;
 use crate::error::Span;
 
 /// Longer symbols come before their prefixes.
-const SYMBOLS: [&str; 27] = [
-    "->>", "->", "=>", ":=", "<=", ">=", "<>", "!=", "||", "::", "==", "(", ")", "[", "]", ",", ";", ".", "?", "+",
-    "-", "*", "/", "%", "=", "<", ">",
+const SYMBOLS: [&str; 34] = [
+    "!~*", "!~", "~*", "~", "@>", "<@", "&&", "->>", "->", "=>", ":=", "<=", ">=", "<>", "!=", "||", "::", "==", "(",
+    ")", "[", "]", ",", ";", ".", "?", "+", "-", "*", "/", "%", "=", "<", ">",
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -136,7 +136,6 @@ fn next(rest: &str, first: char) -> (Option<TokenKind>, usize) {
             let detail = "this is a dash, as word processors make them: write - for minus, or -- for a comment";
             (TokenKind::Invalid(detail), first.len_utf8())
         }
-        '~' => (TokenKind::Invalid("there is no operator ~: write REGEXP_LIKE(text, pattern)"), 1),
         '^' => (TokenKind::Invalid("there is no operator ^: write POWER(a, b)"), 1),
         '$' if !dollar_quote(rest).is_empty() => body(rest),
         '$' if digits(&rest[1..]) > 0 => {

@@ -254,6 +254,7 @@ impl Parser<'_> {
         if self.take("*") {
             return Ok(SelectItem::All { source: None, span: start });
         }
+        self.skip_schema();
         if self.ahead(1).is(".") && self.ahead(2).is("*") {
             let source = Some(self.name()?);
             return self.expect(". *").and(Ok(SelectItem::All { source, span: self.since(start) }));

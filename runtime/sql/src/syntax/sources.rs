@@ -104,17 +104,24 @@ impl Source {
 }
 
 impl Parser<'_> {
-    /// The name of a stream, a table or a topic. The names of topics often have characters that need quotes.
+    /// The name of a stream, a table or a topic.
     pub(super) fn object_name(&mut self) -> Result<Name, SqlError> {
+        self.name_and_alias().map(|(name, _)| name)
+    }
+
+    /// The same, with the last part of a name that has points. The names of topics often have characters that need quotes.
+    fn name_and_alias(&mut self) -> Result<(Name, Option<Name>), SqlError> {
         let token = self.peek();
         let rest = self.rest();
         let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).unwrap_or(rest.len());
         let topic = rest[..length].split("--").next().unwrap_or_default();
-        if topic.len() > token.text.len() || (token.kind != TokenKind::Word && topic.len() > 1) {
-            let span = Span { end: token.span.start + topic.len() as u32, ..token.span };
+        let span = Span { end: token.span.start + topic.len() as u32, ..token.span };
+        let named = self.name().and_then(|first| self.qualified_name(first));
+        let end = named.as_ref().map_or(token.span.end, |(name, _)| name.span.end);
+        if span.end > end || (token.kind != TokenKind::Word && topic.len() > 1) {
             return Err(SqlError::syntax(span, format!("this name needs quotes: write \"{}\"", echo(topic))));
         }
-        self.name()
+        named
     }
 
     /// Whether the token so many after the next one is an alias also without `AS`.
@@ -203,7 +210,11 @@ impl Parser<'_> {
             let input = SourceInput::Query(self.inner_query()?);
             return Ok(Source::new(input, self.since(start)));
         }
-        let name = self.object_name()?;
+        let (name, alias) = self.name_and_alias()?;
+        // With a schema, it is never a query of `WITH`.
+        if alias.is_some() {
+            return Ok(Source { alias, ..Source::stored(name) });
+        }
         Ok(match self.named.iter().rev().find(|named| name.find([&*named.name.text]) == Ok(Some(0))) {
             Some(named) => Source {
                 alias: Some(name),

@@ -5,7 +5,7 @@ mod changes;
 use std::fmt;
 use std::sync::Arc;
 
-use levada_model::Needs;
+use levada_model::{Feature, Needs};
 
 use super::functions::CreateFunction;
 use super::lexer::TokenKind;
@@ -17,6 +17,8 @@ use super::tree::{ColumnDefinition, Expr};
 use crate::error::{Span, SqlError};
 
 const CONNECTORS: (&str, &str) = ("connectors are", "run Kafka Connect against the broker");
+const ON_CONFLICT: (&str, &str) =
+    ("ON CONFLICT is", "leave it out, because INSERT replaces the row of its key, or write UPDATE");
 const TYPES: (&str, &str) = ("named types are", "write the STRUCT in each column");
 const ALL: (&str, &str) = ("ALL is", "name each query, as SHOW QUERIES lists them");
 const EXTENDED: (&str, &str) =
@@ -326,11 +328,18 @@ impl<'a> Parser<'a> {
                 return Ok(statements);
             }
             self.begin_statement();
-            let statement = self.statement()?;
+            self.needs = Needs::default();
+            let mut statement = self.statement()?;
+            // Views and tickets keep the text. The other spellings are older than both.
+            if self.needs.newest() == Some(Feature::SqlPostgres)
+                && let Some(query) = statement.query_mut()
+            {
+                query.needs.add(Feature::SqlPostgres);
+            }
             let span =
                 self.tokens_of_statement().last().map_or(statement.span, |last| statement.span.to(last.with_hash()));
             statements.push(Statement { span, warnings: self.end_statement(), ..statement });
-            self.reject(&[("EXTENDED", EXTENDED)])?;
+            self.reject(&[("EXTENDED", EXTENDED), ("ON CONFLICT", ON_CONFLICT)])?;
             if !self.is_at_end() && !self.is_at(";") {
                 return Err(self.unexpected("; or another clause"));
             }

@@ -81,7 +81,7 @@ impl Parser<'_> {
     pub(super) fn quantified(&mut self, operands: Vec<Expr>, operator: Operator) -> Result<ExprKind, SqlError> {
         let word = self.advance();
         let is_all = word.is("ALL");
-        let Some(opposite) = opposite(operator) else {
+        let Some(opposite) = operator.opposite() else {
             let detail = format!("{} needs a comparison: write =, <>, <, <=, > or >= before it", word.text);
             return Err(SqlError::syntax(word.span, detail));
         };
@@ -143,19 +143,6 @@ impl Parser<'_> {
     fn negated_if(&mut self, is_negated: bool, kind: ExprKind, start: Span) -> Result<ExprKind, SqlError> {
         Ok(if is_negated { ExprKind::Not(self.node(kind, start)?.into()) } else { kind })
     }
-}
-
-/// The comparison that is false where this one is true. None for the other operators.
-fn opposite(operator: Operator) -> Option<Operator> {
-    Some(match operator {
-        Operator::Equal => Operator::NotEqual,
-        Operator::NotEqual => Operator::Equal,
-        Operator::Less => Operator::GreaterOrEqual,
-        Operator::LessOrEqual => Operator::Greater,
-        Operator::Greater => Operator::LessOrEqual,
-        Operator::GreaterOrEqual => Operator::Less,
-        _ => return None,
-    })
 }
 
 /// For each row, the condition that it has these values.

@@ -82,6 +82,25 @@ fn a_stream_a_summary_and_a_push_query_on_it_are_planned_with_their_comments() {
 }
 
 #[test]
+fn any_of_a_written_array_and_a_cast_to_uuid_look_up_their_keys() {
+    const UUID: &str = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
+    let params = [RawValue::from_string(json!([UUID.to_uppercase()]).to_string()).expect("JSON")];
+    for condition in [
+        format!("id = '{}'::uuid", UUID.replace('-', "")),
+        format!("id = ANY(ARRAY['{UUID}'])"),
+        format!("id = ANY('{{{UUID}}}'::text[])"),
+        "id = ANY(?::uuid[])".to_owned(),
+    ] {
+        let text =
+            format!("CREATE TABLE things (id STRING PRIMARY KEY, n INT); SELECT n FROM things WHERE {condition}");
+        let Plan::Query(query) = plan_with(&text, &Settings { params: &params, ..Settings::default() }) else {
+            panic!("{text}")
+        };
+        assert_eq!(query.sources[0].keys, Some(vec![UUID.into()]), "{condition}");
+    }
+}
+
+#[test]
 fn results_have_their_names_types_and_keys() {
     for (text, expected) in [
         (

@@ -7,6 +7,10 @@ mod ways;
 use std::fs;
 
 use levada_harness::me;
+use levada_metadata::Command;
+use levada_processors::StatementChange;
+use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
+use levada_sql::syntax::parse_columns;
 use serde_json::Value;
 
 use self::notation::{Case, Source, Statement, Step};
@@ -34,7 +38,7 @@ macro_rules! files {
     };
 }
 
-files!(dashboards, debezium, dialects, durations, relations, stored, times);
+files!(dashboards, debezium, dialects, durations, postgres, relations, stored, times);
 
 /// Runs statements in the notation of the files, for a test that has prepared its node in Rust. Each runs only once.
 pub(crate) async fn check(node: &Node, text: &str) {
@@ -50,7 +54,9 @@ fn run_file(name: &str) {
     let mut wrong = Vec::new();
     for case in notation::parse(&text) {
         on_one_node(async |node| wrong.extend(run_case(&node, &case, Topics::Declared).await));
-        if case.steps.iter().any(|step| matches!(step, Step::Source(source) if source.columns.is_some())) {
+        if case.steps.iter().any(
+            |step| matches!(step, Step::Source(source) if source.columns.is_some() && source.database_types.is_none()),
+        ) {
             on_one_node(async |node| wrong.extend(run_case(&node, &case, Topics::Undeclared).await));
         }
     }
@@ -83,7 +89,7 @@ async fn run_case(node: &Node, case: &Case, topics: Topics) -> Vec<String> {
 }
 
 async fn create_source(node: &Node, source: &Source, topics: Topics) {
-    let Source { name, is_table, columns, records } = source;
+    let Source { name, is_table, columns, database_types, records } = source;
     if *is_table {
         node.create_table(name, 1).await;
     } else {
@@ -92,12 +98,39 @@ async fn create_source(node: &Node, source: &Source, topics: Topics) {
     for (key, value) in records {
         node.write(name, &[(key, value, 1_000)]).await;
     }
-    if let Some(columns) = columns
+    if let Some((columns, types)) = columns.as_ref().zip(database_types.as_ref()) {
+        declare_mirrored(node, name, &columns[1..columns.len() - 1], types).await;
+    } else if let Some(columns) = columns
         && topics == Topics::Declared
     {
         let kind = if *is_table { "TABLE" } else { "STREAM" };
         node.sql(&format!("CREATE {kind} {name} {columns}")).await;
     }
+}
+
+async fn declare_mirrored(node: &Node, name: &str, columns: &str, types: &str) {
+    let columns = parse_columns(columns).expect(columns).into_iter().map(|column| {
+        let own = types.split(", ").find_map(|entry| entry.strip_prefix(&format!("{} ", column.name.text)));
+        let own = own.unwrap_or("text");
+        let (type_name, modifier) = own.split_once(' ').unwrap_or((own, "-1"));
+        let database_type = DatabaseType {
+            name: type_name.trim_start_matches("enum:").to_owned(),
+            is_enum: type_name.starts_with("enum:"),
+            modifier: modifier.parse().expect(own),
+        };
+        MirroredColumn {
+            name: column.name.text,
+            sql_type: column.sql_type,
+            is_key: column.role.is_key(),
+            database_type,
+        }
+    });
+    let declared = Declaration::of_mirror(name, &columns.collect::<Vec<_>>()).expect("it has a key");
+    let text = serde_json::to_string(&declared).expect("JSON");
+    let declaration = Some(Command::Declare { name: levada_harness::name(name), declaration: Some(text.into()) });
+    let change = StatementChange { declaration, ..StatementChange::default() };
+    let image = node.processors.engine().image();
+    assert!(node.processors.apply_statement(&me(), image.clone(), change).await.expect("it is valid"));
 }
 
 fn is_expected(statement: &Statement, way: Way, outcome: &Outcome) -> bool {

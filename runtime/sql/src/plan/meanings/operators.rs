@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::database::read_interval;
 use super::uses::Need;
 use super::{Meaning, Operand, Walk, operands};
 use crate::calendar::DAY_MS;
@@ -20,6 +21,9 @@ impl Walk<'_> {
         let ExprKind::Binary { operator, .. } = expr.kind else { return None };
         let text: Option<Arc<str>> = (operator == Operator::Subtract).then(|| expr.to_string().into());
         let mut pair: [Operand<'_>; 2] = operands(expr, meanings).try_into().ok()?;
+        if !matches!(operator, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom) {
+            pair.iter_mut().for_each(read_interval);
+        }
         let has_length = pair.iter().any(Operand::is_length);
         match (operator, text) {
             (Operator::Multiply | Operator::Divide | Operator::Remainder, _) if has_length => {

@@ -52,7 +52,7 @@ impl Walk<'_> {
 
     /// `AT TIME ZONE` turns a local time into a moment, and a moment into a local time.
     pub(super) fn convert_zone(&self, call: &mut Expr, time: Option<&Meaning>) -> Option<Meaning> {
-        if time == Some(&Meaning::LocalTime) && call.turn_to_moment() {
+        if time.is_some_and(Meaning::is_local) && call.turn_to_moment() {
             let time = self.names.shown(call.children()[0]);
             self.note(format!("AT TIME ZONE takes the local time {time} for a moment"), ", 'UTC')");
         }

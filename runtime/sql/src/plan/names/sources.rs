@@ -55,6 +55,9 @@ impl Names<'_> {
             paths: Vec::new(),
             compared_key: None,
         });
+        if declaration.selected.as_ref().is_some_and(|selected| selected.meanings.has_database_types()) {
+            self.planner.notes.has_database_types.set(true);
+        }
         let alias = declaration.name.clone();
         let heading = Heading { columns: declaration.selected_columns()?, spreads: Vec::new() };
         let stored = Stored { declaration, index: all.len() - 1 };

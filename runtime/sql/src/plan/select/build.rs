@@ -17,7 +17,7 @@ use crate::plan::trees::{self, rewrite};
 use crate::syntax::{Expr, ExprKind, Name, SelectItem, SortOrder};
 
 /// Without `ORDER BY`, these aggregates take the rows in the order of their records.
-const AGGREGATES_IN_ORDER: [&str; 10] = [
+const AGGREGATES_IN_ORDER: [&str; 12] = [
     "EARLIEST_BY_OFFSET",
     "LATEST_BY_OFFSET",
     "FIRST",
@@ -25,6 +25,8 @@ const AGGREGATES_IN_ORDER: [&str; 10] = [
     "COLLECT_LIST",
     "COLLECT_SET",
     "ARRAY_AGG",
+    "JSON_AGG",
+    "JSONB_AGG",
     "STRING_AGG",
     "LISTAGG",
     "GROUP_CONCAT",

@@ -79,7 +79,7 @@ impl Select<'_> {
                 Some(inner) => inner.build(&self.wanted_of(index, wish))?,
                 // Its join computes the rows of a function.
                 None if self.names.sources[index].stored.is_none() => Relation::one_row(),
-                None => self.scan(index)?,
+                None => self.scan(index, source)?,
             };
             temporal::apply_current_rows(source, &mut rows, self.names.planner)?;
             sources.push(rows);
@@ -176,7 +176,7 @@ impl Select<'_> {
     }
 
     /// The relation of a stored source. It also completes what the plan says about that source.
-    fn scan(&self, index: usize) -> Result<Relation, SqlError> {
+    fn scan(&self, index: usize, written: &Source) -> Result<Relation, SqlError> {
         let source = &self.names.sources[index];
         let planner = self.names.planner;
         let stored = source.stored.as_ref().expect("it is no inner query");
@@ -200,7 +200,8 @@ impl Select<'_> {
             order: None,
             union: Vec::new(),
         };
-        let is_current = planner.selected_tables.borrow().contains(&stored.index);
+        let is_current = planner.selected_tables.borrow().contains(&stored.index)
+            || (planner.mode == Mode::Bounded && temporal::implies_current_rows(written, declaration));
         let scan = Scan { name: declaration.name.clone(), row, read, needs_history: false, is_current };
         let shape = Shape::of_declaration(declaration, source.span)?;
         let columns = source.columns.iter().map(|it| Column::new(&it.name, it.sql_type.clone())).collect();

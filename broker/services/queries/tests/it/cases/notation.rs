@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `case: title` | what follows runs on a new node |
 //! | `stream: name (columns)`, `table: name (columns)` | a topic. With columns, the case runs declared and undeclared |
+//! | `mirrored: column type [modifier], …` | a mirror has declared that table. Its other columns have the type `text` there, and `enum:name` is an enum |
 //! | `value: JSON`, `record: key JSON` | a record of that topic |
 //! | `params: [JSON]` | the values for the `?` of the statement before |
 //! | `rows: [JSON]` | its rows. If a row has the column `v`, only that value |
@@ -26,11 +27,14 @@ pub(super) enum Step {
     Statement(Statement),
 }
 
+#[derive(Default)]
 pub(super) struct Source {
     pub(super) name: String,
     pub(super) is_table: bool,
     /// With their parentheses.
     pub(super) columns: Option<String>,
+    /// The text after `mirrored`.
+    pub(super) database_types: Option<String>,
     /// Keys and values. An empty key is none.
     pub(super) records: Vec<(String, String)>,
 }
@@ -88,9 +92,10 @@ impl Case {
             ("stream" | "table", _) => {
                 let mut parts = text.splitn(2, ' ').map(str::to_owned);
                 let name = parts.next().expect("a name");
-                let source = Source { name, is_table: word == "table", columns: parts.next(), records: Vec::new() };
+                let source = Source { name, is_table: word == "table", columns: parts.next(), ..Source::default() };
                 self.steps.push(Step::Source(source));
             }
+            ("mirrored", Some(Step::Source(source))) => source.database_types = Some(text.to_owned()),
             ("value", Some(Step::Source(source))) => source.records.push((String::new(), text.to_owned())),
             ("record", Some(Step::Source(source))) => {
                 let (key, value) = text.split_once(' ').expect(text);

@@ -215,3 +215,33 @@ fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
         .await;
     });
 }
+
+#[test]
+fn beside_an_older_node_the_forms_of_postgres_run_but_are_not_stored() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(3, |node, options| {
+            options.cluster.feature_level = if node == 1 { Feature::SqlPostgres.level() - 1 } else { FEATURE_LEVEL };
+        });
+        let cluster = cluster.await;
+        let node = cluster.node(2);
+        node.sql("CREATE TABLE t (id INT PRIMARY KEY, s STRING)").await;
+        for query in [
+            "SELECT id FROM public.t",
+            "SELECT id FROM t WHERE s ~ 'a'",
+            "SELECT id FROM t WHERE id = ANY(ARRAY[1])",
+            "SELECT id, s::uuid AS u FROM t",
+            "SELECT id, '{a}'::text[] AS a FROM t",
+            "SELECT id, s FROM t GROUP BY id",
+            "SELECT id, JSONB_AGG(s) AS a FROM t GROUP BY id",
+        ] {
+            node.sql(query).await;
+            for kind in ["TABLE", "VIEW", "MATERIALIZED VIEW"] {
+                let error = node.error(&format!("CREATE {kind} q AS {query}")).await;
+                assert!(
+                    matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))),
+                    "{query}: {error:?}"
+                );
+            }
+        }
+    });
+}

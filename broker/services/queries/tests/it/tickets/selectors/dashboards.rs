@@ -38,6 +38,7 @@ fn the_usual_queries_of_a_dashboard_run_with_a_value_or_a_membership_as_their_se
         SELECT n FROM orders WHERE MINE ORDER BY n LIMIT LEAST($, 1) OFFSET $ * 20 ⇐ [5,0] ⇒ [1]
         SELECT n FROM orders WHERE product IN ($) AND MINE ⇐ [["oak","elm"]] ⇒ [3]
         SELECT n FROM orders WHERE n = ANY($) AND MINE ⇐ [[]] ⇒ []
+        SELECT n FROM orders WHERE product = ANY($::text[]) AND product ~ $ AND MINE ⇐ [["oak"],"^o"] ⇒ [3]
         SELECT 100 * SUM(n) / SUM(SUM(n)) OVER () AS n FROM orders WHERE MINE GROUP BY product ORDER BY n ⇐ [] ⇒ [25,75]
         SELECT 100 * n / (SELECT SUM(n) FROM orders WHERE MINE) AS n FROM orders WHERE MINE ORDER BY n ⇐ [] ⇒ [25,75]
         SELECT SUM(SUM(n)) OVER (ORDER BY product) AS n FROM orders WHERE MINE GROUP BY product ORDER BY n ⇐ [] ⇒ [1,4]
