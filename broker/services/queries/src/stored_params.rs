@@ -7,6 +7,7 @@ use levada_sql::plan::{PersistentQuery, with_values};
 use levada_sql::syntax::{Statement, parse_statements, split_statements};
 use levada_threads::{CpuWork, boxed, run_for};
 use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::catalog::Planned;
 use crate::error::QueryCause;
@@ -18,6 +19,14 @@ const KEEPS_MARKS: &str = "a value of ? would have another meaning in the text, 
                            write the values in place of ?";
 const VIEW_KEEPS_MARKS: &str =
     "a value of ? would have another meaning in the stored text of the view: write the values in place of ?";
+
+/// What the list of an `IN (?)` is to the value before it. Only the planner knows that value's type.
+#[derive(Clone, Copy)]
+enum ListUse {
+    Elements,
+    /// Beside an `ARRAY`, or a key of several columns.
+    OneValue,
+}
 
 /// Runs a statement of a request, as [`run`](statements::run) does.
 pub(crate) async fn run_in_script(
@@ -31,7 +40,11 @@ pub(crate) async fn run_in_script(
     if let Some(query) = query_of(&planned.plan)
         && statement.parameters > 0
     {
-        match text_with_values(service, script, statement, query).await {
+        let written = match text_with_values(service, script, statement, query, ListUse::Elements).await {
+            None => text_with_values(service, script, statement, query, ListUse::OneValue).await,
+            written => written,
+        };
+        match written {
             Some(written) => text = written,
             // A view runs from its text.
             None if query.view.is_some() => return Err(SqlError::invalid(statement.span, VIEW_KEEPS_MARKS).into()),
@@ -52,13 +65,15 @@ async fn text_with_values(
     script: &Script,
     statement: &Statement,
     query: &PersistentQuery,
+    list_use: ListUse,
 ) -> Option<String> {
     let request = script.request.clone();
     let span = statement.span;
     let write = move || {
         let before = split_statements(&request.sql[..span.start as usize]);
         let params = &request.params[before.iter().map(|earlier| earlier.parameters).sum::<usize>()..];
-        let text = with_values(&request.sql[span.start as usize..span.end as usize], params).ok()?;
+        let params: Vec<_> = params.iter().map(|value| list_use.to_elements(value)).collect();
+        let text = with_values(&request.sql[span.start as usize..span.end as usize], &params).ok()?;
         Some((parse_statements(&text).ok()?.pop()?, text))
     };
     let (written, text) = run_for(&script.who, CpuWork::Unpack, script.request.sql.len(), write).await?;
@@ -66,4 +81,13 @@ async fn text_with_values(
     let [old, new] =
         [query, query_of(&planned.plan)?].map(|query| query.stages.iter().map(|stage| json!(stage.document)));
     old.eq(new).then_some(text)
+}
+
+impl ListUse {
+    fn to_elements(self, value: &RawValue) -> Box<RawValue> {
+        match self {
+            Self::OneValue if value.get().starts_with('[') => to_raw_value(&[value]).expect("it is JSON"),
+            Self::OneValue | Self::Elements => value.to_owned(),
+        }
+    }
 }

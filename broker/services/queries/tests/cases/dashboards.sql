@@ -111,11 +111,10 @@ SELECT who AS v FROM carts WHERE tags IN (CAST(? AS JSON)); -- params: [["red","
 SELECT n AS v FROM orders WHERE id IN (?); -- params: [[]] -- rows: []
 SELECT n AS v FROM orders WHERE status IN (?); -- params: [[]] -- rows: []
 SELECT COUNT(*) AS v FROM orders WHERE status NOT IN (?) AND NOT status IN (?); -- params: [[],[]] -- rows: [4]
-  -- no-view: write the values in place of ?
 SELECT ARRAY[NULL IN (?), 1 IN (?)] AS v; -- params: [[],[2,null]] -- rows: [[false,null]]
-  -- no-view: write the values in place of ?
 SELECT who AS v FROM carts WHERE who IN (?); -- params: [["bo","cy"]] -- rows: ["bo"]
 SELECT n AS v FROM orders WHERE tags IN (?); -- params: [["red"]] -- rows: [2]
+SELECT n AS v FROM orders WHERE tags IN (?) AND n IN (?); -- params: [["red"],[1,2]] -- rows: [2]
   -- no-view: write the values in place of ?
 SELECT n AS v FROM orders WHERE status = ?; -- params: [["open"]] -- rows: [] -- warning: write IN (?)
 SELECT n AS v FROM orders WHERE status IN (?); -- params: [[["open"]]] -- rows: [] -- warning: plain values
@@ -132,5 +131,5 @@ DELETE FROM orders WHERE id = ?; -- params: [["c"]] -- error: write IN (?)
 CREATE TABLE pairs (a INT PRIMARY KEY, b INT PRIMARY KEY, v INT) WITH (PARTITIONS=1);
 INSERT INTO pairs VALUES (1, 2, 5), (3, 4, 6);
 SELECT v FROM pairs WHERE ROWKEY IN (?, ?) ORDER BY v; -- params: [[1,2],[3,4]] -- rows: [5,6]
-SELECT v FROM pairs WHERE ROWKEY IN (?); -- params: [[1,2]] -- rows: [5] -- no-view: write the values in place of ?
+SELECT v FROM pairs WHERE ROWKEY IN (?); -- params: [[1,2]] -- rows: [5]
 SELECT v FROM pairs WHERE ROWKEY IN (?) ORDER BY v; -- params: [[[1,2],[3,4]]] -- rows: [5,6]
