@@ -21,6 +21,8 @@ fn a_restored_view_has_the_rows_of_its_query_when_it_is_resumed() {
             let (restored, report) = site.restore().await;
             let node = restored.node(1);
             let _queries = QueryService::new(node.processors.clone(), 1 << 30);
+            let text = report.to_string();
+            assert!(text.contains("views compute their rows again") && !text.contains("These continue"), "{text}");
             if has_cut {
                 assert_all_fit(&report);
             }
