@@ -120,8 +120,8 @@ pub struct Omission {
     pub key: String,
     /// False if the sentence says that a coordinator has not answered.
     pub is_known: bool,
-    /// How many keys the omitted records of its processor have; 0 if they are not known. When it changes, the sentence may apply
-    /// to further readers.
+    /// How many keys the omitted records of its processor have; 0 if they are not known. For a view, it is a checksum
+    /// of its flawed values. When it changes, the sentence may apply to further readers.
     pub record_keys: usize,
     /// The cause, if the result's own processor or query has omitted the records.
     pub(crate) own_cause: Option<String>,

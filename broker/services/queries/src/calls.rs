@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use levada_api::{ApplySql, DryRunSchema, SchemaDryRun, SqlPlan, SqlRequest};
-use levada_engine::{FetchError, Idempotence};
-use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName};
+use levada_engine::{FetchError, Idempotence, Topic};
+use levada_metadata::MirrorImage;
+use levada_model::{DenialCause, Denied, Offset, Operation, Principal, Resource, Subject, TopicName};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::Plan;
 use levada_sql::syntax::{Statement, parse_statements};
@@ -13,7 +15,9 @@ use levada_threads::{CpuWork, boxed, run_for};
 
 use crate::error::{ApplyError, QueryCause, QueryError};
 use crate::lines::SqlLines;
-use crate::lookup::{LookedUp, look_up};
+use crate::lookup::{LookedUp, look_up, stored_value};
+use crate::mirrors::until_stable;
+use crate::query::Outset;
 use crate::script::{Script, check_fields, check_idempotence, check_order};
 use crate::service::QueryService;
 use crate::statements::QueryCosts;
@@ -58,7 +62,7 @@ impl QueryService {
     }
 
     /// The last committed record of a key, as a read of one record; none if the key is missing or deleted. First waits at most
-    /// `wait` for the processors that write the topic.
+    /// `wait` for the mirror or the processors that write the topic.
     ///
     /// # Errors
     /// See [`QueryCause`]. It is [`QueryCause::Busy`] while the topic's key index is being built.
@@ -72,13 +76,17 @@ impl QueryService {
     ) -> Result<LookedUp, QueryError> {
         let topic = self.engine.readable_topic(who, topic).await.map_err(QueryCause::from)?;
         let found = async {
+            let topics = std::slice::from_ref(topic.name());
+            let wait = wait.min(Duration::from_millis(SQL_WAIT_MS_MAX));
+            let outset = Outset::for_topics(self, who, topics, wait).await?;
             if !wait.is_zero() {
-                let wait = wait.min(Duration::from_millis(SQL_WAIT_MS_MAX));
                 // After the wait, the answer is what the topic has.
-                let _ = self.processors.wait_for_writers(std::slice::from_ref(topic.name()), wait).await;
+                let _ = self.processors.wait_for_writers(topics, outset.rest_of(wait)).await;
             }
-            self.wait_for_publishing(std::slice::from_ref(topic.name())).await?;
-            look_up(self, who, &topic, key).await
+            self.wait_for_publishing(topics).await?;
+            let mut found = look_up(self, who, &topic, key).await?;
+            found.warnings.extend(outset.texts().cloned());
+            Ok::<_, QueryCause>(found)
         };
         let check = &|| self.engine.check_access(who, Operation::Read, Resource::Topic(topic.name()));
         let found = tokio::select! {
@@ -89,6 +97,33 @@ impl QueryService {
         // The waits can be long, and no result outlives the permission.
         self.engine.readable_topic(who, topic.name()).await.map_err(QueryCause::from)?;
         Ok(found)
+    }
+
+    /// For the task of a mirror: the last committed value of a key in one of its tables, which ends at `end` by the
+    /// last commit. It checks no permission, and waits for the build of the key index.
+    ///
+    /// # Errors
+    /// See [`QueryCause`].
+    #[boxed]
+    pub async fn stored_value(
+        &self,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        end: Offset,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, QueryError> {
+        until_stable(topic, end).await?;
+        Ok(stored_value(self, who, topic, key).await?)
+    }
+
+    /// For the task of a mirror that has fenced its predecessor: the last committed value of a key in its internal
+    /// topic.
+    ///
+    /// # Errors
+    /// See [`QueryCause`].
+    #[boxed]
+    pub async fn last_mirror_record(&self, mirror: &MirrorImage, key: &[u8]) -> Result<Option<Bytes>, QueryError> {
+        Ok(self.mirrors.last_record(mirror, key).await?)
     }
 
     /// Tries a schema as the next version of a subject, on the stored records of a topic. It stores nothing.

@@ -70,6 +70,20 @@ pub enum QueryCause {
     /// The node cannot do it now. A retry may succeed.
     #[error("{0}")]
     Busy(String),
+    /// A table of a mirror has no commit that can be read now. A retry may succeed.
+    #[error("{0}")]
+    MirrorNotReady(String),
+    /// This table of a mirror can no longer be read at the commit of the query.
+    #[error("{0} has changed too much since the commit at which the query reads it: run the query again")]
+    CommitGone(TopicName),
+    /// The mirror cannot keep this table.
+    #[error("{table} gets no changes from its database: {cause}")]
+    MirrorTableFailed {
+        /// The table.
+        table: TopicName,
+        /// Why, and what to do.
+        cause: String,
+    },
     /// The key index of this topic needs a file, and the disk has no space for it.
     #[error(
         "the key index of {0} does not fit in memory, and the disk of this node is full or almost full \
@@ -154,6 +168,11 @@ impl QueryCause {
         )
     }
 
+    /// Whether a later commit of a mirror ends it.
+    pub(crate) fn awaits_commit(&self) -> bool {
+        matches!(self, Self::MirrorNotReady(_) | Self::CommitGone(_))
+    }
+
     /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause by itself.
     pub(crate) fn repeated(&self) -> Self {
         match self {
@@ -161,6 +180,11 @@ impl QueryCause {
             Self::LiveResultTooLarge => Self::LiveResultTooLarge,
             Self::NamesChanged => Self::NamesChanged,
             Self::Denied(denied) => denied.clone().into(),
+            Self::MirrorNotReady(reason) => Self::MirrorNotReady(reason.clone()),
+            Self::CommitGone(table) => Self::CommitGone(table.clone()),
+            Self::MirrorTableFailed { table, cause } => {
+                Self::MirrorTableFailed { table: table.clone(), cause: cause.clone() }
+            }
             Self::DiskLow(topic) => Self::DiskLow(topic.clone()),
             Self::Fetch(FetchError::NotFound(topic)) => FetchError::NotFound(topic.clone()).into(),
             Self::Fetch(FetchError::Closing) => FetchError::Closing.into(),

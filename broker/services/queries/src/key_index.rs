@@ -9,6 +9,7 @@
 //! Not here: reading the records that an index names (`table_scan`, `lookup`).
 
 mod blocks;
+mod building;
 mod column;
 mod copies;
 mod entries;
@@ -17,12 +18,13 @@ mod form;
 mod index;
 mod minutes;
 mod order;
+mod replaced;
 mod stream;
 mod versions;
 
 use std::any::Any;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{Topic, refresh_marks};
@@ -32,12 +34,10 @@ use levada_model::{Principal, TopicName};
 use levada_processors::{ProcessorService, ReadSize};
 use levada_sql::limits::SQL_INDEX_WAIT_MS;
 use levada_sql::{Rank, RouteValue};
-use levada_state_file::PagedFile;
 use levada_streams::FileError;
-use levada_threads::{boxed, run_blocking, run_to_completion, spawn_task};
+use levada_threads::{boxed, run_blocking, run_to_completion};
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, oneshot};
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 
 use crate::error::QueryCause;
@@ -45,25 +45,21 @@ use crate::memory::{Memory, Share};
 pub(crate) use copies::Origin;
 use copies::RowCopies;
 pub(crate) use entries::{FoundPlaces, KeyHash, KeyHasher, Place};
-use file::{FileScan, IndexFile};
-use form::read_routes;
+use file::FileScan;
 pub(crate) use form::{IndexForm, KeyForm, Spelling};
 pub(crate) use index::IndexedPartition;
 use index::KeyIndex;
 pub(crate) use order::OrderSelection;
+pub(crate) use replaced::Cut;
+use replaced::Rewind;
 pub(crate) use stream::{RecordSelection, TimeSelection};
 
 /// One read of a build.
 const READ_SIZE: ReadSize = ReadSize { records: 10_000, bytes: 1 << 20 };
 /// So many records or keys are too little work for a slice.
 const IN_PLACE_MAX: usize = 256;
-/// The cache of a file is this part of an index's memory, and at most so large.
-const CACHE_PART: usize = 16;
-const CACHE_BYTES_MAX: usize = 16 << 20;
 /// The most places that a scan takes from a file at a time.
 const PAGE_PLACES_MAX: usize = 8_192;
-/// How long the file of a deleted topic may stay.
-const DELETION_CHECK: Duration = Duration::from_secs(10);
 /// About the memory of the compiled columns of an index. It bounds the number of indexes without rows.
 const COLUMNS_BYTES: usize = 8 << 10;
 /// After so long without a use, an index gives way to the copies of rows. Before that, its build would cost more than
@@ -123,6 +119,7 @@ pub(crate) struct PlacePages {
     scan: FileScan,
     /// The index counts the memory of the file, so it stays in use.
     index: SharedIndex,
+    rewind: Option<Rewind>,
 }
 
 impl KeyIndexes {
@@ -141,7 +138,6 @@ impl KeyIndexes {
     }
 
     /// Where the last committed records of the wanted rows are. A build continues if the returned future is dropped.
-    #[boxed]
     pub(crate) async fn find(
         self: &Arc<Self>,
         who: &Principal,
@@ -149,10 +145,25 @@ impl KeyIndexes {
         form: &IndexForm,
         wanted: WantedRows<'_>,
     ) -> Result<Snapshot, QueryCause> {
-        refresh_marks(topic.state_full().partitions()).await?;
-        match self.try_find(who, topic, form, wanted).await {
+        self.find_at(who, topic, form, wanted, None).await
+    }
+
+    /// The same, perhaps for a table of a mirror at a commit whose markers this node knows of.
+    #[boxed]
+    pub(crate) async fn find_at(
+        self: &Arc<Self>,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        form: &IndexForm,
+        wanted: WantedRows<'_>,
+        cut: Option<Cut>,
+    ) -> Result<Snapshot, QueryCause> {
+        if cut.is_none() {
+            refresh_marks(topic.state_full().partitions()).await?;
+        }
+        match self.try_find(who, topic, form, wanted, cut).await {
             // The failure has emptied the index, so this builds it again.
-            Err(QueryCause::IndexFailed { .. }) => self.try_find(who, topic, form, wanted).await,
+            Err(QueryCause::IndexFailed { .. }) => self.try_find(who, topic, form, wanted, cut).await,
             found => found,
         }
     }
@@ -184,7 +195,10 @@ impl KeyIndexes {
         let mut scan = pages.scan.clone();
         let (places, scan) = self.processors.slices(who).run(move || (scan.read(count), scan)).await;
         let error = match places {
-            Ok(places) => {
+            Ok(mut places) => {
+                if let Some(rewind) = &mut pages.rewind {
+                    rewind.apply(&mut places.rows, scan.has_ended());
+                }
                 pages.scan = scan;
                 return Ok(places);
             }
@@ -249,14 +263,24 @@ impl KeyIndexes {
         topic: &Arc<Topic>,
         form: &IndexForm,
         wanted: WantedRows<'_>,
+        cut: Option<Cut>,
     ) -> Result<Snapshot, QueryCause> {
         let mut index = self.index_of(topic, form, KeyIndex::new).lock_owned().await;
+        let is_new = index.partitions.is_empty();
+        let is_mirrored =
+            cut.is_some() || (is_new && self.processors.engine().image().mirror_of(topic.name()).is_some());
+        if is_mirrored && index.replaced.is_none() {
+            *index = KeyIndex::of_mirror(self.memory.for_index());
+        }
         index.follow_partitions(topic)?;
         if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
             index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
         }
         let read = std::mem::take(&mut index.read);
-        let snapshot = match wanted {
+        let rewind =
+            cut.map(|cut| rewind_to(&index, cut, wanted).ok_or_else(|| QueryCause::CommitGone(topic.name().clone())));
+        let rewind = rewind.transpose()?;
+        let mut snapshot = match wanted {
             WantedRows::All => self.find_all(who, topic, index).await?,
             WantedRows::Keys(keys) => {
                 let keys = keys.to_vec();
@@ -273,6 +297,12 @@ impl KeyIndexes {
                 self.find_values(who, topic, index, values, Some(order.clone())).await?
             }
         };
+        if let Some(mut rewind) = rewind {
+            rewind.apply(&mut snapshot.places.rows, snapshot.pages.as_ref().is_none_or(PlacePages::has_ended));
+            if let Some(pages) = &mut snapshot.pages {
+                pages.rewind = Some(rewind);
+            }
+        }
         Ok(Snapshot { read, ..snapshot })
     }
 
@@ -332,7 +362,8 @@ impl KeyIndexes {
         let partitions = index.partitions.clone();
         let view = index.view();
         if let Some(file) = &mut index.file {
-            let mut pages = PlacePages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone() };
+            let mut pages =
+                PlacePages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone(), rewind: None };
             drop(index);
             // If this page fails, the query has no rows yet, and can use a new index.
             let places = self.next_page(who, topic, &mut pages).await?;
@@ -388,103 +419,6 @@ impl KeyIndexes {
             self.copies.lock().drop_topic(&self.memory, known.topic.id());
         }
     }
-
-    /// Reads each partition up to the end that it has now.
-    async fn catch_up(
-        self: Arc<Self>,
-        who: Principal,
-        topic: Arc<Topic>,
-        form: IndexForm,
-        mut index: LockedIndex,
-    ) -> Result<LockedIndex, QueryCause> {
-        for at in 0..index.partitions.len() {
-            let mut end = index.partitions[at].reader.partition.last_stable_offset();
-            while index.partitions[at].reader.next < end {
-                // The index keeps its position until it has the records, because their routes can fail.
-                let mut reader = index.partitions[at].reader.clone();
-                let origin = Origin::new(&topic, &reader.partition);
-                let records = reader.read(&self.processors, &who, end, READ_SIZE).await?;
-                if reader.is_unclean() || reader.may_lack_tombstone() {
-                    end = end.min(reader.partition.last_stable_offset());
-                    index.start_again(at);
-                    continue;
-                }
-                let routes = [
-                    read_routes(form.column.as_ref(), &who, &records.batch).await?,
-                    read_routes(form.time.as_ref(), &who, &records.batch).await?,
-                    read_routes(form.order.as_ref(), &who, &records.batch).await?,
-                ];
-                index.partitions[at].reader = reader;
-                let this = self.clone();
-                let has_copies = form.has_column();
-                let mut form = form.keys.clone();
-                let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.must_sweep() && !form.decodes();
-                let add = move || {
-                    index.add(at, &records, &routes, &mut form, &this.hasher, &|key, record| {
-                        if has_copies {
-                            this.copies.lock().offer(&this.memory, &origin, key, record);
-                        }
-                    });
-                    index
-                };
-                index = if is_small { add() } else { self.processors.slices(&who).run(add).await };
-                if self.count_memory(&topic, &mut index).is_err() {
-                    self.check_disk(&topic).map_err(|error| self.empty(&mut index, error))?;
-                    index = self.clone().move_to_file(who.clone(), topic.clone(), index).await?;
-                }
-            }
-        }
-        // A build needs much memory, so that it writes its file only a few times. Afterwards, queries and other indexes need it more.
-        let is_large = index.file.is_some() && index.unwritten_bytes() > index.share.bytes_max() / CACHE_PART;
-        if is_large && self.check_disk(&topic).is_ok() { self.move_to_file(who, topic, index).await } else { Ok(index) }
-    }
-
-    /// Moves the entries in memory to the file. Its future must not be dropped. An error empties the index.
-    async fn move_to_file(
-        self: Arc<Self>,
-        who: Principal,
-        topic: Arc<Topic>,
-        mut index: LockedIndex,
-    ) -> Result<LockedIndex, QueryCause> {
-        let this = self.clone();
-        let write = move || {
-            let file = index.file.take().map_or_else(|| this.create_file(index.share.bytes_max()), Ok);
-            (file.and_then(|file| index.move_entries(this.processors.engine(), file)), index)
-        };
-        let (written, mut index) = self.processors.slices(&who).run(write).await;
-        let written = written.map_err(|error| QueryCause::of_index(topic.name(), error));
-        match written.and_then(|()| self.count_memory(&topic, &mut index)) {
-            Ok(()) => Ok(index),
-            Err(error) => Err(self.empty(&mut index, error)),
-        }
-    }
-
-    /// Blocks.
-    fn create_file(self: &Arc<Self>, memory_bytes: usize) -> Result<IndexFile, FileError> {
-        let (sender, unused) = oneshot::channel();
-        spawn_task(&Handle::current(), remove_when_unused(Arc::downgrade(self), unused));
-        IndexFile::create(self.processors.engine(), (memory_bytes / CACHE_PART).min(CACHE_BYTES_MAX), sender)
-    }
-
-    /// No index takes the last space of the disk from the logs.
-    fn check_disk(&self, topic: &Topic) -> Result<(), QueryCause> {
-        if self.processors.engine().is_disk_low() { Err(QueryCause::DiskLow(topic.name().clone())) } else { Ok(()) }
-    }
-
-    fn count_memory(&self, topic: &Topic, index: &mut KeyIndex) -> Result<(), QueryCause> {
-        let owner = (&*format!("the key index of {}", topic.name()), "delete some keys");
-        let bytes = index.memory_bytes();
-        index.share.set(bytes, owner, &|| self.drop_oldest())
-    }
-
-    /// Gives up the memory and the file of an index because of an error, and returns that error.
-    fn empty(&self, index: &mut KeyIndex, error: QueryCause) -> QueryCause {
-        if let QueryCause::IndexFailed { topic, reason } = &error {
-            tracing::warn!(%topic, reason, "the file of a key index failed, so the index is built again");
-        }
-        *index = KeyIndex::new(self.memory.for_index());
-        error
-    }
 }
 
 impl Snapshot {
@@ -520,14 +454,13 @@ pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &Topic
     format!("{topic} has a key in two partitions, so a replaced or deleted row can come back{example}: {remedy}")
 }
 
-/// Meanwhile drops the indexes of deleted topics, so that their files do not wait for the next query.
-async fn remove_when_unused(indexes: Weak<KeyIndexes>, mut unused: oneshot::Receiver<PagedFile>) {
-    loop {
-        if let Ok(file) = timeout(DELETION_CHECK, &mut unused).await {
-            return run_blocking(move || drop(file)).await;
-        }
-        if let Some(indexes) = indexes.upgrade() {
-            indexes.drop_deleted();
-        }
+/// None if the index cannot tell the rows at the cut. It does not test the column of a replaced row, so it may give
+/// more rows than are wanted.
+fn rewind_to(index: &KeyIndex, cut: Cut, wanted: WantedRows<'_>) -> Option<Rewind> {
+    let reader = &index.partitions.first()?.reader;
+    if reader.next < cut.end || reader.partition.is_unclean_since(cut.epoch) {
+        return None;
     }
+    let keys = if let WantedRows::Keys(keys) = wanted { Some(keys) } else { None };
+    index.replaced.as_ref()?.rewind(cut.end, keys)
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use levada_engine::FetchError;
 use levada_model::{Backoff, TopicName};
-use levada_processors::{ProcessorError, WriterLag};
+use levada_processors::{FlawedValues, ProcessorError, WriterLag};
 use levada_sql::syntax::Statement;
 use levada_threads::{TIME_SLICE, core_count, is_simulated, spawn_task};
 use tokio::runtime::Handle;
@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use crate::error::QueryCause;
 use crate::live_run::{LiveCounts, LiveRun, LiveRuns, Version};
 use crate::memory::Share;
+use crate::mirrors::MirrorLag;
 use crate::prepared::PreparedQuery;
 use crate::query::{ClockReading, CompiledStages, Extent, KeptAggregate};
 use crate::script::Script;
@@ -78,12 +79,15 @@ struct LiveQuery {
     writers: Receiver<()>,
     must_check_writers: bool,
     writer_lag: Option<WriterLag>,
+    mirror_lag: Option<Box<MirrorLag>>,
     /// For each of the [`computed_queries`], while memory is plentiful.
     compiled: Vec<Arc<CompiledStages>>,
     /// The groups of the last computation.
     kept: Option<Box<KeptAggregate>>,
     /// Which rows it has given, until the owner of the run takes this.
     extent: Option<Extent>,
+    /// Those of the last computation.
+    flawed_values: FlawedValues,
     /// The warnings of that computation.
     warnings: Vec<String>,
     /// What that computation has seen of the clock.
@@ -142,13 +146,15 @@ impl LiveQuery {
             outer: None,
             alarm: Arc::default(),
             watches: Vec::new(),
-            writers: service.omission_watches.watch(&service.processors, &topics),
+            writers: service.omission_watches.watch(&topics),
             topics,
             must_check_writers: false,
             writer_lag: None,
+            mirror_lag: None,
             compiled: Vec::new(),
             kept: None,
             extent: None,
+            flawed_values: FlawedValues::default(),
             warnings: Vec::new(),
             clock: Arc::default(),
             clock_at: None,
@@ -237,7 +243,7 @@ impl LiveQuery {
     /// Returns after an arrival, or when the result may have changed. It has a [`clock_turn`] if only the clock has
     /// woken it.
     async fn until_due(&mut self) -> Option<OwnedSemaphorePermit> {
-        let is_writer_behind = self.writer_lag.as_ref().is_some_and(|lag| !lag.is_stopped);
+        let is_writer_behind = self.mirror_lag.is_some() || self.writer_lag.as_ref().is_some_and(|lag| !lag.is_stopped);
         let writer_at = is_writer_behind.then(|| Instant::now() + WRITER_INTERVAL);
         let due_at = self.clock_at.into_iter().chain(writer_at).min();
         tokio::select! {
@@ -318,6 +324,7 @@ impl LiveQuery {
 
 fn is_temporary(cause: &QueryCause) -> bool {
     cause.is_temporary()
+        || cause.awaits_commit()
         || matches!(
             cause,
             QueryCause::Busy(_) | QueryCause::IndexFailed { .. } | QueryCause::Processor(ProcessorError::Quota(_))

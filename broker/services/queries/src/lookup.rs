@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
 use levada_model::{Principal, RecordPart, json};
@@ -10,7 +11,7 @@ use levada_processors::{is_table_topic, lost_rows};
 use levada_threads::run_schema_work;
 
 use crate::error::QueryCause;
-use crate::key_index::{FoundPlaces, KeyForm, Place, hidden_value_warning};
+use crate::key_index::{FoundPlaces, IndexForm, KeyForm, Place, WantedRows, hidden_value_warning};
 use crate::service::QueryService;
 
 /// The result of a look-up.
@@ -18,7 +19,7 @@ use crate::service::QueryService;
 pub struct LookedUp {
     /// The last committed record of the key, as a read of one record; none if the key is missing or deleted.
     pub record: Option<Fetched>,
-    /// About the key and the retention of its table. What the writers of the topic have left out is not among them.
+    /// About the key, the retention of its table, and its mirror. What processors have left out is not among them.
     pub warnings: Vec<String>,
 }
 
@@ -48,6 +49,21 @@ pub(crate) async fn look_up(
         found.warnings.clear();
     }
     Ok(found)
+}
+
+/// The last value of a key, for the only writer of a topic. So no later record can replace it meanwhile.
+pub(crate) async fn stored_value(
+    service: &QueryService,
+    who: &Principal,
+    topic: &Arc<Topic>,
+    key: &[u8],
+) -> Result<Option<Bytes>, QueryCause> {
+    let keys = [service.indexes.hasher.hash(key)];
+    let form = IndexForm::of_keys(KeyForm::default());
+    let mut found = service.indexes.find(who, topic, &form, WantedRows::Keys(&keys)).await?;
+    let Some(place) = found.places.rows.pop() else { return Ok(None) };
+    let Some(fetched) = read(service, who, topic, place, form.keys, key.to_vec()).await? else { return Ok(None) };
+    Ok(run_schema_work(who, fetched.unpacking_bytes(), move || fetched.records().next()?.ok()?.record.value).await)
 }
 
 async fn find(

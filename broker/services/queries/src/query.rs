@@ -11,6 +11,7 @@ mod members;
 mod names;
 mod omissions;
 mod once;
+mod outset;
 mod partition_part;
 mod preparation;
 mod results;
@@ -32,6 +33,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::error::QueryCause;
 use crate::lines::{LineSender, Permissions};
 use crate::memory::Share;
+use crate::mirrors::{COMMIT_ATTEMPTS_MAX, Commits};
 use crate::prepared::PreparedQuery;
 use crate::run::{Run, RunProperties, STREAM_LAG_MAX};
 use crate::service::QueryService;
@@ -41,11 +43,12 @@ pub(crate) use costs::explain;
 pub(crate) use cursor::{Cursor, StreamPosition};
 pub(crate) use members::Memberships;
 use names::PlannedNames;
+pub(crate) use outset::Outset;
 pub(crate) use preparation::{outer_hash, prepare, prepare_once, prepare_plan, request_hash};
 use results::Results;
 pub(crate) use sources::SECOND_MS;
-use stages::Stages;
 pub(crate) use stages::{CompiledStages, KeptAggregate};
+use stages::{Inputs, Stages};
 pub(crate) use start::{check, common_principal, distinct_warnings, permissions, start, start_inner};
 pub(crate) use table_scan::GAP_OFFSETS_MAX;
 
@@ -65,6 +68,8 @@ struct Query {
     /// None while it runs.
     names: Option<PlannedNames>,
     stages: Stages,
+    /// How often it may still begin again, because its commit is gone.
+    restarts_left: usize,
     results: Results,
     lines: LineSender,
     /// The causes for which the run has sent a warning.
@@ -84,14 +89,24 @@ impl Query {
         run: &Arc<Run>,
         permissions: Arc<Permissions>,
         cursor: Option<&str>,
+        outset: &Outset,
     ) -> Result<Box<Self>, QueryCause> {
         let PreparedQuery { plan, properties, interval_ms, .. } = &**prepared;
         let who = &permissions.who;
         let needs_permit = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
         let mut permit = if needs_permit { Some(service.take_permit(who).await?) } else { None };
         let mut share = service.indexes.memory.for_query(who);
-        let mut stages =
-            Stages::new(service, &permissions, prepared, &Arc::default(), plan.now, share.bytes_max()).await?;
+        let inputs = Inputs {
+            permissions: permissions.clone(),
+            prepared: prepared.clone(),
+            compiled: Arc::default(),
+            commits: if plan.is_push { Commits::default() } else { outset.commits.clone() },
+            now: plan.now,
+            wait: if plan.is_push { prepared.wait } else { outset.rest_of(prepared.wait) },
+            memory_bytes: share.bytes_max(),
+        };
+        let mut stages = Stages::new(service, inputs).await?;
+        stages.omissions.note_mirror_warnings(&outset.warnings);
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if permit.is_none() && cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
@@ -109,6 +124,7 @@ impl Query {
             permissions,
             names: Some(PlannedNames::new(prepared)),
             stages,
+            restarts_left: if outset.is_pinned { 0 } else { COMMIT_ATTEMPTS_MAX - 1 },
             results: Results::new(plan, *interval_ms),
             warned: Vec::new(),
             share,
@@ -149,7 +165,14 @@ impl Query {
                 self.stages.sources.reach_ends();
             }
             // The future of a round is large, and most runs wait most of the time.
-            Box::pin(self.run_round()).await?;
+            match Box::pin(self.run_round()).await {
+                Err(QueryCause::CommitGone(_)) if self.results.row_count() == 0 && self.restarts_left > 0 => {
+                    self.restarts_left -= 1;
+                    self.lines.during(self.stages.take_newest_commits()).await?;
+                    continue;
+                }
+                round => round?,
+            }
             if !self.run.facts.properties.is_push {
                 break;
             }
@@ -304,9 +327,9 @@ impl Query {
         self.warn_of_writer();
     }
 
-    /// A later viewer does not get this warning, because it waits for the writers by itself.
+    /// A later viewer does not get these warnings, because it waits for the writers and the mirrors by itself.
     fn warn_of_writer(&mut self) {
-        if let Some(detail) = self.stages.omissions.take_writer_warning() {
+        for detail in self.stages.omissions.take_writer_warnings() {
             self.lines.warn(detail, false);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::hash::RandomState;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_engine::{EngineHandle, Permit, PermitPool};
@@ -16,6 +16,7 @@ use crate::error::QueryCause;
 use crate::feed::Feeds;
 use crate::key_index::{KeyHash, KeyIndexes};
 use crate::live_run::LiveRuns;
+use crate::mirrors::{MirrorProgress, Mirrors};
 use crate::omission_watches::OmissionWatches;
 use crate::runs::Runs;
 use crate::watcher::Watchers;
@@ -26,6 +27,7 @@ pub struct QueryService {
     pub(crate) engine: EngineHandle,
     pub(crate) processors: Arc<ProcessorService>,
     pub(crate) indexes: Arc<KeyIndexes>,
+    pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) feeds: Feeds,
     pub(crate) omission_watches: OmissionWatches,
     pub(crate) runs: Runs,
@@ -71,12 +73,14 @@ impl QueryService {
     #[must_use]
     pub fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Arc<Self> {
         let indexes = Arc::new(KeyIndexes::new(processors.clone(), memory_bytes));
+        let mirrors = Arc::new(Mirrors::new(processors.clone()));
         let service = Arc::new(Self {
             engine: processors.engine().clone(),
             watchers: Watchers::new(processors.clone(), indexes.clone()),
             indexes,
             feeds: Feeds::new(processors.engine().clone()),
-            omission_watches: OmissionWatches::default(),
+            omission_watches: OmissionWatches::new(processors.clone(), mirrors.clone()),
+            mirrors,
             runs: Runs::default(),
             live_runs: LiveRuns::default(),
             outer_runs: LiveRuns::default(),
@@ -90,6 +94,11 @@ impl QueryService {
         });
         service.processors.set_view_queries(Arc::<Self>::downgrade(&service));
         service
+    }
+
+    /// Lets queries wait for the mirrors.
+    pub fn set_mirror_progress(&self, progress: Weak<dyn MirrorProgress>) {
+        self.mirrors.set_progress(progress);
     }
 
     /// The feeds of this node's topics, which event streams and subscriptions share with push queries.

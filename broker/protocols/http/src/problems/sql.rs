@@ -25,6 +25,10 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
         QueryCause::Busy(reason) => Problem::new(ErrorCode::Overloaded, reason),
         cause @ QueryCause::LiveResultTooLarge => Problem::new(ErrorCode::SqlTooLarge, cause.to_string()),
         cause @ QueryCause::NamesChanged => Problem::new(ErrorCode::QueryChanged, cause.to_string()),
+        cause @ (QueryCause::MirrorNotReady(_) | QueryCause::CommitGone(_)) => {
+            Problem::new(ErrorCode::MirrorNotReady, cause.to_string())
+        }
+        cause @ QueryCause::MirrorTableFailed { .. } => Problem::new(ErrorCode::MirrorTableFailed, cause.to_string()),
         cause @ QueryCause::DiskLow(_) => Problem::new(ErrorCode::DiskLow, cause.to_string()),
         cause @ QueryCause::IndexFailed { .. } => Problem::new(ErrorCode::StorageFailed, cause.to_string()),
         QueryCause::Denied(error) => denied(&error),

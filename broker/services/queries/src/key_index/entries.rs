@@ -168,7 +168,7 @@ impl Entry {
         self.offset >= offsets[self.partition.0 as usize]
     }
 
-    fn place(&self) -> Option<Place> {
+    pub(super) fn place(&self) -> Option<Place> {
         (!self.is_tombstone).then_some(Place { key: self.key, partition: self.partition, offset: self.offset })
     }
 }

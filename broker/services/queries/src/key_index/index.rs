@@ -15,12 +15,14 @@ use super::file::IndexFile;
 use super::form::{KeyForm, Spelling};
 use super::minutes::Minutes;
 use super::order::{OrderSelection, WantedRanks};
+use super::replaced::ReplacedPlaces;
 use super::versions::{Pass, Span, View};
 use crate::memory::Share;
 use crate::reader::Reader;
 
-/// The minutes take at most this part (1/N) of an index's memory. They never move to the file.
-const MINUTES_PART: usize = 16;
+/// The minutes take at most this part (1/N) of an index's memory, and so do the replaced places. They never move to the
+/// file.
+const UNMOVED_PART: usize = 16;
 
 /// The places of some rows, and their [bound](WantedRanks::bound).
 type FoundRows = (FoundPlaces, Option<Rank>);
@@ -31,6 +33,8 @@ pub(super) struct KeyIndex {
     /// The same for its column. Without a column, there are none.
     pub(super) candidates: Candidates,
     pub(super) minutes: Minutes,
+    /// Only for a table of a mirror.
+    pub(super) replaced: Option<Box<ReplacedPlaces>>,
     pub(super) file: Option<IndexFile>,
     pub(super) partitions: Vec<IndexedPartition>,
     pub(super) share: Share,
@@ -57,7 +61,8 @@ impl KeyIndex {
         Self {
             entries: Entries::default(),
             candidates: Candidates::default(),
-            minutes: Minutes::new(share.bytes_max() / MINUTES_PART),
+            minutes: Minutes::new(share.bytes_max() / UNMOVED_PART),
+            replaced: None,
             file: None,
             partitions: Vec::new(),
             share,
@@ -66,8 +71,15 @@ impl KeyIndex {
         }
     }
 
+    pub(super) fn of_mirror(share: Share) -> Self {
+        Self { replaced: Some(Box::new(ReplacedPlaces::new(share.bytes_max() / UNMOVED_PART))), ..Self::new(share) }
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
-        self.unwritten_bytes() + self.minutes.memory_bytes() + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
+        self.unwritten_bytes()
+            + self.minutes.memory_bytes()
+            + self.replaced.as_deref().map_or(0, ReplacedPlaces::memory_bytes)
+            + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
     }
 
     /// The memory that a move to the file would free.
@@ -99,9 +111,9 @@ impl KeyIndex {
         self.partitions[at] = self.begin_pass(&topic, &partition);
     }
 
-    /// Whether the next [`add`](Self::add) visits all entries or all candidates.
-    pub(super) fn must_sweep(&self) -> bool {
-        self.must_sweep_entries() || self.candidates.has_doubled()
+    /// Whether the next [`add`](Self::add) visits all entries or all candidates, or blocks.
+    pub(super) fn adds_slowly(&self) -> bool {
+        self.must_sweep_entries() || self.candidates.has_doubled() || (self.file.is_some() && self.replaced.is_some())
     }
 
     /// `routes` are those of the column, the time column and the order, if the index has them. `visit` gets each record
@@ -114,7 +126,7 @@ impl KeyIndex {
         form: &mut KeyForm,
         hasher: &KeyHasher,
         visit: &dyn Fn(KeyHash, &CallRecord<'_>),
-    ) {
+    ) -> Result<(), FileError> {
         if self.must_sweep_entries() {
             self.entries
                 .remove_gone(&self.marks(PartitionHandle::log_start), &self.marks(PartitionHandle::dropped_end));
@@ -123,10 +135,10 @@ impl KeyIndex {
             self.sweep_candidates();
         }
         self.read += records.batch.record_count() as u64;
-        let partition = &mut self.partitions[at];
-        partition.lost += records.damaged;
+        self.partitions[at].lost += records.damaged;
         for (index, record) in records.batch.records().flatten().enumerate() {
             levada_model::cancellation_point();
+            let partition = &mut self.partitions[at];
             let Some((stored, key)) = record.key.zip(form.key_of(&record)) else {
                 partition.keyless += 1;
                 continue;
@@ -137,6 +149,9 @@ impl KeyIndex {
                 partition.spelling = Some(if is_same { spelling } else { Spelling::Other });
             }
             let key = hasher.hash(&key);
+            if self.replaced.as_mut().is_some_and(|replaced| replaced.note(record.offset, record.timestamp)) {
+                self.keep_replaced(key, &record)?;
+            }
             self.entries.insert(key, &record);
             visit(key, &record);
             let [value, time, order] = routes.each_ref().map(|routes| routes.as_ref()?.get(index));
@@ -151,6 +166,7 @@ impl KeyIndex {
             let place = Place { key, partition: record.partition, offset: record.offset };
             self.candidates.insert(Candidate { value, rank, place });
         }
+        Ok(())
     }
 
     /// Moves all entries to a file, which is the index's file from then on. Blocks.
@@ -246,6 +262,18 @@ impl KeyIndex {
         Ok(WantedRanks::new(&searches))
     }
 
+    fn keep_replaced(&mut self, key: KeyHash, record: &CallRecord<'_>) -> Result<(), FileError> {
+        let old = match self.entries.of_key(key).next() {
+            Some(entry) => entry.place(),
+            None if self.file.is_some() => self.places_of(&[key])?.rows.pop(),
+            None => None,
+        };
+        if let Some((replaced, old)) = self.replaced.as_mut().zip(old) {
+            replaced.push(record.offset, record.timestamp, old);
+        }
+        Ok(())
+    }
+
     /// With a file it never must: an entry there would become the last again.
     fn must_sweep_entries(&self) -> bool {
         self.file.is_none() && self.entries.has_doubled()
@@ -256,6 +284,9 @@ impl KeyIndex {
     }
 
     fn remove_partition(&mut self, partition: PartitionIndex) {
+        if let Some(replaced) = &mut self.replaced {
+            replaced.reset();
+        }
         self.entries.remove_partition(partition);
         self.candidates.retain(&|place| place.partition != partition);
     }

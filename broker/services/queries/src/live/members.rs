@@ -4,12 +4,15 @@
 
 use std::sync::Arc;
 
+use levada_model::Timestamp;
 use levada_threads::boxed;
+use serde_json::value::RawValue;
 
 use super::{Audience, LiveQuery};
 use crate::error::QueryCause;
 use crate::live_run::{LiveMember, Present, Version};
-use crate::query::{Memberships, outer_hash};
+use crate::mirrors::Commits;
+use crate::query::{Computation, Memberships, outer_hash};
 
 /// A member in an outer run.
 pub(super) struct Outer {
@@ -20,7 +23,7 @@ pub(super) struct Outer {
 
 impl LiveQuery {
     /// The present version of the outer run, if the memberships still have their values after it. None if there is a
-    /// new plan.
+    /// new plan, or if the outer run must compute again.
     #[boxed]
     pub(super) async fn confirm_outer_version(&mut self, has_arrival: bool) -> Result<Option<Present>, QueryCause> {
         // The first plan has no values yet.
@@ -42,8 +45,11 @@ impl LiveQuery {
         // After the outer computation, so that it has read no row that was written after the holder's removal.
         self.catch_up().await?;
         self.check_clock(self.now()).await;
-        if self.alarm.is_set() && !self.compute_memberships().await? {
-            return Ok(None);
+        if self.alarm.is_set() {
+            let Some(commits) = self.compute_memberships().await? else { return Ok(None) };
+            if !commits.is_empty() && !self.confirm_commits(&commits, &present.version).await? {
+                return Ok(None);
+            }
         }
         Ok(Some(Present { version: self.pass_on(present.version).await, as_of: present.as_of }))
     }
@@ -74,27 +80,63 @@ impl LiveQuery {
         Ok(())
     }
 
-    /// Runs the inner queries, and returns whether the plan has their values. If not, it plans again.
-    async fn compute_memberships(&mut self) -> Result<bool, QueryCause> {
+    /// Runs the inner queries, and returns their commits if the plan has their values. If not, it plans again.
+    async fn compute_memberships(&mut self) -> Result<Option<Commits>, QueryCause> {
         let permit = self.begin_computation().await?;
+        let commits = self.fix_commits(&Commits::default()).await?;
         let as_of = self.now();
+        let (lists, mut computations) = self.run_memberships(as_of, &commits).await?;
+        drop(permit);
+        if !self.has_values(&lists) {
+            self.plan_again(lists).await?;
+            return Ok(None);
+        }
+        self.end_computation(&mut computations)?;
+        self.warn_of_mirrors(&commits).await;
+        self.check_clock(as_of).await;
+        Ok(Some(commits))
+    }
+
+    /// Whether the memberships, which have their values at these commits, also had them at those of an outer version.
+    /// A member may have left and come back in between.
+    async fn confirm_commits(&mut self, commits: &Commits, of_outer: &Arc<Version>) -> Result<bool, QueryCause> {
+        let outer = self.outer.as_mut().expect("it has joined");
+        // So no later version is from before these commits.
+        outer.member.sync();
+        let is_known = outer.confirmed.as_ref().is_some_and(|confirmed| Arc::ptr_eq(confirmed, of_outer));
+        if is_known || !commits.differ(&of_outer.commits) {
+            return Ok(true);
+        }
+        let _permit = self.service.live_permits.take(&self.script.who).await;
+        let found = match self.fix_commits(&of_outer.commits).await {
+            Ok(earlier) => self.run_memberships(self.now(), &earlier).await,
+            Err(cause) => Err(cause),
+        };
+        match found {
+            Ok((lists, _)) => Ok(self.has_values(&lists)),
+            Err(cause) if cause.awaits_commit() => Ok(false),
+            Err(cause) => Err(cause),
+        }
+    }
+
+    async fn run_memberships(
+        &mut self,
+        as_of: Timestamp,
+        commits: &Commits,
+    ) -> Result<(Vec<Box<RawValue>>, Vec<Computation>), QueryCause> {
         let mut computations = Vec::new();
         let mut memberships = Memberships::default();
         while let Some(mut membership) = memberships.next(&self.prepared) {
-            let computation = self.run_plan(computations.len(), as_of).await?;
+            let computation = self.run_plan(computations.len(), as_of, commits).await?;
             computation.rows.iter().try_for_each(|(_, row)| membership.add(&String::from_utf8_lossy(row)))?;
             computations.push(computation);
             memberships.push(membership);
         }
-        drop(permit);
-        let lists = memberships.lists();
-        if lists.iter().map(|list| list.get()).ne(self.script.members.iter().map(|list| list.get())) {
-            self.plan_again(lists).await?;
-            return Ok(false);
-        }
-        self.end_computation(&mut computations)?;
-        self.check_clock(as_of).await;
-        Ok(true)
+        Ok((memberships.lists(), computations))
+    }
+
+    fn has_values(&self, lists: &[Box<RawValue>]) -> bool {
+        lists.iter().map(|list| list.get()).eq(self.script.members.iter().map(|list| list.get()))
     }
 
     /// The version of this run with the rows of an outer version. It is the present one if nothing has changed.
@@ -114,6 +156,7 @@ impl LiveQuery {
                 columns: of_outer.columns.clone(),
                 rows: of_outer.rows.clone(),
                 warnings,
+                commits: Commits::default(),
                 changes,
                 share: of_outer.share.clone(),
             }),

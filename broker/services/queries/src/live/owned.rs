@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_processors::FlawedValues;
 use levada_sql::syntax::Statement;
 use levada_threads::boxed;
 
@@ -48,6 +49,11 @@ impl OwnedRun {
     /// Which rows the present version has. None if nothing was computed since the last call.
     pub(crate) fn take_extent(&mut self) -> Option<Extent> {
         self.query.extent.take()
+    }
+
+    /// Whose rows the warnings of the present version concern.
+    pub(crate) fn flawed_values(&self) -> &FlawedValues {
+        &self.query.flawed_values
     }
 
     /// Lets the next computation give all rows.

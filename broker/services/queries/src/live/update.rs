@@ -14,6 +14,7 @@ use super::clock::{now_of, valid_until};
 use super::{Audience, LiveQuery, computed_queries, computed_topics, definitions};
 use crate::error::QueryCause;
 use crate::live_run::{Present, Rows, RowsWriter, Version};
+use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::query::{Computation, Earlier, compute, describe, distinct_warnings, permissions, prepare};
 use crate::script::Script;
@@ -29,6 +30,10 @@ impl LiveQuery {
         if arrived.is_some() && self.version.is_some() {
             // Another node may know of a new partition or view.
             self.service.engine.catch_up().await?;
+        }
+        // The mirrors come first, because they may declare new columns, and a processor may read their tables.
+        if arrived.is_some() || self.mirror_lag.is_some() {
+            self.check_mirrors().await;
         }
         if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
             self.plan_again(Vec::new()).await?;
@@ -91,7 +96,7 @@ impl LiveQuery {
     fn replace_plan(&mut self, prepared: PreparedQuery) {
         self.prepared = Arc::new(prepared);
         self.topics = computed_topics(&self.prepared, self.audience);
-        self.writers = self.service.omission_watches.watch(&self.service.processors, &self.topics);
+        self.writers = self.service.omission_watches.watch(&self.topics);
         self.must_check_writers = true;
         self.watches.clear();
         self.kept = None;
@@ -103,18 +108,40 @@ impl LiveQuery {
     /// After an arrival, the version has all earlier writes.
     async fn present_version(&mut self, has_arrival: bool) -> Result<Present, QueryCause> {
         let mut attempts = 0;
+        let mut gone = None;
         while attempts < ATTEMPTS_MAX + self.prepared.memberships.len() {
             attempts += 1;
             let present = if self.audience.confirms(&self.prepared) {
-                self.confirm_outer_version(has_arrival).await?
+                self.confirm_outer_version(has_arrival).await
             } else {
-                self.own_version(has_arrival).await?
+                self.own_version(has_arrival).await
             };
-            if let Some(present) = present {
-                return Ok(present);
+            match present {
+                Ok(Some(present)) => return Ok(present),
+                Ok(None) => (),
+                Err(cause @ QueryCause::CommitGone(_)) => {
+                    gone = Some(cause);
+                    self.alarm.set();
+                    if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
+                        self.plan_again(Vec::new()).await?;
+                    }
+                }
+                Err(cause) => return Err(cause),
             }
         }
-        Err(moving_rows())
+        Err(gone.unwrap_or_else(moving_rows))
+    }
+
+    /// The watch of the topics would notice a new warning only a second later.
+    async fn check_mirrors(&mut self) {
+        let mirrors = &self.service.mirrors;
+        let lag = mirrors.wait(&self.topics, self.prepared.wait).await.map(Box::new);
+        let is_warned = self.audience != Audience::Topic
+            && !mirrors.recent_warnings(&self.script.who, &self.topics).await.is_empty();
+        if lag != self.mirror_lag || is_warned {
+            self.mirror_lag = lag;
+            self.alarm.set();
+        }
     }
 
     /// Waits as a bounded query does. Most updates need not, because what a writer commits sets the alarm.
@@ -180,8 +207,9 @@ impl LiveQuery {
         let mut withheld: Option<Arc<Rows>> = None;
         for _ in 0..ATTEMPTS_MAX {
             let permit = self.begin_computation().await?;
+            let commits = self.fix_commits(&Commits::default()).await?;
             let as_of = self.now();
-            let mut computation = self.run_plan(0, as_of).await?;
+            let mut computation = self.run_plan(0, as_of, &commits).await?;
             if self.prepared.is_rebuilt(&self.service.engine.image()) {
                 drop(permit);
                 self.plan_again(Vec::new()).await?;
@@ -189,13 +217,15 @@ impl LiveQuery {
             }
             self.kept = computation.kept.take();
             self.extent = Some(std::mem::take(&mut computation.extent));
+            self.flawed_values = std::mem::take(&mut computation.flawed_values);
             self.counts.computations += 1;
             let sources = self.end_computation(std::slice::from_mut(&mut computation))?;
+            self.warn_of_mirrors(&commits).await;
             // This computation has found the holder's rows after the earlier one had read their partners.
             let is_confirmed =
                 withheld.is_some() && computation.rows.changes_from(withheld, &self.script.who).await.list.is_empty();
-            if is_confirmed || !self.may_have_foreign_rows(&sources).await? {
-                return Ok(Some(Present { version: self.version_of(computation.rows).await?, as_of }));
+            if is_confirmed || commits.is_one_snapshot(&self.topics) || !self.may_have_foreign_rows(&sources).await? {
+                return Ok(Some(Present { version: self.version_of(computation.rows, commits).await?, as_of }));
             }
             withheld = Some(computation.rows);
         }
@@ -210,6 +240,21 @@ impl LiveQuery {
         self.alarm.clear();
         self.watches.iter_mut().for_each(Watch::begin_computation);
         Ok(permit)
+    }
+
+    /// Call it after [`begin_computation`](Self::begin_computation). Then each later commit can set the alarm.
+    pub(super) async fn fix_commits(&self, pinned: &Commits) -> Result<Commits, QueryCause> {
+        self.service.mirrors.fix(&self.script.who, Some(&self.prepared.image), &self.topics, pinned).await
+    }
+
+    /// Adds to the warnings of the last computation. The readers of a materialized view ask the mirrors by themselves.
+    pub(super) async fn warn_of_mirrors(&mut self, commits: &Commits) {
+        if self.audience != Audience::Topic {
+            let warnings = self.service.mirrors.warnings(&self.script.who, commits).await;
+            self.service.omission_watches.note_warned(&self.topics, &warnings);
+            self.warnings.extend(warnings.into_iter().map(|warning| warning.text));
+            self.warnings.extend(self.prepared.column_warnings(&self.script.who, commits));
+        }
     }
 
     /// Waits for the changes of what these computations have read, and returns that.
@@ -256,19 +301,25 @@ impl LiveQuery {
 
     /// Runs one of the [`computed_queries`].
     #[boxed]
-    pub(super) async fn run_plan(&mut self, index: usize, as_of: Timestamp) -> Result<Computation, QueryCause> {
+    pub(super) async fn run_plan(
+        &mut self,
+        index: usize,
+        as_of: Timestamp,
+        commits: &Commits,
+    ) -> Result<Computation, QueryCause> {
         let prepared = computed_queries(&self.prepared, self.audience)[index].clone();
         let earlier = Earlier { compiled: self.compiled_stages(index), groups: self.kept.take() };
         let rows = RowsWriter::new(&prepared, &self.service.row_secret);
         let permissions = permissions(&self.service, &self.script.who, &prepared, false);
         let service = self.service.clone();
         let share = self.new_share();
-        let work = async move { compute(&service, &permissions, &prepared, as_of, earlier, rows, share).await };
+        let moment = (as_of, commits.clone());
+        let work = async move { compute(&service, &permissions, &prepared, moment, earlier, rows, share).await };
         self.service.processors.slices(&self.script.who).drive(work).await
     }
 
-    /// Sources share no snapshot. So a row that has moved to another customer during a computation may have got that customer's new
-    /// partners, which the holder of a ticket must not see.
+    /// For sources that share no snapshot. A row that has moved to another customer during a computation may have got
+    /// that customer's new partners, which the holder of a ticket must not see.
     async fn may_have_foreign_rows(&self, sources: &[SourceRead]) -> Result<bool, QueryCause> {
         if !self.script.who.acts_for_ticket() || sources.len() < 2 {
             return Ok(false);
@@ -288,7 +339,7 @@ impl LiveQuery {
     }
 
     /// The present version if the computation has given the same, and otherwise the next one.
-    async fn version_of(&self, rows: Arc<Rows>) -> Result<Arc<Version>, QueryCause> {
+    async fn version_of(&self, rows: Arc<Rows>, commits: Commits) -> Result<Arc<Version>, QueryCause> {
         let who = &self.script.who;
         let (columns, warnings) = if self.audience == Audience::Topic {
             (Vec::new(), self.warnings.clone())
@@ -309,7 +360,16 @@ impl LiveQuery {
         let bytes = rows.memory_bytes() + changes.memory_bytes(&rows);
         share.set(bytes, ("the query", "add LIMIT"), &|| self.service.indexes.drop_oldest())?;
         let number = self.counts.versions + 1;
-        Ok(Arc::new(Version { number, columns, rows, warnings, changes: Arc::new(changes), share: Arc::new(share) }))
+        let commits = if self.audience == Audience::Members { commits } else { Commits::default() };
+        Ok(Arc::new(Version {
+            number,
+            columns,
+            rows,
+            warnings,
+            commits,
+            changes: Arc::new(changes),
+            share: Arc::new(share),
+        }))
     }
 
     /// All warnings of a version: about the text, these, about the writers, and those of the last computation.
@@ -319,8 +379,10 @@ impl LiveQuery {
             .writer_lag
             .as_ref()
             .map(|lag| permissions(&self.service, who, &self.prepared, false).writer_warning(lag));
+        let of_mirror = self.mirror_lag.as_ref().map(|lag| self.service.mirrors.lag_warning(who, lag));
+        let of_waits = of_mirror.iter().chain(&of_writer);
         let warnings =
-            distinct_warnings(self.prepared.slips.iter().chain(earlier).chain(&of_writer).chain(&self.warnings));
+            distinct_warnings(self.prepared.slips.iter().chain(earlier).chain(of_waits).chain(&self.warnings));
         // Otherwise a holder would get a version whenever a count in a warning changes.
         if who.acts_for_ticket() && !warnings.is_empty() { vec![HOLDER_WARNING.to_owned()] } else { warnings }
     }

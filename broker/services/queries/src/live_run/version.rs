@@ -13,6 +13,7 @@ use levada_threads::{CpuWork, run_for};
 
 use crate::error::QueryCause;
 use crate::memory::Share;
+use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 
 /// A key has 12 hexadecimal digits.
@@ -27,6 +28,8 @@ pub(crate) struct Version {
     pub(crate) columns: Vec<SqlColumn>,
     pub(crate) rows: Arc<Rows>,
     pub(crate) warnings: Vec<String>,
+    /// Only in an outer run: those at which it was first computed.
+    pub(crate) commits: Commits,
     /// From the version before it, which most viewers have.
     pub(crate) changes: Arc<Changes>,
     /// Its memory counts for as long as a slow viewer keeps it.

@@ -1,17 +1,20 @@
 //! One computation of a live query: the only round of its bounded plan. Not here: when it happens (`live`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_model::Timestamp;
+use levada_processors::FlawedValues;
 use levada_sql::plan::{ClockUse, GroupEffect, QueryPlan};
 use levada_threads::{CpuWork, run_for};
 
-use super::stages::{CompiledStages, KeptAggregate, Stages};
+use super::stages::{CompiledStages, Inputs, KeptAggregate, Stages};
 use crate::error::QueryCause;
 use crate::lines::Permissions;
 use crate::live_run::{Rows, RowsWriter};
 use crate::memory::Share;
+use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
 use crate::watcher::SourceRead;
@@ -20,6 +23,8 @@ use crate::watcher::SourceRead;
 pub(crate) struct Computation {
     pub(crate) rows: Arc<Rows>,
     pub(crate) warnings: Vec<String>,
+    /// Only for a materialized view.
+    pub(crate) flawed_values: FlawedValues,
     pub(crate) sources: Vec<SourceRead>,
     /// The number of records that it has read.
     pub(crate) read: u64,
@@ -54,17 +59,26 @@ pub(crate) struct ClockReading {
     pub(crate) next_ms: Option<i64>,
 }
 
-/// Runs a plan with this value of `NOW()`. It does not wait for the writers of the sources.
+/// Runs a plan with this value of `NOW()`, at these commits. It does not wait for the writers of the sources.
 pub(crate) async fn compute(
     service: &Arc<QueryService>,
     permissions: &Arc<Permissions>,
     prepared: &Arc<PreparedQuery>,
-    now: Timestamp,
+    (now, commits): (Timestamp, Commits),
     earlier: Earlier,
     mut rows: RowsWriter,
     mut share: Share,
 ) -> Result<Computation, QueryCause> {
-    let mut stages = Stages::new(service, permissions, prepared, &earlier.compiled, now, share.bytes_max()).await?;
+    let inputs = Inputs {
+        permissions: permissions.clone(),
+        prepared: prepared.clone(),
+        compiled: earlier.compiled,
+        commits,
+        now,
+        wait: Duration::ZERO,
+        memory_bytes: share.bytes_max(),
+    };
+    let mut stages = Stages::new(service, inputs).await?;
     stages.sources.open(None).await?;
     stages.begin_round().await?;
     let clock_uses = &prepared.plan.live.clock_uses;
@@ -74,6 +88,10 @@ pub(crate) async fn compute(
     } else {
         None
     };
+    let traces_flaws = prepared.is_materialized && reads_in_one_stage(&prepared.plan);
+    if traces_flaws {
+        stages.aggregate().trace_flaws(&prepared.plan);
+    }
     while !rows.is_complete()
         && let Some(records) = stages.next_rows().await?
     {
@@ -91,6 +109,8 @@ pub(crate) async fn compute(
             warnings.push(warning);
         }
     }
+    let flawed_values =
+        if traces_flaws { stages.aggregate().flawed_values(&warnings) } else { FlawedValues::default() };
     let replaced = if is_continued { stages.aggregate().take_replaced_rows() } else { None };
     let extent = replaced.map_or(Extent::All, Extent::ChangedGroups);
     let mut kept = log_starts.and_then(|log_starts| stages.take_groups(log_starts, now));
@@ -116,7 +136,11 @@ pub(crate) async fn compute(
     let read = stages.sources.really_read();
     // A large state takes long to free.
     run_for(&permissions.who, CpuWork::Parse, share.bytes(), move || drop(stages)).await;
-    Ok(Computation { rows: Arc::new(rows.finish()), warnings, sources, read, clock, kept, extent })
+    Ok(Computation { rows: Arc::new(rows.finish()), warnings, flawed_values, sources, read, clock, kept, extent })
+}
+
+fn reads_in_one_stage(plan: &QueryPlan) -> bool {
+    plan.stages.len() == 1 && plan.sources.len() == 1 && plan.stages[0].once.is_none() && plan.limit.is_none()
 }
 
 /// Whether each row of the result is that of one group, and changes only with the records of that group.

@@ -13,6 +13,7 @@ use levada_sql::plan::QueryPlan;
 use tokio::sync::watch;
 
 use crate::lines::Permissions;
+use crate::mirrors::{MirrorWarning, Mirrors};
 use crate::omission_watches::OmissionWatches;
 use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
@@ -23,6 +24,7 @@ type Selectors = Box<[Option<RoutingTerm>]>;
 /// What a query has learned so far.
 pub(super) struct Omissions {
     processors: Arc<ProcessorService>,
+    mirrors: Arc<Mirrors>,
     permissions: Arc<Permissions>,
     /// Empty if the query does not report the omissions of writers.
     selectors: Selectors,
@@ -38,6 +40,10 @@ pub(super) struct Omissions {
     /// The last warning about a writer, until that writer continues.
     writer_warning: Option<String>,
     is_writer_warning_new: bool,
+    /// For a push query, the keys of the warnings about mirrors that still apply.
+    mirror_keys: Vec<String>,
+    /// The texts among these that the viewers do not have yet.
+    new_mirror_warnings: Vec<String>,
     has_checked: bool,
     /// Whether the causes have changed since the last check that was completed.
     is_outdated: bool,
@@ -47,19 +53,22 @@ impl Omissions {
     pub(super) fn new(service: &QueryService, permissions: Arc<Permissions>, prepared: &PreparedQuery) -> Self {
         let PreparedQuery { plan, specs, terms, .. } = prepared;
         let processors = service.processors.clone();
-        let causes = plan.is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
+        let causes = plan.is_push.then(|| service.omission_watches.watch(&permissions.topics));
         let tables = plan.sources.iter().filter(|source| source.is_table);
         Self {
             added_streams: prepared.added_streams.get_or_init(|| added_streams(plan, specs)).clone(),
             selectors: if prepared.is_materialized { Box::default() } else { selectors(&permissions, specs, terms) },
             tables: tables.filter_map(|table| TopicName::new(&table.topic).ok()).collect(),
             processors,
+            mirrors: service.mirrors.clone(),
             permissions,
             found: Vec::new(),
             causes,
             watches: service.omission_watches.clone(),
             writer_warning: None,
             is_writer_warning_new: false,
+            mirror_keys: Vec::new(),
+            new_mirror_warnings: Vec::new(),
             has_checked: false,
             is_outdated: true,
         }
@@ -80,6 +89,12 @@ impl Omissions {
             let who = &self.permissions.who;
             omissions.extend(self.processors.selected_omissions(who, topic, selector.as_ref(), freshness).await);
         }
+        if self.causes.is_some() {
+            let warnings = self.mirrors.recent_warnings(&self.permissions.who, &self.permissions.topics).await;
+            let new = warnings.iter().filter(|warning| !self.mirror_keys.contains(&warning.key));
+            self.new_mirror_warnings.extend(new.map(|warning| warning.text.clone()));
+            self.note_mirror_warnings(&warnings);
+        }
         let engine = self.processors.engine();
         omissions.extend(self.tables.iter().filter_map(|table| lost_rows(engine, table)));
         omissions.extend(self.added_streams.iter().filter_map(|stream| repeat_warning(engine, stream)));
@@ -97,7 +112,7 @@ impl Omissions {
     /// Returns when it has found a new cause. The future may be dropped.
     pub(super) async fn wait_for_more(&mut self) {
         let known = self.found.len();
-        while self.found.len() == known && !self.is_writer_warning_new {
+        while self.found.len() == known && !self.is_writer_warning_new && self.new_mirror_warnings.is_empty() {
             let Some(causes) = self.causes.as_mut() else { return pending().await };
             if !self.is_outdated {
                 let Ok(()) = causes.changed().await else { return pending().await };
@@ -116,9 +131,18 @@ impl Omissions {
         }
     }
 
-    /// The warning about a writer, if the viewers do not have it yet.
-    pub(super) fn take_writer_warning(&mut self) -> Option<String> {
-        if std::mem::take(&mut self.is_writer_warning_new) { self.writer_warning.clone() } else { None }
+    /// Notes the warnings about mirrors that the viewers have. One that ends is new when it comes again.
+    pub(super) fn note_mirror_warnings(&mut self, warnings: &[MirrorWarning]) {
+        self.mirror_keys = warnings.iter().map(|warning| warning.key.clone()).collect();
+    }
+
+    /// The warnings about a writer and about mirrors that the viewers do not have yet.
+    pub(super) fn take_writer_warnings(&mut self) -> Vec<String> {
+        let mut warnings = std::mem::take(&mut self.new_mirror_warnings);
+        if std::mem::take(&mut self.is_writer_warning_new) {
+            warnings.extend(self.writer_warning.clone());
+        }
+        warnings
     }
 
     fn note_change(&mut self) {

@@ -1,6 +1,7 @@
 //! Plans a `SELECT`, and computes the hashes by which equal requests and equal plans find each other. Not here: its run (`start`).
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
 use levada_metadata::Image;
@@ -42,8 +43,13 @@ pub(crate) async fn prepare(
     script: &Script,
     statement: &Arc<Statement>,
 ) -> Result<PreparedQuery, QueryCause> {
+    let mut wait = script.wait();
     loop {
-        let prepared = prepare_now(service, script, statement).await?;
+        let image = service.engine.image();
+        let prepared = match prepare_now(service, script, statement).await {
+            Err(QueryCause::Sql(_)) if service.mirrors.wait_for_declarations(&image, take(&mut wait)).await => continue,
+            prepared => prepared?,
+        };
         if statement.is_live || !prepared.is_rebuilt(&service.engine.image()) {
             return Ok(prepared);
         }
@@ -58,7 +64,7 @@ async fn prepare_now(
 ) -> Result<PreparedQuery, QueryCause> {
     let (planned, mut slips) = service.plan_with_own_image(script, statement).await?;
     let Plan::Query(mut plan) = planned.plan else { unreachable!("the statement is a SELECT") };
-    let memberships = std::mem::take(&mut plan.memberships);
+    let memberships = take(&mut plan.memberships);
     let mut prepared = prepare_plan(service, script, statement, *plan, &planned.image, &planned.used_names).await?;
     for plan in memberships {
         let inner = prepare_plan(service, script, statement, plan, &planned.image, &planned.used_names).await?;
@@ -107,6 +113,7 @@ pub(crate) async fn prepare_plan(
         is_live: statement.is_live,
         is_materialized: false,
         added_streams: OnceLock::new(),
+        whole_topics: OnceLock::new(),
         keeps_groups,
         planned_at: Instant::now(),
         plan,

@@ -32,7 +32,7 @@ use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::FeedSubscription;
-use crate::key_index::{Place, RecordSelection, TimeSelection, hidden_value_warning};
+use crate::key_index::{Cut, Place, RecordSelection, TimeSelection, hidden_value_warning};
 use crate::lines::Permissions;
 use crate::reader::batch_bytes;
 use crate::service::QueryService;
@@ -104,6 +104,8 @@ pub(super) struct Source {
     pub(super) role: InputRole,
     pub(super) topic: Arc<Topic>,
     pub(super) begin: Begin,
+    /// Where it ends, if it is a table of a mirror in a bounded query.
+    pub(super) cut: Option<Cut>,
     /// After the round of a bounded query, a table that was looked up has all keys of the look-up here, also the missing ones.
     pub(super) selection: RowSelection,
     pub(super) times: Option<TimeSelection>,

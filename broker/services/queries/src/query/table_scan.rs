@@ -14,8 +14,8 @@ use levada_sql::{Rank, RoutingTerm};
 
 use crate::error::QueryCause;
 use crate::key_index::{
-    FoundPlaces, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, OrderSelection, Origin, Place, PlacePages,
-    Snapshot, TimeSelection, WantedRows,
+    Cut, FoundPlaces, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, OrderSelection, Origin, Place,
+    PlacePages, Snapshot, TimeSelection, WantedRows,
 };
 use crate::service::QueryService;
 
@@ -44,6 +44,8 @@ pub(super) struct TableScan {
     removed: Vec<Place>,
     /// Only a bounded query looks for the later records of these keys. A push query reads them after the scan.
     is_bounded: bool,
+    /// Whether it reads a table of a mirror at a commit, so that no later record can take the place of a removed one.
+    is_at_commit: bool,
     has_missed_rows: bool,
     /// The first [hidden](FoundPlaces::hidden) value of the keys so far.
     pub(super) hidden: Option<Place>,
@@ -53,11 +55,12 @@ pub(super) struct TableScan {
     pub(super) passed: u64,
 }
 
-/// What narrows the rows of a source besides their values. A table has at most one of both.
+/// What narrows the rows of a source besides their values. A table has no times together with an order.
 #[derive(Clone, Copy)]
 pub(super) struct Ranges<'a> {
     pub(super) times: Option<&'a TimeSelection>,
     pub(super) order: Option<&'a OrderSelection>,
+    pub(super) cut: Option<Cut>,
 }
 
 impl RowSelection {
@@ -83,13 +86,13 @@ impl TableScan {
         topic: &Arc<Topic>,
         form: KeyForm,
         selection: &RowSelection,
-        Ranges { times, order }: Ranges<'_>,
+        Ranges { times, order, cut }: Ranges<'_>,
         is_bounded: bool,
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
         let hashes: Vec<_>;
         let (form, wanted) = match selection {
             RowSelection::Union(terms) => {
-                return Box::pin(Self::of_union(service, who, topic, form, terms, Ranges { times, order })).await;
+                return Box::pin(Self::of_union(service, who, topic, form, terms, Ranges { times, order, cut })).await;
             }
             _ if let Some(TimeSelection { column: time, range }) = times => {
                 let (column, values) = selection.term().map(|term| (&term.column, &term.values[..])).unzip();
@@ -116,7 +119,7 @@ impl TableScan {
             }
         };
         let Snapshot { places, pages, bound, partitions, read } =
-            service.indexes.find(who, topic, &form, wanted).await?;
+            service.indexes.find_at(who, topic, &form, wanted, cut).await?;
         let topic = topic.clone();
         let hidden = places.hidden.first().copied();
         let places = places.rows.into();
@@ -129,6 +132,7 @@ impl TableScan {
                 pages,
                 removed: Vec::new(),
                 is_bounded,
+                is_at_commit: cut.is_some(),
                 has_missed_rows: false,
                 hidden,
                 bound,
@@ -235,6 +239,9 @@ impl TableScan {
     async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
         let keys: Vec<_> = self.removed.iter().map(|place| place.key).collect();
         let found = service.indexes.find(&self.who, &self.topic, &self.form, WantedRows::Keys(&keys)).await?;
+        if self.is_at_commit && found.places.rows != self.removed {
+            return Err(QueryCause::CommitGone(self.topic.name().clone()));
+        }
         let removed = std::mem::take(&mut self.removed);
         let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
         self.places = found.places.rows.into_iter().filter(is_new).collect();

@@ -46,6 +46,10 @@ impl Attempt<'_> {
         if is_table {
             omissions.extend(lost_rows(&self.service.engine, &topic));
         }
-        omissions.into_iter().map(|omission| omission.text).collect()
+        let commits = self.service.mirrors.recent(&[topic]).await;
+        let of_mirrors = self.service.mirrors.warnings(self.who, &commits).await;
+        let of_columns = commits.column_warnings(&|_| true);
+        let texts = omissions.into_iter().map(|omission| omission.text);
+        texts.chain(of_mirrors.into_iter().map(|warning| warning.text)).chain(of_columns).collect()
     }
 }

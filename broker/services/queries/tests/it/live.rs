@@ -22,7 +22,7 @@ const TABLE: &str = "CREATE TABLE t (id STRING PRIMARY KEY, shop INT, n INT)";
 
 /// A client of a live query.
 pub(crate) struct Page {
-    lines: Subscription,
+    pub(crate) lines: Subscription,
     /// Each with its key.
     pub(crate) rows: Vec<(Value, Value)>,
     pub(crate) warnings: Value,
@@ -40,7 +40,7 @@ impl Page {
         page
     }
 
-    async fn take_version(&mut self) {
+    pub(crate) async fn take_version(&mut self) {
         loop {
             let line = self.lines.line().await;
             self.apply(&line);
@@ -50,7 +50,7 @@ impl Page {
         }
     }
 
-    async fn sync(&mut self) {
+    pub(crate) async fn sync(&mut self) {
         self.lines.lines.sync();
         while !self.lines.lines.is_synced() {
             self.take_version().await;

@@ -39,11 +39,11 @@ async fn run_as(
     node.queries.run_named(&who, NamedQuery { name: "q".to_owned(), ..request }).await
 }
 
-async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> HolderLines {
+pub(crate) async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> HolderLines {
     run_as(node, "ana", query_of(sql), NamedQuery { cursor, ..NamedQuery::default() }).await.expect("the query starts")
 }
 
-async fn next_lines(lines: &mut HolderLines) -> Vec<Value> {
+pub(crate) async fn next_lines(lines: &mut HolderLines) -> Vec<Value> {
     let chunk = lines.next().await.expect("the query continues").expect("the query has no error");
     chunk.iter().map(|(_, line)| serde_json::from_slice(line).expect("JSON")).collect()
 }
@@ -59,7 +59,7 @@ async fn next_changes(lines: &mut HolderLines) -> Vec<Value> {
 }
 
 /// All lines up to the end, or up to a second without one.
-async fn lines_until_quiet(mut lines: HolderLines) -> Vec<Value> {
+pub(crate) async fn lines_until_quiet(mut lines: HolderLines) -> Vec<Value> {
     let mut all = Vec::new();
     while let Ok(Some(chunk)) = timeout(Duration::from_secs(1), lines.next()).await {
         let chunk = chunk.expect("the query has no error");

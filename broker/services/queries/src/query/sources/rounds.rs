@@ -131,6 +131,7 @@ impl Sources {
             let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows);
             if selection.includes(source.is_joined_table()) && !is_scanned {
                 part.note_end(self.must_reach_ends)?;
+                part.noted_end = source.cut.map_or(part.noted_end, |cut| cut.end);
             }
             let is_delayed = !is_first_round && matches!(source.begin, Begin::Stream(..));
             ends.push(SourceEnd { offset: part.noted_end, is_delayed });

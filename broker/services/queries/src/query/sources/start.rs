@@ -100,11 +100,11 @@ impl Sources {
 
     /// The scan of a table. For a push query, also the readers of the changes after it.
     pub(super) async fn open_scan(&mut self, index: usize) -> Result<(PartKind, Vec<Reader>), QueryCause> {
-        let Source { topic, selection, times, order, reads_stored_keys, .. } = &mut self.sources[index];
+        let Source { topic, selection, times, order, cut, reads_stored_keys, .. } = &mut self.sources[index];
         let who = &self.permissions.who;
         let is_bounded = self.options.kind == QueryKind::Bounded;
         let form = if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
-        let ranges = Ranges { times: times.as_ref(), order: order.as_ref().map(|order| &order.selection) };
+        let ranges = Ranges { times: times.as_ref(), order: order.as_ref().map(|order| &order.selection), cut: *cut };
         let (scan, partitions) = TableScan::new(&self.service, who, topic, form, selection, ranges, is_bounded).await?;
         if let Some(order) = order {
             order.bound = scan.bound;

@@ -1,28 +1,15 @@
 //! Checks the bounds of the sources that a sort with a limit needs only the first rows of. Such a sort runs before the
 //! query gives a row. If a row beyond the bound could be in its result, the whole query begins again with a wider
-//! bound. At last there is no bound.
+//! bound. At last there is no bound. A query whose commit is gone begins again in the same way.
 //!
 //! Not here: which sorts these are (`levada_sql`), and how an index finds a bound (`key_index`).
 
-use std::sync::Arc;
-
-use levada_model::Timestamp;
 use levada_sql::Rank;
 use levada_threads::{CpuWork, boxed, run_for};
 
-use super::{CompiledStages, Run, Stages};
+use super::{Inputs, Run, Stages};
 use crate::error::QueryCause;
-use crate::lines::Permissions;
-use crate::prepared::PreparedQuery;
-
-/// What the stages of a query were made of.
-pub(super) struct Inputs {
-    pub(super) permissions: Arc<Permissions>,
-    pub(super) prepared: Arc<PreparedQuery>,
-    pub(super) compiled: Arc<CompiledStages>,
-    pub(super) now: Timestamp,
-    pub(super) memory_bytes: usize,
-}
+use crate::mirrors::Commits;
 
 impl Stages {
     /// A stage that has sorted, and whose result may lack rows.
@@ -39,15 +26,32 @@ impl Stages {
     /// Begins again with a wider bound for a sort. After an error it may be called again.
     #[boxed]
     pub(super) async fn widen(&mut self, sort: usize) -> Result<(), QueryCause> {
-        let Inputs { permissions, prepared, compiled, now, memory_bytes } =
-            self.inputs.as_deref().expect("a source has an order");
-        let mut wider = Self::new(&self.service, permissions, prepared, compiled, *now, *memory_bytes).await?;
+        let inputs = self.inputs.as_deref().expect("a source has an order");
+        let mut wider = Self::new(&self.service, inputs.clone()).await?;
         wider.sources.widen(&self.sources, sort);
         wider.sources.open(None).await?;
         wider.begin_round().await?;
-        let narrow = std::mem::replace(self, wider);
-        run_for(self.sources.principal(), CpuWork::Parse, narrow.memory_bytes(), move || drop(narrow)).await;
+        self.replace_with(wider).await;
         Ok(())
+    }
+
+    /// Begins again at the newest commits of its mirrors. The round has not begun afterwards.
+    #[boxed]
+    pub(in crate::query) async fn take_newest_commits(&mut self) -> Result<(), QueryCause> {
+        let inputs = self.inputs.as_deref().expect("a source is read at a commit");
+        let Inputs { permissions, prepared, .. } = inputs;
+        let mirrors = &self.service.mirrors;
+        let commits =
+            mirrors.fix(&permissions.who, Some(&prepared.image), &prepared.topics, &Commits::default()).await?;
+        let mut newer = Self::new(&self.service, Inputs { commits, ..inputs.clone() }).await?;
+        newer.sources.open(None).await?;
+        self.replace_with(newer).await;
+        Ok(())
+    }
+
+    async fn replace_with(&mut self, new: Self) {
+        let old = std::mem::replace(self, new);
+        run_for(self.sources.principal(), CpuWork::Parse, old.memory_bytes(), move || drop(old)).await;
     }
 
     fn last_rank(&self, sort: usize) -> Option<Rank> {

@@ -1,4 +1,5 @@
-//! The rows of a table that meet one of several terms. Each term has an index of its own, and these share no snapshot.
+//! The rows of a table that meet one of several terms. Each term has an index of its own. These share a snapshot only
+//! at the commit of a mirror.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ impl TableScan {
         }
         let (mut union, ends) = scans.pop().expect("a union has a term");
         let Some((_, starts)) = scans.first() else { return Ok((union, ends)) };
-        let changed = union.keys_between(service, starts, &ends).await?;
+        let changed =
+            if ranges.cut.is_some() { Vec::new() } else { union.keys_between(service, starts, &ends).await? };
         let mut places: BTreeMap<KeyHash, Place> = union.places.iter().map(|place| (place.key, *place)).collect();
         for (scan, _) in scans {
             places.extend(scan.places.iter().map(|place| (place.key, *place)));

@@ -1,0 +1,89 @@
+//! What a bounded query, a push query or a look-up learns from its mirrors before it responds. Not here: the same for
+//! a live query (`live`).
+
+use std::time::Duration;
+
+use levada_metadata::Image;
+use levada_model::{Principal, TopicName};
+use tokio::time::Instant;
+
+use crate::error::QueryCause;
+use crate::mirrors::{Commits, MirrorWarning};
+use crate::prepared::PreparedQuery;
+use crate::service::QueryService;
+
+/// After a slow mirror, the processors still get so long. Without a wait, none could report that it is done.
+const PROCESSORS_WAIT_MIN: Duration = Duration::from_millis(100);
+
+/// It is empty for a query without mirrors.
+#[derive(Clone, Default)]
+pub(crate) struct Outset {
+    pub(super) commits: Commits,
+    /// Whether another query has given values at these commits, so that this one must not take later ones.
+    pub(super) is_pinned: bool,
+    pub(super) warnings: Vec<MirrorWarning>,
+    lag_warning: Option<String>,
+    waited: Duration,
+}
+
+impl Outset {
+    /// Waits for the earlier commits of the databases. The caller has checked the permissions.
+    pub(super) async fn new(
+        service: &QueryService,
+        who: &Principal,
+        prepared: &PreparedQuery,
+    ) -> Result<Self, QueryCause> {
+        let outset = Self::reach(service, who, Some(&prepared.image), &prepared.topics, prepared.wait).await?;
+        Ok(Self { is_pinned: !prepared.memberships.is_empty(), ..outset })
+    }
+
+    /// The same for a reader of records, which needs no declaration.
+    pub(crate) async fn for_topics(
+        service: &QueryService,
+        who: &Principal,
+        topics: &[TopicName],
+        wait: Duration,
+    ) -> Result<Self, QueryCause> {
+        Self::reach(service, who, None, topics, wait).await
+    }
+
+    /// The same commits for a later plan of the query.
+    pub(super) async fn for_plan(
+        self,
+        service: &QueryService,
+        who: &Principal,
+        prepared: &PreparedQuery,
+    ) -> Result<Self, QueryCause> {
+        let commits = service.mirrors.fix(who, Some(&prepared.image), &prepared.topics, &self.commits).await?;
+        Ok(Self { commits, ..self })
+    }
+
+    /// All its warnings.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter().map(|warning| &warning.text).chain(&self.lag_warning)
+    }
+
+    /// What is left of the wait for writers.
+    pub(crate) fn rest_of(&self, wait: Duration) -> Duration {
+        wait.saturating_sub(self.waited).max(wait.min(PROCESSORS_WAIT_MIN))
+    }
+
+    async fn reach(
+        QueryService { mirrors, .. }: &QueryService,
+        who: &Principal,
+        planned: Option<&Image>,
+        topics: &[TopicName],
+        wait: Duration,
+    ) -> Result<Self, QueryCause> {
+        let began = Instant::now();
+        let lag = mirrors.wait(topics, wait).await;
+        let commits = mirrors.fix(who, planned, topics, &Commits::default()).await?;
+        Ok(Self {
+            warnings: mirrors.warnings(who, &commits).await,
+            lag_warning: lag.map(|lag| mirrors.lag_warning(who, &lag)),
+            waited: if commits.is_empty() { Duration::ZERO } else { began.elapsed() },
+            is_pinned: false,
+            commits,
+        })
+    }
+}

@@ -1,0 +1,235 @@
+//! Makes the stages of a plan and their sources. Not here: their work (`stages`).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_api::RowKindWord;
+use levada_engine::StartPosition;
+use levada_model::Timestamp;
+use levada_processors::{
+    CompiledDocument, InputRole, MemoryRun, PageTimes, ProcessorError, RunMode, SourceSpec, reads_stored,
+};
+use levada_sql::RoutingTerm;
+use levada_sql::plan::{self, QueryPlan};
+use tokio::sync::{Notify, OnceCell};
+
+use super::look_ups::LookUps;
+use super::{Inputs, Origin, Run, Stage, Stages};
+use crate::error::QueryCause;
+use crate::key_index::TimeSelection;
+use crate::prepared::PreparedQuery;
+use crate::query::omissions::Omissions;
+use crate::query::once::OnceStage;
+use crate::query::sources::{
+    Begin, KeyFilter, QueryKind, Source, SourceNotes, SourceOptions, SourceOrder, Sources, can_route,
+};
+use crate::query::table_scan::RowSelection;
+use crate::service::QueryService;
+
+/// The records that are read and not merged yet take at most about this part (1/N) of a query's memory.
+const READ_PART: usize = 8;
+/// The same for the state of a stage that holds stream time back during its history.
+const HELD_PART: usize = 3;
+
+impl Stages {
+    pub(in crate::query) async fn new(service: &Arc<QueryService>, inputs: Inputs) -> Result<Self, QueryCause> {
+        let Inputs { ref permissions, ref prepared, ref compiled, ref commits, now, wait, memory_bytes } = inputs;
+        let PreparedQuery { plan, specs, terms, is_live, .. } = &**prepared;
+        let engine = &service.engine;
+        let mut stages = Vec::<Stage>::with_capacity(plan.stages.len());
+        let mut sources = Vec::with_capacity(plan.sources.len());
+        let woken = Arc::new(Notify::new());
+        let user = engine.module_user(&permissions.who, permissions.topics.clone());
+        if !permissions.modules.is_empty() {
+            user.check_quota().map_err(ProcessorError::from)?;
+        }
+        let updates_warning = specs.iter().find_map(|spec| service.processors.updates_warning(spec));
+        let slices = service.processors.slices(&permissions.who);
+        let histories = history_topics(plan);
+        for (stage, (planned, spec)) in plan.stages.iter().zip(specs).enumerate() {
+            let gives_history = histories.contains(&&planned.document.sink.topic);
+            if let Some(operation) = &planned.once {
+                let earlier =
+                    spec.sources.iter().filter_map(|source| stages.iter().position(|it| it.sink == source.topic));
+                let origins = earlier.map(Origin::Stage).collect();
+                let run = OnceStage::new(operation, now, &slices).await?;
+                let run = Run::Once(Box::new(run));
+                stages.push(Stage {
+                    run,
+                    sink: spec.sink.clone(),
+                    merges: false,
+                    origins,
+                    gives_history,
+                    copies: VecDeque::new(),
+                });
+                continue;
+            }
+            let mode = if plan.is_push || gives_history {
+                RunMode::Push
+            } else {
+                RunMode::Bounded { now, has_one_row: planned.has_one_row }
+            };
+            for module in spec.modules() {
+                engine.find_module(module).await?;
+            }
+            let for_this_run = OnceCell::new();
+            let cell = compiled.get(stage).map_or(&for_this_run, Arc::as_ref);
+            let document = cell.get_or_try_init(|| CompiledDocument::new(&slices, &user, spec, mode)).await?;
+            let mut run = MemoryRun::new(engine, &slices, &user, spec, document, mode).await?;
+            let mut origins = Vec::new();
+            if gives_history {
+                run.give_history();
+                if !plan.is_push {
+                    run.stop_clock(now);
+                }
+            }
+            for (source, term) in spec.sources.iter().zip(&terms[stage]) {
+                if let Some(earlier) = stages.iter().position(|earlier| earlier.sink == source.topic) {
+                    for role in run.roles(&source.topic) {
+                        run.add_input(&source.topic, role, i64::MAX);
+                        origins.push(match role {
+                            InputRole::All | InputRole::Left => Origin::Stage(earlier),
+                            InputRole::Copy => Origin::CopiesOfStage(earlier),
+                            InputRole::Right => Origin::Copies,
+                        });
+                    }
+                    stages[earlier].run.document().iter().for_each(|earlier| run.follow_stage(earlier));
+                    continue;
+                }
+                let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
+                let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
+                let has_own_tail = permissions.who.acts_for_ticket() && matches!(source.start, StartPosition::Tail(_));
+                let route = term.as_ref().filter(|term| can_route(&planned.document, term));
+                for role in run.roles(&source.topic) {
+                    let (begin, selection, times) = match gives_history {
+                        true => (Begin::History, RowSelection::All, None),
+                        false => begin(plan, stage, source, role, term.as_ref(), now),
+                    };
+                    let order = match begin {
+                        Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows => {
+                            let read = planned.reads.iter().find(|read| read.topic == source.topic.as_str());
+                            read.and_then(|read| read.order.as_ref())
+                        }
+                        Begin::History => None,
+                    };
+                    let awaits_keys = matches!((role, &begin), (InputRole::All, Begin::Stream(..)))
+                        && plan.look_ups.iter().any(|look_up| look_up.stage == stage);
+                    sources.push(Source {
+                        stage,
+                        role,
+                        topic: topic.clone(),
+                        notes: is_live.then(|| SourceNotes::new(engine, &topic, term.as_ref(), &plan.live, now)),
+                        begin,
+                        cut: commits.cut(&source.topic),
+                        selection,
+                        times,
+                        order: order.map(|order| SourceOrder::new(order, now)),
+                        indexed: Vec::new(),
+                        awaits_keys,
+                        reads_stored_keys,
+                        subscription: plan
+                            .is_push
+                            .then(|| service.feeds.subscribe_routed(&topic, route, &permissions.who, &woken)),
+                        key_filter: route.and_then(|term| KeyFilter::new(engine, &source.topic, term)),
+                        tail_term: if has_own_tail { term.clone().map(Box::new) } else { None },
+                        is_open: false,
+                    });
+                }
+            }
+            stages.push(Stage {
+                run: Run::Document(Box::new(run)),
+                merges: spec.operator.is_some(),
+                sink: spec.sink.clone(),
+                origins,
+                gives_history,
+                copies: VecDeque::new(),
+            });
+        }
+        let joins = plan.stages.iter().filter_map(|stage| stage.document.join.as_ref());
+        let delays =
+            joins.clone().filter(|join| join.right.row.kind == RowKindWord::Table).filter_map(|join| join.grace_ms);
+        let options = SourceOptions {
+            kind: kind_of(plan),
+            has_join: joins.count() > 0,
+            wait,
+            delay: Duration::from_millis(delays.max().unwrap_or(0)),
+        };
+        let look_ups = plan.look_ups.iter().filter(|look_up| !stages[look_up.stage].gives_history);
+        let may_begin_again = sources.iter().any(|source| source.order.is_some() || source.cut.is_some());
+        Ok(Self {
+            service: service.clone(),
+            look_ups: LookUps::new(look_ups.cloned().collect()),
+            stages,
+            sources: Sources::new(service, permissions, options, sources, woken),
+            omissions: Omissions::new(service, permissions.clone(), prepared),
+            topics: permissions.topics.clone(),
+            page_times: PageTimes::default(),
+            updates_warning,
+            connected: 0,
+            is_push: plan.is_push,
+            read_bytes: memory_bytes / READ_PART,
+            held_bytes: memory_bytes / HELD_PART,
+            inputs: may_begin_again.then(|| Box::new(inputs)),
+        })
+    }
+}
+
+fn kind_of(plan: &QueryPlan) -> QueryKind {
+    if plan.allows_cursor {
+        QueryKind::PushWithCursor
+    } else if plan.is_push {
+        QueryKind::Push
+    } else {
+        QueryKind::Bounded
+    }
+}
+
+/// The topics of the tables that streams look up, and all from which earlier stages make these tables.
+pub(in crate::query) fn history_topics(plan: &QueryPlan) -> Vec<&String> {
+    let mut topics = Vec::new();
+    for plan::Stage { document, .. } in plan.stages.iter().rev() {
+        if topics.contains(&&document.sink.topic) {
+            topics.extend(document.sources.iter().map(|source| &source.topic));
+        } else if let Some(join) = &document.join
+            && (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
+        {
+            topics.extend(join.right.topics());
+        }
+    }
+    topics
+}
+
+/// What an input of a stage gives first, and the rows and times that an index selects there.
+fn begin(
+    plan: &QueryPlan,
+    stage: usize,
+    source: &SourceSpec,
+    role: InputRole,
+    term: Option<&RoutingTerm>,
+    now: Timestamp,
+) -> (Begin, RowSelection, Option<TimeSelection>) {
+    let read = plan.stages[stage].reads.iter().find(|read| read.topic == source.topic.as_str());
+    let bounds = read.and_then(|read| plan.sources.get(read.source?));
+    let begin = match role {
+        InputRole::Right | InputRole::Copy => return (Begin::History, RowSelection::All, None),
+        InputRole::All if read.is_some_and(|read| read.is_table) => {
+            let is_looked_up = plan.look_ups.iter().any(|look_up| look_up.stage == stage);
+            if is_looked_up { Begin::LookedUpRows } else { Begin::CurrentRows }
+        }
+        InputRole::All | InputRole::Left => {
+            Begin::Stream(source.start, bounds.and_then(|it| it.time_from.as_ref()?.at(now)))
+        }
+    };
+    let selection = match (bounds.and_then(|it| it.keys.clone()), term) {
+        _ if plan.is_push && matches!(begin, Begin::Stream(..)) => RowSelection::All,
+        (Some(keys), _) => RowSelection::Keys(keys),
+        (None, Some(term)) => RowSelection::Term(term.clone()),
+        (None, None) if let Some(read) = read.filter(|read| !read.union.is_empty()) => {
+            RowSelection::Union(read.union.clone())
+        }
+        (None, None) => RowSelection::All,
+    };
+    let range = read.and_then(|read| read.range.as_ref());
+    (begin, selection, range.map(|range| TimeSelection { column: range.column.clone(), range: range.at(now) }))
+}
