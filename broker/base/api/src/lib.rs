@@ -18,6 +18,7 @@ mod groups;
 mod inlets;
 mod login;
 pub mod media;
+mod mirrors;
 mod modules;
 #[cfg(feature = "openapi")]
 mod openapi;
@@ -71,6 +72,10 @@ pub use inlets::{
 pub use login::{
     CreateSession, CreateToken, CreatedToken, LoginCode, LoginInfo, LoginWarning, LoginWarningCode, RotateToken,
     SecretText, Token, TokenList, Whoami,
+};
+pub use mirrors::{
+    DeletedMirror, FindingSeverity, Mirror, MirrorColumn, MirrorCopy, MirrorFinding, MirrorList, MirrorState,
+    MirrorStatus, MirrorTable, MirrorTableState, PutMirror,
 };
 pub use modules::{
     AlterModule, DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide,

@@ -157,6 +157,8 @@ features! {
     SqlSha256 = 17, "SHA256";
     SqlSizedTypes = 17, "INT64 and FLOAT64";
     AssignorVersions = 17, "groups that follow the active version of their assignor";
+    Mirrors = 17, "mirrors";
+    SqlPostgres = 17, "these operators, casts and functions of PostgreSQL";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

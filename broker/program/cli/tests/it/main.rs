@@ -25,6 +25,7 @@ mod known_types;
 mod lifetime;
 mod log;
 mod messages;
+mod mirrors;
 mod module_proofs;
 mod modules;
 #[cfg(target_os = "linux")]

@@ -22,6 +22,7 @@ mod life;
 mod log;
 mod login;
 mod metrics;
+mod mirrors;
 mod modules;
 mod pages;
 mod permissions;

@@ -16,6 +16,7 @@ mod key_index_files;
 mod limits;
 mod live;
 mod meanings;
+mod mirrors;
 mod push;
 mod query_access;
 mod relations;

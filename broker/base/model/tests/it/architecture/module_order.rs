@@ -299,6 +299,11 @@ const ORDERS: &[Order] = &[
         ],
     },
     Order {
+        folder: "broker/services/mirrors/src",
+        parent: &[],
+        modules: &["error", "document", "context", "task", "runner", "check", "service", "calls", "tests"],
+    },
+    Order {
         folder: "broker/services/webhooks/src",
         parent: &[],
         modules: &[
@@ -333,6 +338,7 @@ const ORDERS: &[Order] = &[
             "key_index",
             "feed",
             "watcher",
+            "mirrors",
             "omission_watches",
             "waiting",
             "run",
@@ -484,6 +490,7 @@ const ORDERS: &[Order] = &[
             "read",
             "produce",
             "inlets",
+            "mirrors",
             "groups",
             "queues",
             "store",
