@@ -1,26 +1,32 @@
 //! `levada cluster local`: runs `levada serve` several times. Each node is a process, so that a user can kill one.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader};
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
-use clap::Args;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use clap::{Args, FromArgMatches as _};
 use levada_object_store::StoreUrl;
+use levada_tls::write_private_file;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
+use crate::config::{Auth, ServeConfig, ServeFlags};
 use crate::failure::Usage;
 use crate::output::{Printer, note, table};
 use crate::signals::Signals;
 
 /// Where the data directories of the nodes are by default.
 pub(crate) const LOCAL_DATA_DIR: &str = "levada-cluster";
+const NO_JOIN_SECRET: &str = "this cluster has no join secret, so with logins its nodes wait for each other unless it is secured: \
+    use another --data-dir, or start it without logins and run `levada cluster secure`";
 
 #[derive(Debug, Args)]
 #[command(
@@ -101,24 +107,54 @@ impl LocalCommand {
         Ok(())
     }
 
+    /// Where clients must log in, a new node must too.
+    fn needs_join_secret(&self, config: &ServeConfig) -> bool {
+        let is_local = self.listen.iter().chain(&self.kafka_listen).all(|address| address.ip().is_loopback());
+        let has_logins = match config.auth {
+            Auth::On => true,
+            Auth::Off => false,
+            Auth::Auto => {
+                let files = [&config.jwt_keys, &config.tls_client_ca, &config.admin_token_file];
+                !is_local
+                    || files.iter().any(|file| file.is_some())
+                    || config.oidc_issuer.is_some()
+                    || config.admin_group.is_some()
+            }
+        };
+        has_logins && config.join_secret_file.is_none() && config.cluster_secret_file.is_none()
+    }
+
     /// Starts all nodes, and waits until they are ready.
     async fn start(&self, nodes: &mut Vec<NodeProcess>) -> anyhow::Result<()> {
         let dirs: Vec<_> = (1..=self.listen.len()).map(|number| self.data_dir.join(format!("node-{number}"))).collect();
         let is_new = !dirs.iter().skip(1).any(|dir| dir.exists());
         let has_store = std::env::var_os("LEVADA_STORE_URL").is_some();
         let store = if has_store { None } else { Some(StoreUrl::directory(&self.data_dir.join("store"))?) };
+        let config = inherited_config()?;
+        let scheme = if config.options().tls.is_on() { "https" } else { "http" };
+        let secret_file = self.data_dir.join("join-secret");
+        if !secret_file.exists() && self.needs_join_secret(&config) {
+            if is_new {
+                write_join_secret(&secret_file).with_context(|| format!("cannot write {}", secret_file.display()))?;
+            } else {
+                note(NO_JOIN_SECRET);
+            }
+        }
         let mut starting = JoinSet::new();
         for (dir, address) in dirs.iter().zip(self.listen.iter().copied()) {
             let mut flags = vec![format!("--data-dir={}", dir.display()), format!("--listen={address}")];
             let kafka_address = self.kafka_listen.get(nodes.len()).copied();
             flags.extend(kafka_address.map(|address| format!("--kafka-listen={address}")));
             flags.extend(store.iter().map(|url| format!("--store-url={url}")));
+            if secret_file.exists() {
+                flags.push(format!("--join-secret-file={}", secret_file.display()));
+            }
             let others: Vec<_> = self.listen.iter().filter(|it| **it != address).map(ToString::to_string).collect();
             let join = (!others.is_empty()).then(|| format!("--join={}", others.join(",")));
             // The printed command is for later starts, which must never found a cluster.
             let command = format!("levada serve {}", [&flags[..], join.as_slice()].concat().join(" "));
             flags.extend(join.filter(|_| !(is_new && nodes.is_empty())));
-            let mut node = NodeProcess::start(address, kafka_address, &flags, command)?;
+            let mut node = NodeProcess::start(format!("{scheme}://{address}"), kafka_address, &flags, command)?;
             let output = BufReader::new(node.child.stdout.take().expect("it is piped"));
             starting.spawn_blocking(move || (address, output.lines().next().is_some()));
             nodes.push(node);
@@ -135,7 +171,7 @@ impl LocalCommand {
 
 impl NodeProcess {
     fn start(
-        address: SocketAddr,
+        url: String,
         kafka_address: Option<SocketAddr>,
         flags: &[String],
         command: String,
@@ -145,7 +181,7 @@ impl NodeProcess {
         serve.env("LEVADA_LOG_LEVEL", std::env::var_os("LEVADA_LOG_LEVEL").unwrap_or_else(|| "warn".into()));
         // In the terminal's process group it would get Ctrl-C twice, and stop at once.
         let child = serve.process_group(0).spawn().context("cannot start a node")?;
-        Ok(Self { child, url: format!("http://{address}"), kafka_address, command })
+        Ok(Self { child, url, kafka_address, command })
     }
 }
 
@@ -154,6 +190,20 @@ impl Drop for NodeProcess {
         // It fails if the process has ended.
         drop(self.child.kill().and_then(|()| self.child.wait()));
     }
+}
+
+/// The settings that each node gets from the environment.
+fn inherited_config() -> anyhow::Result<ServeConfig> {
+    let matches = ServeFlags::augment_args(clap::Command::new("serve")).try_get_matches_from(["serve"])?;
+    let file = std::env::var_os("LEVADA_CONFIG").map(PathBuf::from);
+    ServeConfig::resolve(&ServeFlags::from_arg_matches(&matches)?, file.as_deref())
+}
+
+fn write_join_secret(path: &Path) -> std::io::Result<()> {
+    let mut random = [0; 32];
+    File::open("/dev/urandom")?.read_exact(&mut random)?;
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    write_private_file(path, format!("{}\n", BASE64_STANDARD.encode(random)).as_bytes())
 }
 
 fn print(nodes: &[NodeProcess], printer: &mut Printer) -> std::io::Result<()> {

@@ -196,6 +196,18 @@ impl Drop for LocalCluster {
 }
 
 #[tokio::test]
+async fn a_local_cluster_with_logins_gives_its_nodes_a_join_secret() {
+    let nodes = Nodes::new();
+    let addresses = [1, 2].map(|node| nodes.address(node).to_string());
+    let mut command = program();
+    command.args(["cluster", "local", "--output=ndjson", "--listen", &addresses.join(",")]);
+    command.arg("--data-dir").arg(nodes.path("all")).env("LEVADA_AUTH", "on");
+    let cluster = LocalCluster(Running::start(&mut command));
+    let line = cluster.0.line();
+    assert!(line.contains("--join-secret-file="), "{line}");
+}
+
+#[tokio::test]
 async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records() {
     let nodes = Nodes::new();
     let addresses = [1, 2, 3].map(|node| nodes.address(node).to_string());
