@@ -6,6 +6,7 @@
 //! broker/docs/internals/design/lifetime.md says how to add an entry.
 
 mod consumers;
+mod database;
 mod deployment;
 mod events;
 mod kafka;
@@ -23,9 +24,7 @@ use levada_history::Dice;
 use levada_soak::{quick_or_full, seeds};
 
 use self::events::EVENTS;
-use self::readers::READERS;
 use self::shop::Shop;
-use self::writers::WRITERS;
 
 /// With it, the default seed compacts before it rebuilds, and lets retention remove that history only afterwards.
 const SEED_OFFSET: u64 = 2;
@@ -83,8 +82,8 @@ fn shuffled<T>(dice: &mut Dice, mut items: Vec<T>) -> Vec<T> {
 
 /// Prints a row for each event, and a column for each reader and writer.
 fn assert_all_met(met: &Pairs) {
-    let readers = READERS.iter().map(|reader| reader.name);
-    let names: Vec<_> = readers.chain(WRITERS.iter().map(|writer| writer.name)).collect();
+    let readers = readers::all().into_iter().map(|reader| reader.name);
+    let names: Vec<_> = readers.chain(writers::all().into_iter().map(|writer| writer.name)).collect();
     let mut lines: Vec<_> = (1..).zip(&names).map(|(number, name)| format!("{number:3} {name}")).collect();
     lines.push((1..=names.len()).map(|number| format!("{number:3}")).collect());
     let mut missing = Vec::new();

@@ -7,6 +7,7 @@ use levada_model::MemoryBudget;
 use serde_json::{Map, Value, json};
 
 use super::consumers::{place_of, read_topic, receive};
+use super::database;
 use super::deployment::apply;
 use super::kafka::{self, Kafka};
 use super::project::{LARGE, ORDERS, PAID, Project, QUEUE, RETURNS, VISITS, WEBHOOK};
@@ -93,10 +94,11 @@ fn pass_weeks(shop: &mut Shop) {
     shop.repeatable.clear();
 }
 
-/// The shop's topics whose effective settings meet a condition.
+/// The shop's topics whose effective settings meet a condition. Nobody may change the settings of a mirror's tables.
 fn topics(site: &Site, is_meant: impl Fn(&Value) -> bool) -> Vec<Value> {
     let listed = site.get("/v1/topics").expect("a list");
-    list(&listed["topics"]).iter().filter(|topic| is_meant(&topic["effective_config"])).cloned().collect()
+    let own = list(&listed["topics"]).iter().filter(|topic| !text(&topic["name"]).starts_with(database::PREFIX));
+    own.filter(|topic| is_meant(&topic["effective_config"])).cloned().collect()
 }
 
 fn partitions(site: &Site, topic: &str) -> Vec<Value> {

@@ -31,6 +31,8 @@ pub(super) struct Model {
     /// The records that the table of prices still has.
     prices: Vec<PriceChange>,
     customers: BTreeMap<String, Customer>,
+    /// What the database has of each item.
+    stock: Rows,
     last_id: usize,
     has_compacted: bool,
 }
@@ -74,7 +76,15 @@ impl Model {
         let results = project.results().into_iter().map(|result| result.name);
         let relations = results.chain([ORDERS, RETURNS, VISITS, LAST_VISITS]).map(|name| (name, Relation::default()));
         let relations = relations.collect();
-        Self { project, relations, prices: Vec::new(), customers: BTreeMap::new(), last_id: 0, has_compacted: false }
+        Self {
+            project,
+            relations,
+            prices: Vec::new(),
+            customers: BTreeMap::new(),
+            stock: Rows::new(),
+            last_id: 0,
+            has_compacted: false,
+        }
     }
 
     pub(super) fn new_sale(&mut self, item: &'static str, n: i64, is_test: bool) -> Sale {
@@ -116,6 +126,11 @@ impl Model {
 
     pub(super) fn delete_customer(&mut self, name: &str) {
         self.customers.remove(name);
+    }
+
+    pub(super) fn restock(&mut self, sold: &str, item: &str, n: i64) {
+        self.stock.remove(sold);
+        *self.stock.entry(item.to_owned()).or_default() += n;
     }
 }
 
@@ -260,6 +275,10 @@ impl Model {
 
     pub(super) fn levels(&self) -> Rows {
         sum_up(self.customers.values().map(|customer| (customer.level.to_string(), 1)))
+    }
+
+    pub(super) fn stock(&self, _name: &str) -> Rows {
+        self.stock.clone()
     }
 
     /// Why the readers of a stream or table may be warned.

@@ -4,6 +4,7 @@
 
 use levada_soak::quick_or_full;
 
+use super::database;
 use super::model::Sale;
 
 /// A stream that keeps its records for ever, mostly in the tier.
@@ -149,9 +150,10 @@ impl Project {
 
     /// The name and the content of each file.
     pub(super) fn files(&self, webhook_address: &str) -> [(&'static str, String); 4] {
+        let (mirror, results) = if database::exists() { (database::MIRROR, database::RESULTS) } else { ("", "") };
         [
-            ("shop.sql", self.statements()),
-            ("project.toml", self.manifest(webhook_address)),
+            ("shop.sql", self.statements() + results),
+            ("project.toml", self.manifest(webhook_address) + mirror),
             ("filter.js", FILTER_SCRIPT.to_owned()),
             ("decoder.js", DECODER_SCRIPT.to_owned()),
         ]

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::consumers::{self, TableCopy};
+use super::database;
 use super::model::{Model, NEWEST_COUNT, Rows, sum_up};
 use super::project::{
     ADS_SUMS, CUSTOMERS, LARGE, LARGE_SUMS, LAST_VISITS, LEVELS, ORDERS, PAID, PAID_REPORT, PAID_VIEW, PRICED, PRICES,
@@ -13,7 +14,7 @@ use super::shop::Shop;
 use super::site::{Login, list, text};
 use crate::tables::table_rows;
 
-pub(super) const READERS: &[Reader] = &[
+const READERS: &[Reader] = &[
     sales("a query of a stream in the tier", ORDERS),
     sales("a query of a compacted stream", RETURNS),
     sales("a query of a stream with retention", VISITS),
@@ -82,8 +83,12 @@ impl Reader {
     }
 }
 
+pub(super) fn all() -> Vec<&'static Reader> {
+    database::with_entries(READERS, database::READERS)
+}
+
 /// A query that runs once.
-const fn table(
+pub(super) const fn table(
     name: &'static str,
     of: &'static str,
     columns: [&'static str; 2],

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::consumers::Consumers;
 use super::model::{Model, Rows, sum_up};
 use super::project::{ADS_QUERY, Project};
-use super::readers::{READERS, Reader};
+use super::readers::{self, Reader};
 use super::site::{Login, NODES, Request, Site, list};
 use super::writers::{self, WRITERS};
-use super::{deployment, shuffled};
+use super::{database, deployment, shuffled};
 use crate::program::PATIENCE;
 
 /// A reader that is still wrong after this time violates the rule.
@@ -56,6 +56,9 @@ impl Shop {
             report,
         };
         shop.begin("the shop opens");
+        if database::exists() {
+            database::create();
+        }
         assert!(deployment::apply(&mut shop, Project::first()), "the first apply succeeds");
         shop.site.call(Login::Ads, "POST /v1/sql", json!({ "sql": ADS_QUERY }));
         writers::load(&mut shop);
@@ -83,7 +86,7 @@ impl Shop {
     /// Lets all writers write, in any order. Returns the names of those that got an acknowledgement.
     pub(super) fn write(&mut self) -> Vec<&'static str> {
         let mut acknowledged = Vec::new();
-        for writer in shuffled(&mut self.dice, WRITERS.iter().collect()) {
+        for writer in shuffled(&mut self.dice, writers::all()) {
             match (writer.write)(self) {
                 Ok(()) => acknowledged.push(writer.name),
                 Err(problem) => self.violate(&format!("{} is refused: {problem}", writer.name)),
@@ -128,7 +131,7 @@ impl Shop {
     /// Reads until each reader follows the rule. Returns the names of those that must have rows: the others prove
     /// little.
     pub(super) fn check(&mut self, is_meant: fn(&Reader) -> bool) -> Vec<&'static str> {
-        let readers: Vec<_> = READERS.iter().filter(|reader| is_meant(reader)).collect();
+        let readers: Vec<_> = readers::all().into_iter().filter(|reader| is_meant(reader)).collect();
         let begun = Instant::now();
         let pace = Pace::Slowing { first: Duration::from_millis(50), divisor: 2, max: Duration::from_secs(5) };
         let mut open = readers.clone();

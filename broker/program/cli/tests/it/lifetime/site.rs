@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::{self, Runtime};
 
+use super::database;
 use crate::cluster::nodes::Nodes;
 use crate::program::{PATIENCE, Printed, ReservedPort, Server, http_client, levada, run, slowly, write_file};
 use crate::queues::Endpoint;
@@ -71,7 +72,7 @@ impl Site {
         let mut nodes = Nodes::patient();
         write_file(&nodes.path("secret"), "the-join-secret-0123456789abcdef-0123456789");
         for (node, port) in NODES.into_iter().zip(&kafka_ports) {
-            let flags = format!(
+            let mut flags = format!(
                 "--auth=on --join-secret-file={} --store-url=file://{} --kafka-listen={} --webhook-allow={} \
                  --memory-bytes={MEMORY_BYTES} --modules-memory-bytes=536870912 --maintenance-interval-ms=2000 \
                  --group-initial-rebalance-delay-ms=0 --auto-create-topics=false",
@@ -80,6 +81,9 @@ impl Site {
                 port.address(),
                 endpoint.address,
             );
+            if database::exists() {
+                flags = format!("{flags} --mirror-allow={}", database::address());
+            }
             nodes.flags.insert(node, flags);
         }
         nodes.listed = NODES.to_vec();
@@ -179,6 +183,9 @@ impl Site {
     /// Runs a command of the shop's team.
     pub(super) fn levada(&self, args: &[&str]) -> Printed {
         let mut command = self.nodes.at(self.door).server.command(args);
+        if database::exists() {
+            command.env("DB", database::url());
+        }
         run(command.env("LEVADA_TOKEN", &self.tokens[&Login::Shop]).env("INLET_SECRET", INLET_SECRET), b"")
     }
 

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::database;
 use super::kafka::{self, Kafka};
 use super::model::Sale;
 use super::project::{CUSTOMERS, ORDERS, PRICES, RETURNS, VISITS};
@@ -20,7 +21,7 @@ pub(super) const WRITERS: &[Writer] = &[
     Writer { name: "UPDATE, and DELETE with a condition", write: update },
 ];
 
-const ITEMS: [&str; 6] = ["apple", "bread", "cheese", "dates", "eggs", "figs"];
+pub(super) const ITEMS: [&str; 6] = ["apple", "bread", "cheese", "dates", "eggs", "figs"];
 /// Most customers have one writer, so that their keys are in one partition.
 const KAFKA_CUSTOMERS: [&str; 6] = ["ana", "ben", "cai", "dan", "eva", "flo"];
 const SQL_CUSTOMERS: [&str; 3] = ["flo", "gil", "hal"];
@@ -28,6 +29,10 @@ const SQL_CUSTOMERS: [&str; 3] = ["flo", "gil", "hal"];
 pub(super) struct Writer {
     pub(super) name: &'static str,
     pub(super) write: fn(&mut Shop) -> Result<(), String>,
+}
+
+pub(super) fn all() -> Vec<&'static Writer> {
+    database::with_entries(WRITERS, database::WRITERS)
 }
 
 /// Writes the data with which the shop opens.
@@ -164,7 +169,7 @@ fn draw_sale_of(shop: &mut Shop, item: &'static str) -> Sale {
 }
 
 /// From 1 to `max`.
-fn draw_number(shop: &mut Shop, max: usize) -> i64 {
+pub(super) fn draw_number(shop: &mut Shop, max: usize) -> i64 {
     1 + shop.dice.below(max) as i64
 }
 
