@@ -264,8 +264,8 @@ pub(crate) fn check_new_table(
     let hides = hidden.any(|other| engine.check_access(who, Operation::Create, Resource::Topic(other)).is_err());
     if hides || !is_free(image, name) {
         return Err(MirrorError::Conflict(format!(
-            "the name {name} exists in the broker: use a mirror with a prefix, take the table out of the publication, \
-             or drop the broker's table and its topic"
+            "the name {name} exists in the broker: use another prefix, or take the table out of the publication; to \
+             free the name, run DROP TABLE \"{name}\" DELETE TOPIC, or levada topic delete {name} if it is no table"
         )));
     }
     Ok(())
