@@ -91,6 +91,7 @@ codes! {
     QueueNotFound = "queue-not-found", 404, final, "The queue does not exist.";
     WebhookNotFound = "webhook-not-found", 404, final, "The queue has no webhook.";
     InletNotFound = "inlet-not-found", 404, final, "The inlet does not exist.";
+    MirrorNotFound = "mirror-not-found", 404, final, "The mirror does not exist.";
     UnknownMember = "unknown-member", 404, final, "The group does not have this member, or no longer: join again.";
     UnknownSubscription = "unknown-subscription", 404, final, "The WebSocket has no subscription with this id.";
     TransactionNotFound = "transaction-not-found", 404, final, "The transaction does not exist.";
@@ -122,6 +123,10 @@ codes! {
     QueueConflict = "queue-conflict", 409, final, "The state of the queue does not allow this change.";
     QueuesFull = "queues-full", 409, final, "The maximum number of queues or webhooks is reached.";
     InletsFull = "inlets-full", 409, final, "The maximum number of inlets is reached.";
+    MirrorsFull = "mirrors-full", 409, final, "The maximum number of mirrors is reached.";
+    MirrorConflict = "mirror-conflict", 409, final, "The state of the mirror does not allow this change.";
+    MirroredTopic = "mirrored-topic", 409, final, "The topic belongs to a mirror, and only the mirror may do this.";
+    MirrorTableFailed = "mirror-table-failed", 409, final, "The mirror cannot keep this table equal to that of the database.";
     LockLost = "lock-lost", 409, final, "The receipts are no longer valid, for example because their records were delivered again.";
     TransactionEnded = "transaction-ended", 409, final, "The transaction has already ended.";
     ConcurrentTransactions = "concurrent-transactions", 409, soon, "The producer's previous transaction is still ending.";
@@ -164,7 +169,8 @@ codes! {
     InvalidReplicas = "invalid-replicas", 422, final, "The nodes cannot be the replicas of the partition.";
     InvalidOffset = "invalid-offset", 422, final, "An offset is outside of the allowed range.";
     NoDeadLetters = "no-dead-letters", 422, final, "The topic cannot have dead letters.";
-    AddressNotAllowed = "address-not-allowed", 422, final, "No entry of --webhook-allow, or for replies of --webhook-reply-allow, allows the URL.";
+    AddressNotAllowed = "address-not-allowed", 422, final, "No entry of --webhook-allow, --webhook-reply-allow or --mirror-allow allows the URL for this use.";
+    MirrorCheckFailed = "mirror-check-failed", 422, final, "The broker cannot connect to the database, or the database is not ready for a mirror.";
     InvalidRecord = "invalid-record", 422, final, "A record is invalid.";
     KeyRequired = "key-required", 422, final, "The topic is compacted, so every record needs a key.";
     RecordRejected = "record-rejected", 422, final, "The topic's validator rejected a record.";
@@ -203,6 +209,7 @@ codes! {
     NodeUnreachable = "node-unreachable", 503, retry, "Another node that is needed for the request does not respond.";
     UpgradePending = "upgrade-pending", 503, retry, "A node runs an older version, which does not know this feature.";
     InletUnavailable = "inlet-unavailable", 503, retry, "The inlet lacks its secret, or its owner lacks a permission.";
+    MirrorNotReady = "mirror-not-ready", 503, retry, "The mirror has no commit that the query can read now.";
     CoordinatorLoading = "coordinator-loading", 503, retry, "The coordinator is loading; the request may have been executed.";
     PartitionUnavailable = "partition-unavailable", 503, retry, "Files of the partition are missing; an operator must restore them.";
     StorageFailed = "storage-failed", 503, retry, "The disk could not be read.";

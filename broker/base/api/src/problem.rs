@@ -9,7 +9,7 @@ use levada_model::limits::{DETAIL_CHARS_MAX, ECHO_CHARS_MAX, PROBLEM_ERRORS_MAX}
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Effect, ErrorCode, ModuleUse, Placement, RefusedCommit};
+use crate::{Effect, ErrorCode, MirrorFinding, ModuleUse, Placement, RefusedCommit};
 
 /// An error in the request's body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -102,6 +102,9 @@ pub struct Members {
     /// The topics and processors that use the module (`module-in-use`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_by: Vec<ModuleUse>,
+    /// What the check of the database has found, with the statements that mend it (`mirror-check-failed`).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<MirrorFinding>,
     /// The accepted values (status 406 and 415).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,

@@ -250,6 +250,11 @@ pub(crate) fn secret_text(value: Value) -> Result<SecretText, &'static str> {
     }
 }
 
+/// Reads a secret.
+pub(crate) fn secret<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SecretText, D::Error> {
+    secret_text(Value::deserialize(deserializer)?).map_err(D::Error::custom)
+}
+
 /// Reads an optional secret.
 pub(crate) fn secret_if_there<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SecretText>, D::Error> {
     Option::<Value>::deserialize(deserializer)?.map(secret_text).transpose().map_err(D::Error::custom)

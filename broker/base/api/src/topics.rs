@@ -173,6 +173,10 @@ pub struct Topic {
     /// a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected_writes: Vec<RejectedWrites>,
+    /// The mirror that writes it; absent for any other topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub mirror: Option<String>,
     /// Its Iceberg table; absent without `iceberg.enable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

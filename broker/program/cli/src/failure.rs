@@ -9,6 +9,7 @@ use std::sync::Arc;
 use levada_api::ErrorCode;
 use levada_client::ClientError;
 
+use crate::mirror::report::note_findings;
 use crate::output::note;
 
 const LOGIN_HINT: &str = "give a token with --token-file or LEVADA_TOKEN. To get one, run `levada token create NAME` on the \
@@ -35,6 +36,10 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
     }
     let client_error = error.chain().find_map(client_error);
     match client_error {
+        Some(ClientError::Refused { problem, .. }) if !problem.members.findings.is_empty() => {
+            note_findings(&problem.members.findings);
+            note(format!("error: {}the check of the database has failed ({})", context(error), problem.code));
+        }
         Some(client_error) => {
             // Its text includes its causes. Its own lines are indented; any other line break is quoted from a user.
             let text = format!("error: {}{client_error}", context(error));
@@ -116,6 +121,10 @@ fn fixed_hint(error: &ClientError) -> Option<&'static str> {
             }
             ErrorCode::QueueNotFound => Some("`levada queue list` lists all queues"),
             ErrorCode::InletNotFound => Some("`levada inlet list` lists all inlets"),
+            ErrorCode::MirrorNotFound => Some("`levada mirror list` lists all mirrors"),
+            ErrorCode::MirrorNotReady | ErrorCode::MirrorTableFailed => {
+                Some("`levada mirror show NAME` shows the state of the mirror and of its tables")
+            }
             ErrorCode::WebhookNotFound => Some("`levada queue webhook set NAME URL` creates one"),
             _ => None,
         },

@@ -17,6 +17,7 @@ mod host;
 mod inlet;
 mod input;
 mod log;
+mod mirror;
 mod mistakes;
 mod module;
 mod output;
@@ -101,6 +102,9 @@ enum Command {
     /// Create and inspect inlets, which receive the webhooks of other services.
     #[command(subcommand)]
     Inlet(inlet::InletCommand),
+    /// Keep the tables of a PostgreSQL database as tables of the broker.
+    #[command(subcommand)]
+    Mirror(mirror::MirrorCommand),
     /// List open transactions, and abort them.
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
@@ -139,11 +143,7 @@ enum Command {
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) if error.kind() == ErrorKind::ValueValidation => {
-            mistakes::in_plain_words(&error.to_string()).lines().for_each(output::note);
-            return ExitCode::from(2);
-        }
-        Err(error) => error.exit(),
+        Err(error) => return report_usage(&error),
     };
     if let Command::CompileModule(command) = &cli.command {
         return command.run();
@@ -159,6 +159,18 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) => failure::report(&error),
     }
+}
+
+/// Prints a mistake in the command line, or the help or version that it asks for.
+fn report_usage(error: &clap::Error) -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    let message = error.to_string();
+    let safe = mirror::url::without_passwords(&message, &arguments);
+    if !error.use_stderr() || (safe == message && error.kind() != ErrorKind::ValueValidation) {
+        error.exit();
+    }
+    mistakes::in_plain_words(&safe).lines().for_each(output::note);
+    ExitCode::from(2)
 }
 
 async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
@@ -179,6 +191,7 @@ async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Group(command) => group::run(command, &connection.client().await?, printer).await,
         Command::Queue(command) => queue::run(command, &connection.client().await?, printer).await,
         Command::Inlet(command) => inlet::run(command, &connection.client().await?, printer).await,
+        Command::Mirror(command) => mirror::run(command, &connection.client().await?, printer).await,
         Command::Transaction(command) => transaction::run(command, &connection.client().await?, printer).await,
         Command::Module(command) => module::run(command, &connection, printer).await,
         Command::Processor(command) => processor::run(command, &connection.client().await?, printer).await,

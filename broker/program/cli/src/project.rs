@@ -9,6 +9,7 @@ mod grants;
 mod inlets;
 mod manifest;
 mod members;
+mod mirrors;
 mod modules;
 mod new_folder;
 mod plan;

@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::output::{note, one_line};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the broker may be away, as in a restart or a failover.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// Returns at the end of the rebuild that has this query, and fails if the rebuild does.
 pub(crate) async fn follow(client: &Client, query: &str) -> anyhow::Result<()> {

@@ -283,11 +283,12 @@ fn parse_url(url: &str) -> Result<Url, ClientError> {
     valid.ok_or_else(|| ClientError::Url { url: without_password(url) })
 }
 
-/// A URL may have a token as its password.
+/// A URL may have a token as its password. That of a database may also have a password in its query, or one with a `/`.
 fn without_password(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
-    let user_end = rest.split('/').next().and_then(|authority| authority.rfind('@'));
-    format!("{scheme}{}", &rest[user_end.map_or(0, |at| at + 1)..])
+    let start = rest.rfind('@').map_or(0, |at| at + 1);
+    let end = rest.find('?').unwrap_or(rest.len());
+    format!("{scheme}{}", rest.get(start..end).unwrap_or_default())
 }
 
 fn parse_authorities(certificates: &[u8]) -> Result<Vec<Certificate>, ClientError> {

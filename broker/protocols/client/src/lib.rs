@@ -15,6 +15,7 @@ mod groups;
 mod inlets;
 mod lines;
 mod login;
+mod mirrors;
 mod modules;
 mod processors;
 mod produce;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_backup::BackupService;
 use levada_engine::Engine;
 use levada_inlets::InletService;
+use levada_mirrors::MirrorService;
 use levada_processors::ProcessorService;
 use levada_queries::QueryService;
 use levada_tables::TableService;
@@ -27,4 +28,6 @@ pub struct Backend {
     pub webhooks: Arc<WebhookService>,
     /// Inlets.
     pub inlets: Arc<InletService>,
+    /// Mirrors.
+    pub mirrors: Arc<MirrorService>,
 }

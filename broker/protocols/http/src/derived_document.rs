@@ -64,11 +64,12 @@ const DESCRIPTION: &str = "A durable partitioned log over HTTP.\n\nNames are sna
     because generated clients expect one type. The description and `x-other-content` name the others.";
 
 /// The groups of operations with their descriptions, the most important ones first.
-const TAGS: [(&str, &str); 17] = [
+const TAGS: [(&str, &str); 18] = [
     ("Topics", "Create, list, change and delete topics"),
     ("Produce", "Store records"),
     ("Read", "Read records of a partition or a topic, also live"),
     ("Inlets", "Receive signed webhooks and the requests of other senders at `/in/NAME`, and store each delivery once"),
+    ("Mirrors", "Keep the tables of a PostgreSQL database as tables of the broker"),
     ("Consumer groups", "Share the partitions of topics among members, and commit offsets"),
     ("Queues", "Share single records among workers, which acknowledge each one; or post them to a URL"),
     ("Transactions", "Store records and commit offsets atomically"),
@@ -242,14 +243,14 @@ fn complete_responses(path: &str, method: &str, operation: &mut Value) {
     }
 }
 
-/// Adds the pattern of names to topics, groups, queues, modules and processors in paths.
+/// Adds the pattern of names to topics, groups, queues, modules, processors and mirrors in paths.
 fn complete_names(operation: &mut Value) {
     let parameters = operation.get_mut("parameters").and_then(Value::as_array_mut);
     for parameter in parameters.into_iter().flatten() {
         let pattern = match parameter["name"].as_str() {
             Some("topic" | "module" | "inlet") => NAME_PATTERN,
             Some("group" | "queue") => GROUP_PATTERN,
-            Some("processor") => PROCESSOR_PATTERN,
+            Some("processor" | "mirror") => PROCESSOR_PATTERN,
             _ => continue,
         };
         if parameter["in"] == "path" {

@@ -4,6 +4,7 @@ mod bounded;
 mod cluster;
 mod disk;
 mod lags;
+mod mirrors;
 mod modules;
 mod queues;
 mod store;
@@ -319,6 +320,7 @@ impl Metrics {
             let mut registry = backend_registry(backend, &self.topics);
             self.queues.register(&mut registry, backend);
             self.modules.register(&mut registry, &backend.engine, &reader);
+            mirrors::register(&mut registry, &backend.mirrors);
             work::register(&mut registry);
             of_backend = vec![registry, lags];
         }

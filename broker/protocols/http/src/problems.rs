@@ -8,6 +8,7 @@ pub(crate) mod cluster;
 pub(crate) mod fetch;
 pub(crate) mod groups;
 pub(crate) mod inlets;
+mod mirrors;
 pub(crate) mod modules;
 pub(crate) mod processors;
 pub(crate) mod produce;

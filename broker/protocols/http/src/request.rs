@@ -22,9 +22,9 @@ pub(crate) use media::{AcceptsJson, accepts, content_type, require_json, unsuppo
 pub(crate) use page::{Page, PageParams, cut_page, next_cursor};
 pub(crate) use params::{NoParams, Params, TICKET_PARAMETER, digits, invalid_value, json_integer};
 pub(crate) use path::{
-    FilePath, GroupPath, InletPath, MemberPath, ModulePath, NodePath, OffsetPath, PartitionPath, ProcessorPath,
-    QueuePath, SubjectPath, TokenPath, TopicPath, TransactionPath, VersionPath, segment, split_inlet_path,
-    transaction_handle,
+    FilePath, GroupPath, InletPath, MemberPath, MirrorPath, ModulePath, NodePath, OffsetPath, PartitionPath,
+    ProcessorPath, QueuePath, SubjectPath, TokenPath, TopicPath, TransactionPath, VersionPath, segment,
+    split_inlet_path, transaction_handle,
 };
 pub(crate) use registry::{
     RegistryBody, RegistryParams, SchemaIdPath, SchemaSubjectPath, SchemaVersionPath, SentSchema, no_schema, one_of,

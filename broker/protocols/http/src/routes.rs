@@ -1,8 +1,8 @@
 //! The routes: a folder or file for each subject, and the router of all of them.
 //!
-//! They depend on each other in one direction, from the bottom: `read`, `produce`, `inlets`, `rest_proxy`, `groups`, `queues`, `topics`,
-//! `modules`, `processors`, `sql`, `transactions`, `cluster`, `store`, `activity`, `access`, `registry`, `iceberg`, `pages`,
-//! `docs`, `ws`.
+//! They depend on each other in one direction, from the bottom: `read`, `produce`, `inlets`, `mirrors`, `rest_proxy`,
+//! `groups`, `queues`, `topics`, `modules`, `processors`, `sql`, `transactions`, `cluster`, `store`, `activity`,
+//! `access`, `registry`, `iceberg`, `pages`, `docs`, `ws`.
 
 mod access;
 mod activity;
@@ -13,6 +13,7 @@ mod groups;
 mod iceberg;
 mod inlets;
 mod log_stream;
+mod mirrors;
 mod modules;
 mod pages;
 mod processors;
@@ -60,6 +61,7 @@ pub(crate) fn api() -> ApiRouter {
         .merge(produce::routes())
         .merge(rest_proxy::routes())
         .merge(inlets::routes())
+        .merge(mirrors::routes())
         .merge(read::routes())
         .merge(groups::routes())
         .merge(queues::routes())

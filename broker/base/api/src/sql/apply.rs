@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::strict::{object, objects, unique_names, whole_if_there};
-use crate::{CreateTopic, Projects};
+use crate::{CreateTopic, MirrorColumn, Projects};
 
 /// Files with the definitions that the broker shall have.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -87,6 +87,9 @@ pub struct Assumed {
     /// Topics by name.
     #[serde(default, deserialize_with = "unique_names")]
     pub topics: BTreeMap<String, AssumedTopic>,
+    /// The columns of the tables that mirrors will create, by the names of the tables.
+    #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
+    pub mirrored_tables: BTreeMap<String, Vec<MirrorColumn>>,
     /// The documents of processors by name. The plan lists them.
     #[serde(default, deserialize_with = "unique_names")]
     #[schema(value_type = Object)]
@@ -192,7 +195,13 @@ impl Assumed {
     /// Whether it has no change.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.modules.is_empty() && self.schemas.is_empty() && self.topics.is_empty() && self.processors.is_empty()
+        self.has_only_processors() && self.processors.is_empty()
+    }
+
+    /// Whether it has no other change than `processors`.
+    #[must_use]
+    pub fn has_only_processors(&self) -> bool {
+        self.modules.is_empty() && self.schemas.is_empty() && self.topics.is_empty() && self.mirrored_tables.is_empty()
     }
 }
 

@@ -14,7 +14,7 @@ use super::folder::{TextFile, sql_paths};
 use super::manifest::{MANIFEST, Manifest};
 use super::plan::{Context, Plan};
 use super::statements::Statements;
-use super::{grants, inlets, members, modules, processors, queues, schemas, topics};
+use super::{grants, inlets, members, mirrors, modules, processors, queues, schemas, topics};
 use crate::connection::Connection;
 use crate::failure::Usage;
 use crate::input::confirm;
@@ -79,11 +79,13 @@ pub(crate) async fn apply(
         .into());
     }
     let client = &connection.client().await?;
+    let topics = client.topics().await?;
     let context = Context {
         client,
         logged_in: &connection.logged_in_client()?,
         manifest: &manifest,
-        topics: client.topics().await?,
+        mirrors: mirrors::check(client, &manifest, &topics, !command.check).await?,
+        topics,
         modules: client.modules().await?,
         default_retention: topics::default_retention(client).await?,
         options: command.options(&manifest)?,
@@ -134,12 +136,14 @@ impl ApplyCommand {
             modules: modules::plan(context, &mut plan).await?,
             schemas: schemas::with_default_levels(context.client, &schemas).await?,
             topics: topics::read(context.manifest)?,
+            mirrored_tables: mirrors::new_tables(&context.mirrors),
             processors: processors::read(context.manifest)?,
         };
         let mut statements = Statements::new(context, files);
         let sql = statements.dry_run(&assume, !self.only_plans()).await?;
         statements.announce(&assume, &sql, &mut plan);
         modules::prune(context, &sql, &mut plan);
+        mirrors::plan(context, &sql, &mut plan).await?;
         schemas::plan(context, schemas, &sql, &mut plan).await?;
         topics::plan(context, &sql, &mut plan)?;
         statements.plan(&assume.processors, &sql, &mut plan);

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::folder::sql_paths;
 use super::manifest::MANIFEST;
 use super::new_folder::NewFolder;
-use super::{grants, inlets, modules, processors, queues, schemas, statements, topics};
+use super::{grants, inlets, mirrors, modules, processors, queues, schemas, statements, topics};
 use crate::connection::Connection;
 use crate::failure::Usage;
 use crate::output::{Printer, counted, note};
@@ -53,10 +53,12 @@ pub(crate) async fn export(
         }
         NewFolder::new(command.prefix.unwrap_or_default())
     };
-    topics::export(client, &mut folder).await?;
+    let topics = client.topics().await?;
+    mirrors::export(client, &mut folder).await?;
+    topics::export(client, &topics, &mut folder).await?;
     schemas::export(client, &mut folder).await?;
     modules::export(client, &mut folder).await?;
-    statements::export(client, &mut folder).await?;
+    statements::export(client, &topics, &mut folder).await?;
     processors::export(client, &mut folder).await?;
     queues::export(client, &mut folder).await?;
     inlets::export(client, &mut folder).await?;

@@ -22,7 +22,7 @@ pub(super) const MANIFEST: &str = "project.toml";
 /// The only member before the sections.
 const NAME: &str = "name";
 /// The sections that have a table for each name.
-const NAMED: [&str; 7] = ["topics", "schemas", "modules", "processors", "queues", "webhooks", "inlets"];
+const NAMED: [&str; 8] = ["topics", "schemas", "modules", "processors", "queues", "webhooks", "inlets", "mirrors"];
 /// The sections that are lists.
 const LISTED: [&str; 2] = ["grants", "presets"];
 const REFERENCE_RULE: &str =

@@ -10,7 +10,7 @@ use super::manifest::Manifest;
 use super::plan::{Context, Plan};
 
 /// The sections with names: the word for an entry in the plan, and its kind.
-const SECTIONS: [(&str, &str, DefinitionKind); 7] = [
+const SECTIONS: [(&str, &str, DefinitionKind); 8] = [
     ("topics", "topic", DefinitionKind::Topic),
     ("schemas", "schema", DefinitionKind::Schema),
     ("modules", "module", DefinitionKind::Module),
@@ -18,6 +18,7 @@ const SECTIONS: [(&str, &str, DefinitionKind); 7] = [
     ("queues", "queue", DefinitionKind::Queue),
     ("webhooks", "webhook", DefinitionKind::Webhook),
     ("inlets", "inlet", DefinitionKind::Inlet),
+    ("mirrors", "mirror", DefinitionKind::Mirror),
 ];
 
 /// Empty for a folder without a name.

@@ -51,6 +51,11 @@ impl NewFolder {
         self.manifest += &format!("\n{heading}\n{lines}");
     }
 
+    /// Adds a line of comment to the last table.
+    pub(super) fn add_comment(&mut self, text: &str) {
+        self.manifest += &format!("# {}\n", text.replace(char::is_control, " "));
+    }
+
     /// Returns the path in the project. A subject can have any characters, and some file systems ignore case.
     pub(super) fn add_file(&mut self, folder: &str, name: &str, extension: &str, content: Vec<u8>) -> String {
         let safe = name.chars().take(NAME_CHARS_MAX).map(|it| if is_bare(it) { it.to_ascii_lowercase() } else { '_' });

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::manifest::{Entry, Manifest};
 use super::members::member_in;
+use super::mirrors::CheckedMirror;
 
 /// Requests that are sent only when it is awaited.
 pub(super) type Work<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + 'a>>;
@@ -19,6 +20,8 @@ pub(super) struct Context<'a> {
     /// Grants need a login at every broker.
     pub(super) logged_in: &'a Client,
     pub(super) manifest: &'a Manifest,
+    /// The entries of `[mirrors]`.
+    pub(super) mirrors: Vec<CheckedMirror<'a>>,
     /// Those that the broker has.
     pub(super) topics: Vec<Topic>,
     pub(super) modules: Vec<Module>,
@@ -55,12 +58,17 @@ impl Context<'_> {
         has_source || self.manifest.mentions(name) || sql.used.iter().any(|used| used == name)
     }
 
+    /// Whether a mirror of the files creates this topic.
+    pub(super) fn mirrors_new_table(&self, name: &str) -> bool {
+        self.mirrors.iter().flat_map(|mirror| &mirror.new_tables).any(|table| table.name == name)
+    }
+
     /// Checks that the topic in a member exists after the plan.
     pub(super) fn check_topic(&self, sql: &SqlPlan, entry: &Entry<'_>, pointer: &str) -> anyhow::Result<()> {
         let Some(name) = entry.members.pointer(pointer).and_then(Value::as_str) else { return Ok(()) };
         entry.at(pointer, TopicName::new(name))?;
         let mut known = self.topics.iter().map(|it| &it.name).chain(sql.topics.iter().map(|it| &it.name));
-        if self.manifest.has("topics", name) || known.any(|known| known == name) {
+        if self.manifest.has("topics", name) || self.mirrors_new_table(name) || known.any(|known| known == name) {
             return Ok(());
         }
         Err(entry.error(pointer, format_args!("there is no topic {name}: add [topics.{name:?}], or a CREATE STREAM")))

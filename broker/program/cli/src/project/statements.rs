@@ -1,7 +1,7 @@
 //! The `*.sql` files of a project. The broker plans them.
 
 use levada_api::strict::pointer_token;
-use levada_api::{ApplySql, Assumed, ChangeAction, FieldError, SqlFile, SqlLine, SqlPlan, SqlRequest};
+use levada_api::{ApplySql, Assumed, ChangeAction, FieldError, SqlFile, SqlLine, SqlPlan, SqlRequest, Topic};
 use levada_client::{Client, ClientError};
 use levada_model::DefinitionKind;
 use levada_sql::Position;
@@ -134,7 +134,7 @@ impl<'a> Statements<'a> {
     }
 }
 
-pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
+pub(super) async fn export(client: &Client, topics: &[Topic], folder: &mut NewFolder) -> anyhow::Result<()> {
     let mut lines = client.sql(&SqlRequest::new("SHOW CREATE ALL")).await?;
     while let Some(line) = lines.next().await? {
         let SqlLine::Row { row, .. } = line else { continue };
@@ -144,7 +144,9 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
             "query" => DefinitionKind::Processor,
             _ => DefinitionKind::Declaration,
         };
-        if !folder.takes(kind, &name) {
+        let is_mirrored = kind == DefinitionKind::Declaration
+            && topics.iter().any(|topic| topic.name == name && topic.mirror.is_some());
+        if is_mirrored || !folder.takes(kind, &name) {
             continue;
         }
         let path = folder.add_file("sql", &name, "sql", format!("{}\n", terminated(&statement)).into());

@@ -1,4 +1,4 @@
-//! The topics of a project. A statement creates its own topic, and `[topics.NAME]` adds settings to it.
+//! The topics of a project. A statement or a mirror creates its own topic, and `[topics.NAME]` adds settings to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use levada_api::{
     AlterTopic, AssumedTopic, ChangeAction, CreateTopic, Fate, PlannedChange, ProcessorDocument, SqlPlan, Topic,
 };
 use levada_client::Client;
+use levada_metadata::MirrorImage;
 use levada_model::{CleanupPolicy, ConfigError, DefinitionKind, ProjectMember, TierConfig, TopicConfig};
 use serde_json::{Value, json};
 
@@ -39,6 +40,14 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
     for entry in context.manifest.entries("topics") {
         let AssumedTopic { partitions, config } = parse(&entry)?;
         let config = with_implied(sql, entry.name, config);
+        if context.mirrors_new_table(entry.name) {
+            let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect();
+            let alter = AlterTopic { config, ..AlterTopic::default() };
+            plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
+                client.alter_topic(entry.name, &alter, None).await.map(drop).map_err(|error| entry.rejection(error))
+            });
+            continue;
+        }
         let Some(old) = context.topics.iter().find(|topic| topic.name == entry.name) else {
             let partitions = partitions.or(implied(sql, entry.name).map(|topic| topic.partitions)).unwrap_or(1);
             plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
@@ -60,7 +69,7 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
         if let Some(config) = settings_without_entry(context, sql, old) {
             let (change, alter) = compare(context, sql, old, None, config)?;
             plan.add(change, async move { Ok(client.alter_topic(&old.name, &alter, None).await.map(drop)?) });
-        } else if !context.is_used(sql, &old.name) {
+        } else if old.mirror.is_none() && !context.is_used(sql, &old.name) {
             let fate = context.fate_of(sql, "topics", &old.name);
             if let Some(change) = plan.add_surplus(fate, "topic", &old.name, client.delete_topic(&old.name))
                 && has_records(old)
@@ -73,11 +82,11 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
 }
 
 /// Each entry has its `cleanup.policy`, and a stored stream its retention, so that no statement adds settings to it.
-pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
+pub(super) async fn export(client: &Client, topics: &[Topic], folder: &mut NewFolder) -> anyhow::Result<()> {
     let queries = client.processors().await?.into_iter().filter(|processor| processor.query.is_some());
     let documents = queries.filter_map(|stage| serde_json::from_str::<ProcessorDocument>(stage.document.get()).ok());
     let results: BTreeSet<_> = documents.map(|document| document.sink.topic).collect();
-    for Topic { name, internal, partition_count, mut config, effective_config, .. } in client.topics().await? {
+    for Topic { name, internal, partition_count, mut config, effective_config, mirror, .. } in topics.iter().cloned() {
         if internal || !folder.takes(DefinitionKind::TopicSettings, &name) {
             continue;
         }
@@ -88,6 +97,13 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
                 .filter(|(setting, _)| setting == POLICY || (is_stored_stream && setting == RETENTION)),
         );
         config.retain(|setting, value| setting != TierConfig::ENABLE || *value != true);
+        if mirror.is_some() {
+            let of_mirror = MirrorImage::table_config();
+            config.retain(|setting, value| of_mirror.get(setting) != Some(value));
+            if config.is_empty() {
+                continue;
+            }
+        }
         folder.add_entry("topics", Some(&name), &json!({ "partitions": partition_count, "config": config }));
     }
     Ok(())
@@ -153,6 +169,9 @@ fn compare(
     let mut change = PlannedChange::new(ChangeAction::Keep, "topic", &old.name);
     for (name, value) in old.config.iter().filter(|(name, _)| ADDED_BY_BROKER.contains(&name.as_str())) {
         config.entry(name.clone()).or_insert_with(|| value.clone());
+    }
+    if old.mirror.is_some() {
+        config = MirrorImage::table_config().into_iter().chain(config).collect();
     }
     if let Some(inherited) = sql.stored_streams.get(&old.name)
         && let Some(retention) = old.config.get(RETENTION)

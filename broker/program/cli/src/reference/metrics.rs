@@ -27,6 +27,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Object store", &["store_", "backup_", "table_"]),
     ("Groups", &["group", "dead_letters"]),
     ("Queues", &["queue_", "webhook_"]),
+    ("Mirrors", &["mirror_"]),
     ("Transactions", &["transactions_"]),
     ("Modules", &["module", "partitioner_", "records_rejected"]),
     ("Processors", &["processor"]),

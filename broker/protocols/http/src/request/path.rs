@@ -7,8 +7,8 @@ use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::TransactionHandle;
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{
-    CredentialId, CredentialIdError, GroupName, InletName, MemberId, ModuleName, NodeId, Offset, PartitionIndex,
-    ProcessorName, TopicName,
+    CredentialId, CredentialIdError, GroupName, InletName, MemberId, MirrorName, ModuleName, NodeId, Offset,
+    PartitionIndex, ProcessorName, TopicName,
 };
 
 use super::params::{digits, invalid_value, json_integer};
@@ -73,6 +73,20 @@ impl<S: Sync> FromRequestParts<S> for InletPath {
 pub(crate) fn split_inlet_path(path: &str) -> Option<(&str, &str)> {
     let below = path.strip_prefix("/in/")?;
     Some(below.split_once('/').unwrap_or((below, "")))
+}
+
+/// `{mirror}`.
+pub(crate) struct MirrorPath(pub(crate) MirrorName);
+
+impl<S: Sync> FromRequestParts<S> for MirrorPath {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+        let name = segment(parts, "mirror", |name| {
+            MirrorName::new(name).map_err(|error| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
+        });
+        Ok(Self(name.await?))
+    }
 }
 
 /// `{node}`.

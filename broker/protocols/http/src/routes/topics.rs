@@ -20,7 +20,6 @@ use levada_model::{
     ConfigKey, Feature, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicConfig, TopicId, TopicName,
 };
 use levada_processors::Freshness;
-use levada_tables::TableService;
 use serde_json::Value;
 
 use crate::backend::Backend;
@@ -77,16 +76,16 @@ async fn create(
     params(PageParams),
     responses((status = 200, description = "A page of topics", body = TopicList)))]
 async fn list(
-    OpenBackend(Backend { engine, backup_service, tables, .. }): OpenBackend,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<TopicList>, ProblemResponse> {
     let Page { limit, after } = Page::<TopicName>::read(&mut params)?;
     params.finish()?;
-    let page = engine.inspect_topics(&who, after.as_ref(), limit).await;
+    let page = backend.engine.inspect_topics(&who, after.as_ref(), limit).await;
     let next_cursor = page.next_after.map(|name| next_cursor(name.as_str()));
-    let health = backup_service.store_health();
-    let topics = join_all(page.topics.into_iter().map(|description| topic(&tables, &health, description))).await;
+    let health = backend.backup_service.store_health();
+    let topics = join_all(page.topics.into_iter().map(|description| topic(&backend, &health, description))).await;
     Ok(Json(TopicList { topics, next_cursor }))
 }
 
@@ -143,7 +142,7 @@ async fn describe(
             headers(("etag" = String, description = "The version of the topic, for If-Match"))),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
-        (status = 409, description = "`keyless-records`: the topic cannot be compacted, because it has records without a key; `store-required`"),
+        (status = 409, description = "`keyless-records`: the topic cannot be compacted, because it has records without a key; `store-required`; `mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: another client has changed the topic"),
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`, `invalid-partition-count`"),
     ))]
@@ -191,6 +190,7 @@ fn with_reset(
         (status = 204, description = "The topic is deleted, also from the disk"),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
+        (status = 409, description = "`mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: another client has changed the topic"),
     ))]
 async fn delete(
@@ -214,6 +214,7 @@ async fn delete(
         (status = 200, description = "The new start of each partition", body = TruncatedTopic),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
+        (status = 409, description = "`mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: the request has `If-Match`, and the topic has another ETag"),
         (status = 422, description = "`invalid-field`; `invalid-offset`: the partition does not exist, or the offset is beyond its end"),
     ))]
@@ -254,14 +255,14 @@ fn truncate_problem(error: TopicError, request: &TruncateTopic) -> ProblemRespon
 
 /// The topic with its ETag: its id and version, so that a new topic with the same name has another.
 async fn described(
-    Backend { engine, backup_service, processors, tables, .. }: &Backend,
+    backend @ Backend { engine, backup_service, processors, .. }: &Backend,
     who: &Principal,
     description: TopicDescription,
     rejected_writes: Vec<RejectedWrites>,
 ) -> Response {
     let etag = HeaderValue::try_from(etag(&description)).expect("id and number are plain text");
     let name = description.name.clone();
-    let mut topic = topic(tables, &backup_service.store_health(), description).await;
+    let mut topic = topic(backend, &backup_service.store_health(), description).await;
     compaction::add_compaction(engine, who, &name, &mut topic).await;
     let omissions = processors.topic_omissions(who, &name, Freshness::Recent).await;
     topic.omissions = omissions.into_iter().map(|omission| omission.text).collect();
@@ -314,8 +315,14 @@ fn kafka_warning(topic: &TopicDescription) -> Option<String> {
     (!warnings.is_empty()).then(|| warnings.join(" "))
 }
 
-async fn topic(tables: &TableService, health: &StoreHealth, description: TopicDescription) -> Topic {
+async fn topic(
+    Backend { processors, tables, .. }: &Backend,
+    health: &StoreHealth,
+    description: TopicDescription,
+) -> Topic {
+    let mirror = processors.engine().image().mirror_of(&description.name).map(|(name, _)| name.to_string());
     Topic {
+        mirror,
         table: tables.table_status(&description.name, health).await,
         warning: kafka_warning(&description),
         omissions: Vec::new(),

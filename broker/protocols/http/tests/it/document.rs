@@ -20,6 +20,7 @@ const VERBS: &[&str] = &[
     "check",
     "commit",
     "compact",
+    "copy",
     "create",
     "delete",
     "describe",

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::contract::{Contract, is_catalog, is_confluent};
 use crate::harness::Answer;
+use crate::mirrors::Database;
 use crate::queues::webhooks::Endpoint;
 use crate::raw::PATIENCE;
 use crate::secured::Secured;
@@ -91,7 +92,12 @@ async fn set_grants(broker: &Secured, grants: Vec<Grant>) {
 }
 
 /// Creates what the rows name, and returns the values of their variables.
-async fn prepare(broker: &Secured, token: &str, endpoint: &Endpoint) -> Vec<(&'static str, String)> {
+async fn prepare(
+    broker: &Secured,
+    token: &str,
+    endpoint: &Endpoint,
+    database: &Database,
+) -> Vec<(&'static str, String)> {
     for topic in ["in", "in.dead-letter", "out", "quiet"] {
         broker.topic(topic).await;
     }
@@ -124,6 +130,7 @@ async fn prepare(broker: &Secured, token: &str, endpoint: &Endpoint) -> Vec<(&'s
     let mut values = vec![
         ("$receipt", received[0]["receipt"].to_string()),
         ("$url", endpoint.url()),
+        ("$database", database.url()),
         ("$member", joined.json()["member_id"].as_str().expect("text").to_owned()),
         ("$cursor", fetched["cursor"].as_str().expect("text").to_owned()),
         ("$idle", transactions::init(broker, "idle").await.to_string()),
@@ -141,7 +148,7 @@ async fn prepare(broker: &Secured, token: &str, endpoint: &Endpoint) -> Vec<(&'s
 /// All that a request can change, without what changes by itself.
 async fn state(broker: &Secured) -> Vec<Value> {
     let mut state = Vec::new();
-    let lists = "topics inlets groups queues groups/g/offsets transactions modules processors tokens principals grants?to=other quotas storage-quotas";
+    let lists = "topics inlets mirrors groups queues groups/g/offsets transactions modules processors tokens principals grants?to=other quotas storage-quotas";
     for path in lists.split(' ') {
         // Comparing so many responses with the document would be most of this test's time.
         let response = broker.request(Method::GET, &format!("/v1/{path}")).send().await.expect("an answer");
@@ -151,7 +158,10 @@ async fn state(broker: &Secured) -> Vec<Value> {
             for entry in entries.iter_mut().filter_map(Value::as_object_mut) {
                 // Whether an inlet waits follows from the grants of its owner, which the test changes.
                 entry.retain(|name, _| {
-                    !matches!((path, name.as_str()), (_, "tasks") | ("groups", "state") | ("inlets", "waiting"))
+                    !matches!(
+                        (path, name.as_str()),
+                        (_, "tasks") | ("mirrors", "status") | ("groups", "state") | ("inlets", "waiting")
+                    )
                 });
             }
         }
@@ -181,14 +191,18 @@ fn each_operation_with_a_login_has_a_row() {
 async fn each_request_needs_each_permission_of_its_row_and_no_other() {
     let contract = Arc::new(Contract::load());
     let endpoint = Endpoint::start().await;
+    let database = Database::start().await;
     let broker = Secured::start_under(
         contract,
-        |options| endpoint.allow(options),
+        |options| {
+            endpoint.allow(options);
+            database.allow(options);
+        },
         |engine| engine.groups.initial_rebalance_delay = Duration::ZERO,
     );
     let broker = broker.await;
     let token = broker.token("tester").await.secret;
-    let values = prepare(&broker, &token, &endpoint).await;
+    let values = prepare(&broker, &token, &endpoint, &database).await;
     let mut faults = Vec::new();
     for (request, needs, outcome) in ROWS {
         let request = values.iter().fold((*request).to_owned(), |text, (name, value)| text.replace(name, value));

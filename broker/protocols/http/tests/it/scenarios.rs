@@ -9,6 +9,7 @@ mod dashboard;
 mod groups;
 mod iceberg;
 mod inlets;
+mod mirrors;
 mod modules;
 mod processors;
 mod produce;
@@ -35,6 +36,7 @@ pub(crate) async fn run_all(harness: &Harness) {
     groups::run(harness).await;
     queues::run(harness).await;
     inlets::run(harness).await;
+    mirrors::run(harness).await;
     produce::run(harness).await;
     rest_proxy::run(harness).await;
     read::run(harness).await;

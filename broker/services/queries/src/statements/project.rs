@@ -17,7 +17,7 @@ mod streams;
 
 use std::collections::BTreeSet;
 
-use levada_api::{ApplySql, Assumed, ChangeAction, SqlDone, SqlPlan};
+use levada_api::{ApplySql, ChangeAction, SqlDone, SqlPlan};
 use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultMark};
 use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_processors::{Confirmations, ProcessorError, StatementChange};
@@ -39,9 +39,8 @@ pub(crate) async fn apply_files(
     who: &Principal,
     request: ApplySql,
 ) -> Result<SqlPlan, ApplyError> {
-    let Assumed { modules, schemas, topics, .. } = &request.assume;
-    let has_only_processors = modules.is_empty() && schemas.is_empty() && topics.is_empty();
-    let assumes_changes = if request.rebuild_processors { !has_only_processors } else { !request.assume.is_empty() };
+    let assumed = &request.assume;
+    let assumes_changes = if request.rebuild_processors { !assumed.has_only_processors() } else { !assumed.is_empty() };
     if !request.dry_run && !request.announce && assumes_changes {
         let reason = "it needs dry_run or announce: make these changes first, and leave it out".to_owned();
         return Err(QueryCause::Field { field: "assume", reason }.into());

@@ -48,7 +48,7 @@ struct Candidate {
     responses((status = 200, description = "The sums and the first topics", body = TopicSummary)))]
 pub(super) async fn summarize(
     State(state): State<AppState>,
-    OpenBackend(Backend { engine, backup_service, tables, .. }): OpenBackend,
+    OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<TopicSummary>, ProblemResponse> {
@@ -60,6 +60,7 @@ pub(super) async fn summarize(
     let limit = params.clamped("limit", 0, LIST_LIMIT_DEFAULT as u64, LIST_LIMIT_MAX as u64)?;
     params.finish()?;
 
+    let Backend { engine, backup_service, tables, .. } = &backend;
     let found = engine
         .inspect_partitions(&who, &|name| {
             (with_internal || !name.is_internal())
@@ -91,7 +92,7 @@ pub(super) async fn summarize(
     for Candidate { name, partitions, .. } in candidates {
         // Another client may have deleted the topic meanwhile.
         if let Ok(description) = engine.describe_topic(&who, &name) {
-            topics.push(topic(&tables, &health, TopicDescription { partitions, ..description }));
+            topics.push(topic(&backend, &health, TopicDescription { partitions, ..description }));
         }
     }
     let topics = join_all(topics).await;

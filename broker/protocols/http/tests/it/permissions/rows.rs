@@ -208,6 +208,15 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v1/inlets/i/deliveries", READS_IN, Status(200)),
     ("DELETE /v1/inlets/i", &["alter topic in"], Status(204)),
 
+    // The permissions on a mirror are those on the topic with its name.
+    (r#"PUT /v1/mirrors/shop {"url": "$database"}"#, &["alter topic shop"], Status(201)),
+    ("GET /v1/mirrors", &["describe topic shop"], Lists(r#""name":"shop""#)),
+    ("GET /v1/mirrors/shop", &["describe topic shop"], Status(200)),
+    ("POST /v1/mirrors/shop/copy", &["alter topic shop"], Status(200)),
+    ("POST /v1/mirrors/shop/pause", &["alter topic shop"], Status(200)),
+    ("POST /v1/mirrors/shop/resume", &["alter topic shop"], Status(200)),
+    ("DELETE /v1/mirrors/shop", &["alter topic shop"], Status(200)),
+
     (r#"PUT /v1/modules/new {"worlds": ["transform"]}"#, &["create module new"], Status(201)),
     (r#"PUT /v1/modules/new {"worlds": ["transform"], "upper": true}"#, &["alter module new"], Status(201)),
     ("POST /v1/modules/new/versions/1/activate", &["alter module new"], Status(200)),

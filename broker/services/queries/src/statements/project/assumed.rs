@@ -4,12 +4,16 @@
 use std::sync::Arc;
 
 use levada_api::strict::{from_json, pointer_token};
-use levada_api::{Assumed, AssumedSchema, AssumedTopic, ChangeAction, PlannedChange, ProcessorDocument, SqlPlan};
+use levada_api::{
+    Assumed, AssumedSchema, AssumedTopic, ChangeAction, MirrorColumn, PlannedChange, ProcessorDocument, SqlPlan,
+};
 use levada_engine::{CreateTopic, NewSchema, PreparedSchemas, TopicError};
-use levada_metadata::{Command, Image, ProcessorSpec, RegistryChange, RegistrySettings};
+use levada_metadata::{Command, Image, MirrorImage, ProcessorSpec, RegistryChange, RegistrySettings};
 use levada_model::{ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig, TopicName};
 use levada_processors::{ProcessorError, to_spec};
 use levada_sql::SqlError;
+use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
+use levada_sql::syntax::parse_type;
 use levada_threads::boxed;
 use serde_json::{Value, json};
 
@@ -21,7 +25,7 @@ use crate::statements::declarations::user_topic;
 use crate::statements::{Attempt, checked_name};
 
 impl Attempt<'_> {
-    /// The metadata with the assumed topics and schemas.
+    /// The metadata with the assumed tables, topics and schemas.
     #[boxed]
     pub(super) async fn assume(
         &self,
@@ -30,6 +34,9 @@ impl Attempt<'_> {
         plan: &mut SqlPlan,
     ) -> Result<Arc<Image>, ApplyError> {
         let mut image = Image::clone(&self.image);
+        for (name, columns) in &assumed.mirrored_tables {
+            self.assume_mirrored(&mut image, name, columns).map_err(|cause| at("mirrored_tables", name, cause))?;
+        }
         for (name, topic) in &assumed.topics {
             let has_statement = definitions.iter().any(|it| it.outline.topic.as_ref() == Some(name));
             let checked = self.assume_topic(&mut image, name, without_new_modules(topic, assumed), has_statement).await;
@@ -87,6 +94,22 @@ impl Attempt<'_> {
             !is_imagined
         });
         if fields.is_empty() { Ok(()) } else { Err(ProcessorError::Document(fields)) }
+    }
+
+    fn assume_mirrored(&self, image: &mut Image, name: &str, columns: &[MirrorColumn]) -> Result<(), QueryCause> {
+        let name = user_topic(name, self.span)?;
+        self.authorize(Operation::Create, Resource::Topic(&name))?;
+        let mut typed = Vec::new();
+        for MirrorColumn { name, sql_type, is_key, database_type, is_enum } in columns {
+            let sql_type = parse_type(sql_type).map_err(|error| error.at(self.span))?;
+            // The modifier cannot make a statement invalid.
+            let database_type = DatabaseType { name: database_type.clone(), is_enum: *is_enum, modifier: -1 };
+            typed.push(MirroredColumn { name: name.clone(), sql_type, is_key: *is_key, database_type });
+        }
+        let declaration = Declaration::of_mirror(name.as_str(), &typed)?;
+        let stored = self.to_stored_source(serde_json::to_string(&declaration), false, self.span)?;
+        imagine_topic(image, CreateTopic { name: name.clone(), partitions: 1, config: MirrorImage::table_config() })?;
+        imagine(image, &Command::Declare { name, declaration: Some(stored) })
     }
 
     async fn assume_topic(

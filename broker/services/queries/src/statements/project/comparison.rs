@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_api::{ApplySql, ChangeAction, Fate, ProcessorDocument, Projects, SqlChange};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
-use levada_model::{ModuleName, ModuleRef, Operation, Resource, TopicName};
+use levada_model::{DefinitionKind, ModuleName, ModuleRef, Operation, Resource, TopicName};
 use levada_processors::{StatementChange, gives_same_rows, is_same_plan};
 use levada_sql::plan::{Declaration, FunctionDeclaration, ObjectKind, normalize_columns};
 use levada_sql::{Span, SqlError};
@@ -138,7 +138,11 @@ impl<'a> Comparison<'a> {
 
     /// For a stored definition that no file has.
     pub(super) fn fate_of(&self, text: &StoredText) -> Fate {
-        self.request.fate_of(&self.projects, &member_of(text.kind, &text.name))
+        let member = member_of(text.kind, &text.name);
+        // No file declares the table of a mirror.
+        let is_mirrored = member.kind == DefinitionKind::Declaration
+            && TopicName::new(&text.name).is_ok_and(|name| self.real.image.mirror_of(&name).is_some());
+        if is_mirrored { Fate::Stays } else { self.request.fate_of(&self.projects, &member) }
     }
 
     pub(super) fn sink_of(&self, query: &QuerySpec) -> Option<&TopicName> {
