@@ -3,6 +3,7 @@
 import { api, unwrap } from './client';
 
 export type Processor = Awaited<ReturnType<typeof listProcessors>>[number];
+export type Mirror = Awaited<ReturnType<typeof listMirrors>>[number];
 export type Queue = Awaited<ReturnType<typeof listQueues>>[number];
 
 type PageRequest = {
@@ -21,6 +22,10 @@ export async function listGroups() {
 
 export async function listInlets() {
   return (await unwrap(api.GET('/v1/inlets'))).inlets;
+}
+
+export async function listMirrors() {
+  return (await unwrap(api.GET('/v1/mirrors'))).mirrors;
 }
 
 /** The queues have no partitions here. */

@@ -1129,6 +1129,112 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/mirrors": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the mirrors */
+        get: operations["list_mirrors"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mirrors/{mirror}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Describe a mirror
+         * @description Its status has the lag, the WAL that its slot holds, the progress of a copy, and the state of each table.
+         */
+        get: operations["describe_mirror"];
+        /**
+         * Create or replace a mirror
+         * @description The broker first connects to the database and checks it. The response has the warnings of that check, and the
+         *     tables of the publication. It does not wait for the copy. The client becomes the mirror's owner.
+         */
+        put: operations["put_mirror"];
+        post?: never;
+        /**
+         * Delete a mirror
+         * @description The broker drops its slot. Its tables stay, as ordinary tables.
+         */
+        delete: operations["delete_mirror"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mirrors/{mirror}/copy": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Compare all tables of a mirror with the database's
+         * @description The copy writes the differences. The response does not wait for it: the mirror's status has its progress and result.
+         */
+        post: operations["copy_mirror"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mirrors/{mirror}/pause": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Pause a mirror
+         * @description The broker drops its slot, so that the database keeps no WAL for it. Its tables stay at the last commit.
+         */
+        post: operations["pause_mirror"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mirrors/{mirror}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resume a mirror
+         * @description It begins with a new slot and a copy of all tables.
+         */
+        post: operations["resume_mirror"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/module-templates": {
         parameters: {
             query?: never;
@@ -3081,6 +3187,10 @@ export interface components {
         AssignorWord: string;
         /** @description Changes that a dry run checks, and takes as done. */
         Assumed: {
+            /** @description The columns of the tables that mirrors will create, by the names of the tables. */
+            mirrored_tables?: {
+                [key: string]: components["schemas"]["MirrorColumn"][];
+            };
             /** @description Modules that are new, or get another active version. */
             modules?: string[];
             /** @description The documents of processors by name. The plan lists them. */
@@ -3670,6 +3780,11 @@ export interface components {
             /** @description One for each record, in the order of the request. */
             dead_letters: components["schemas"]["GroupPlace"][];
         };
+        /** @description What is left of a deleted mirror in the database. */
+        DeletedMirror: {
+            /** @description A warning with its statement, if the broker could not drop the slot. */
+            findings: components["schemas"]["MirrorFinding"][];
+        };
         /**
          * @description `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so producers are rejected.
          * @enum {string}
@@ -4042,7 +4157,7 @@ export interface components {
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "queue-not-found" | "webhook-not-found" | "inlet-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "schema-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "queue-conflict" | "queues-full" | "inlets-full" | "lock-lost" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "trial-not-possible" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "query-changed" | "sql-name-conflict" | "incompatible-schema" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "address-not-allowed" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "schema-mismatch" | "invalid-schema" | "schema-change-refused" | "invalid-sql" | "sql-too-large" | "incomplete-result" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "inlet-unavailable" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "queue-not-found" | "webhook-not-found" | "inlet-not-found" | "mirror-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "schema-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "queue-conflict" | "queues-full" | "inlets-full" | "mirrors-full" | "mirror-conflict" | "mirrored-topic" | "mirror-table-failed" | "lock-lost" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "trial-not-possible" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "query-changed" | "sql-name-conflict" | "incompatible-schema" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "address-not-allowed" | "mirror-check-failed" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "schema-mismatch" | "invalid-schema" | "schema-change-refused" | "invalid-sql" | "sql-too-large" | "incomplete-result" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "inlet-unavailable" | "mirror-not-ready" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
         /**
          * @description Records to store, offsets to commit and records of a queue to accept, atomically; at least one of the three
          * @example {
@@ -4183,6 +4298,11 @@ export interface components {
         FilterStep: {
             [key: string]: unknown;
         };
+        /**
+         * @description What a finding means for a mirror.
+         * @enum {string}
+         */
+        FindingSeverity: "error" | "warning";
         /** @description How to read `catch_up_ms` and `loss_in_ms`. */
         Forecast: {
             /** @description Whether null means never. */
@@ -5176,6 +5296,8 @@ export interface components {
              * @description The expected sequence (`out-of-order-sequence`).
              */
             expected_sequence?: number;
+            /** @description What the check of the database has found, with the statements that mend it (`mirror-check-failed`). */
+            findings?: components["schemas"]["MirrorFinding"][];
             /**
              * Format: int64
              * @description The end of the partition (`offset-beyond-end`).
@@ -5253,6 +5375,156 @@ export interface components {
             /** @description The topics and processors that use the module (`module-in-use`). */
             used_by?: components["schemas"]["ModuleUse"][];
         };
+        /** @description A mirror. */
+        Mirror: {
+            /** @description Only in the response to a PUT: whether the request has changed the mirror, or with `dry_run` would change it. */
+            changed?: boolean;
+            /** @description Its document. The URL has no password. */
+            document: components["schemas"]["PutMirror"];
+            /** @description Whether it has a password. */
+            has_password: boolean;
+            /** @description Its name. */
+            name: string;
+            /** @description Whether a restore has removed its password. It waits until it gets one. */
+            needs_password: boolean;
+            /** @description The principal that has changed it last, and with whose permissions and quotas it writes. */
+            owner: string;
+            /** @description What it does. */
+            status: components["schemas"]["MirrorStatus"];
+        };
+        /** @description A column of a mirrored table. */
+        MirrorColumn: {
+            /** @description The name of its type in the database, such as `uuid`. For an array or a domain, that of the type below it. */
+            database_type: string;
+            /** @description Whether that type is an enum. */
+            is_enum: boolean;
+            /** @description Whether it is a part of the key. */
+            is_key: boolean;
+            /** @description Its name. */
+            name: string;
+            /** @description Its type in the broker's SQL, such as `DECIMAL(10, 2)`. */
+            type: string;
+        };
+        /** @description A comparison of tables with those of the database. */
+        MirrorCopy: {
+            /** @description Why it has begun, such as `the first load`. */
+            cause: string;
+            /**
+             * Format: int64
+             * @description The rows that it has added, changed or deleted.
+             */
+            differences: number;
+            /**
+             * Format: int64
+             * @description When it has committed; null while it runs.
+             */
+            ended_at: number | null;
+            /**
+             * Format: int64
+             * @description The database's estimate of all its rows; null if the database has none.
+             */
+            estimated_rows: number | null;
+            /**
+             * Format: int64
+             * @description The rows that it has read.
+             */
+            rows: number;
+            /**
+             * Format: int64
+             * @description When it has begun, in milliseconds since 1970.
+             */
+            started_at: number;
+            /**
+             * Format: int32
+             * @description The tables that it compares.
+             */
+            tables: number;
+            /**
+             * Format: int32
+             * @description The tables that it has finished.
+             */
+            tables_done: number;
+        };
+        /** @description A problem that a check of the database has found. */
+        MirrorFinding: {
+            /** @description The problem, and its remedy if that is no statement. */
+            detail: string;
+            /** @description Whether the mirror can run nevertheless. */
+            severity: components["schemas"]["FindingSeverity"];
+            /** @description The SQL that mends it, for an administrator of the database. */
+            statement: string | null;
+        };
+        /** @description The mirrors that the client may describe. */
+        MirrorList: {
+            /** @description In the order of their names. */
+            mirrors: components["schemas"]["Mirror"][];
+        };
+        /**
+         * @description The state of a mirror.
+         * @enum {string}
+         */
+        MirrorState: "starting" | "copying" | "following" | "waiting" | "paused";
+        /** @description What a mirror does, and how far it is. */
+        MirrorStatus: {
+            copy: components["schemas"]["MirrorCopy"] | null;
+            /** @description What the last check of the database has found. */
+            findings: components["schemas"]["MirrorFinding"][];
+            /**
+             * Format: int64
+             * @description The WAL that the database keeps for the slot; null if that is not known.
+             */
+            held_wal_bytes: number | null;
+            /**
+             * Format: int64
+             * @description How long ago the tables last had all commits of the database; null before the first commit.
+             */
+            lag_ms: number | null;
+            /**
+             * Format: int32
+             * @description The node that runs it.
+             */
+            node: number | null;
+            /** @description The database's position of the last commit, as PostgreSQL writes it, such as `0/16B3748`. */
+            position: string | null;
+            /** @description Why it waits, or for what its copy waits. */
+            reason: string | null;
+            /** @description The name of its slot in the database; null without a slot. */
+            slot: string | null;
+            /** @description Its state. */
+            state: components["schemas"]["MirrorState"];
+            /** @description The tables of the publication, in the order of their names. */
+            tables: components["schemas"]["MirrorTable"][];
+        };
+        /** @description A table of a mirror. */
+        MirrorTable: {
+            /** @description Only in the response to a PUT: its columns in their order, unless it has failed. */
+            columns?: components["schemas"]["MirrorColumn"][];
+            /**
+             * Format: int64
+             * @description The rows that its running or last copy has read; null without a copy since the mirror's task has started.
+             */
+            copied_rows: number | null;
+            /**
+             * Format: int64
+             * @description The rows that this copy has added, changed or deleted.
+             */
+            differences: number | null;
+            /** @description The name of the table and of its topic in the broker. */
+            name: string;
+            /** @description Why it has failed, or why it needs a copy. */
+            reason: string | null;
+            /** @description Its name in the database, such as `public.orders`. */
+            source: string;
+            /** @description Its state. */
+            state: components["schemas"]["MirrorTableState"];
+            /** @description What its readers should know, such as a column that is left out. */
+            warnings: string[];
+        };
+        /**
+         * @description The state of a table of a mirror.
+         * @enum {string}
+         */
+        MirrorTableState: "pending" | "copying" | "ready" | "failed";
         /**
          * @description The mode of a subject or of the registry.
          * @example {
@@ -7055,6 +7327,25 @@ export interface components {
             signature?: components["schemas"]["InletSignature"];
             /** @description The topic that gets the records. */
             topic: string;
+        };
+        /**
+         * @description The document of a mirror.
+         * @example {
+         *       "url": "postgresql://levada:secret@db.example.com/shop?sslmode=verify-full"
+         *     }
+         */
+        PutMirror: {
+            /** @description The authorities that may sign the server's certificate, as PEM; those of the system if it is absent. */
+            ca?: string;
+            /** @description The text before the name of each table and its topic, such as `shop.`. */
+            prefix?: string;
+            /** @description The publication that selects the tables, columns and rows; `levada` if it is absent. */
+            publication?: string;
+            /**
+             * @description The database, as `psql` takes it. No response shows the password. Without a password, an existing mirror keeps
+             *     its password for the same server and user.
+             */
+            url: string;
         };
         /** @description The result of an upload. */
         PutModule: {
@@ -9050,6 +9341,8 @@ export interface components {
             id: string;
             /** @description Whether the broker uses it internally. */
             internal: boolean;
+            /** @description The mirror that writes it; absent for any other topic. */
+            mirror?: string;
             /** @description Its name. */
             name: string;
             /**
@@ -18294,6 +18587,797 @@ export interface operations {
             };
             /** @description `denied`, `cross-site` */
             403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_mirrors: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The mirrors that the client may describe */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MirrorList"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    describe_mirror: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The mirror's name */
+                mirror: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The mirror, without its password */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Mirror"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    put_mirror: {
+        parameters: {
+            query?: {
+                /** @description Only check the document and the database */
+                dry_run?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @description The mirror's name */
+                mirror: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutMirror"];
+            };
+        };
+        responses: {
+            /** @description The mirror is replaced or unchanged, or this was a dry run */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Mirror"];
+                };
+            };
+            /** @description The new mirror, which is on the disk */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Mirror"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirrors-full`; `mirror-conflict` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body-too-large`, or the code of another limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported-media-type`, `unsupported-encoding` */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-check-failed`, with `findings`; `address-not-allowed`; `invalid-field` */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    delete_mirror: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The mirror's name */
+                mirror: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted, durably */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeletedMirror"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    copy_mirror: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The mirror's name */
+                mirror: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The copy is requested */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Mirror"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-conflict`: the mirror is paused */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    pause_mirror: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The mirror's name */
+                mirror: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The mirror is paused */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Mirror"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    resume_mirror: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The mirror's name */
+                mirror: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The mirror is no longer paused */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Mirror"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirror-not-found` */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -27,6 +27,7 @@
     },
     { name: 'Create a queue', kind: 'action', icon: 'plus', href: href('queues', undefined, { new: 1 }) },
     { name: 'Create an inlet', kind: 'action', icon: 'plus', href: href('inlets', undefined, { new: 1 }) },
+    { name: 'Create a mirror', kind: 'action', icon: 'plus', href: href('mirrors', undefined, { new: 1 }) },
     { name: 'Run a query', kind: 'action', icon: 'play', href: href('sql') },
     { name: 'Create a token', kind: 'action', icon: 'plus', href: href('tokens', undefined, { new: 1 }) },
     { name: 'Add a grant', kind: 'action', icon: 'plus', href: href('grants', undefined, { new: 1 }) },

@@ -1,6 +1,14 @@
 // What the search can open, and the order of its results.
 
-import { listGroups, listInlets, listModules, listProcessors, listQueues, listTopics } from '../api/lists';
+import {
+  listGroups,
+  listInlets,
+  listMirrors,
+  listModules,
+  listProcessors,
+  listQueues,
+  listTopics,
+} from '../api/lists';
 import type { IconName } from '../components/icons';
 import { href, recordHref } from '../links';
 
@@ -12,16 +20,17 @@ export interface Destination {
 }
 
 /** An empty query lists every page: narrow screens have no other way to most of them. */
-const RESULTS_MAX = 18;
+const RESULTS_MAX = 19;
 
 export async function loadDestinations(): Promise<Destination[]> {
-  const [topics, processors, modules, groups, queues, inlets] = await Promise.all([
+  const [topics, processors, modules, groups, queues, inlets, mirrors] = await Promise.all([
     listTopics(),
     listProcessors(),
     listModules(),
     listGroups(),
     listQueues(),
     listInlets(),
+    listMirrors(),
   ]);
   return [
     ...topics
@@ -32,6 +41,7 @@ export async function loadDestinations(): Promise<Destination[]> {
     ...groups.map(({ group }) => describe('group', group)),
     ...queues.map(({ name }) => describe('queue', name)),
     ...inlets.map(({ name }) => describe('inlet', name)),
+    ...mirrors.map(({ name }) => describe('mirror', name)),
   ];
 }
 

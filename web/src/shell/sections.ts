@@ -79,6 +79,13 @@ export const SECTIONS: Section[] = [
     detail: () => import('../pages/inlets/InletPage.svelte'),
   },
   {
+    id: 'mirrors',
+    title: 'Mirrors',
+    icon: 'mirror',
+    index: () => import('../pages/mirrors/MirrorsPage.svelte'),
+    detail: () => import('../pages/mirrors/MirrorPage.svelte'),
+  },
+  {
     id: 'dead-letters',
     title: 'Dead letters',
     icon: 'deadLetter',

@@ -8,6 +8,7 @@ import type { Store } from '../../src/api/store';
 import { Broker, expect, readFeed, test } from '../browser/harness';
 import { bearer, ROOT } from '../browser/harness/broker';
 import { createToken, logIn } from '../browser/harness/logins';
+import { copyingMirror, showMirror } from '../browser/harness/mirrors';
 import {
   consume,
   FIRST_VERSION,
@@ -137,6 +138,12 @@ test('a queue and a worker by hand', async ({ page, broker }) => {
   await page.goto('/ui/queues/rebooking?tab=worker');
   await page.getByRole('button', { name: 'Receive a record' }).click();
   await capture(page, 'queue', 'The lock ends in');
+});
+
+test('a mirror, whose state is from the test', async ({ page }) => {
+  await showMirror(page, copyingMirror());
+  await page.goto('/ui/mirrors/shop');
+  await capture(page, 'mirror', 'It has read');
 });
 
 test('a cluster that has got a fourth node', async ({ page, broker }) => {

@@ -39,3 +39,11 @@ test('a large flow keeps a failed processor with its source, and then the busies
     edges: [{ from: 'c', to: 'R' }],
   });
 });
+
+test('a mirror is before its tables and between them, and stays with each of them', () => {
+  const { nodes, edges } = flowOf('aP', 'bQ');
+  nodes.push({ id: 'mirror/m', kind: 'mirror', name: 'm', href: '', note: '' });
+  edges.push(...['a', 'b'].map((to) => ({ from: 'mirror/m', to, rate: 0 })));
+  expect(places({ nodes, edges })).toMatchObject({ 'mirror/m': [-1, 0.5], a: [0, 0], b: [0, 1], Q: [1, 1] });
+  expect(limitFlow({ nodes, edges }, 2).edges).toEqual([{ from: 'mirror/m', to: 'a', rate: 0 }]);
+});

@@ -1,4 +1,4 @@
-<!-- @component The flow of records from topics through processors to readers. -->
+<!-- @component The flow of records from mirrors and topics through processors to readers. -->
 <script lang="ts">
   import Channel from '../../components/Channel.svelte';
   import { channelWidth } from '../../components/shapes';
@@ -9,6 +9,8 @@
 
   const ROW_HEIGHT = 70;
   const INLET_WIDTH = 40;
+  const MIRROR_WIDTH = 190;
+  const MIRROR_CENTER = 56;
   const LABEL_WIDTH = 160;
   const CHANNEL_LENGTH_MIN = 120;
   const BEND_LENGTH = 130;
@@ -17,15 +19,17 @@
   const lastColumn = $derived(
     Math.max(0, ...nodes.filter(({ kind }) => kind !== 'reader').map(({ column }) => column)) + 1,
   );
-  const fixedWidth = $derived(INLET_WIDTH + Math.ceil(lastColumn / 2) * TOPIC_WIDTH + LABEL_WIDTH);
+  const margin = $derived(nodes.some(({ kind }) => kind === 'mirror') ? MIRROR_WIDTH : INLET_WIDTH);
+  const fixedWidth = $derived(margin + Math.ceil(lastColumn / 2) * TOPIC_WIDTH + LABEL_WIDTH);
   const channelLength = $derived(
     Math.max(CHANNEL_LENGTH_MIN, Math.floor((available - fixedWidth) / lastColumn)),
   );
   const rateMax = $derived(Math.max(...[...nodes, ...edges].map(({ rate }) => rate ?? 0)));
 
   function left(node: PlacedNode): number {
+    if (node.kind === 'mirror') return MIRROR_CENTER;
     const column = node.kind === 'reader' ? lastColumn : node.column;
-    return INLET_WIDTH + Math.ceil(column / 2) * TOPIC_WIDTH + column * channelLength;
+    return margin + Math.ceil(column / 2) * TOPIC_WIDTH + column * channelLength;
   }
 
   function middle(node: PlacedNode): number {
@@ -67,7 +71,11 @@
     {/each}
     {#each nodes as node (node.id)}
       <g transform="translate({left(node)} {middle(node)})">
-        {#if node.column === 0}<Channel d="M{-INLET_WIDTH} 0H0" rate={node.rate ?? 0} {rateMax} />{/if}
+        {#if node.column === 0 && !node.parent?.startsWith('mirror/')}<Channel
+            d="M{-INLET_WIDTH} 0H0"
+            rate={node.rate ?? 0}
+            {rateMax}
+          />{/if}
         {#if node.kind === 'topic'}
           <text class="t-small halo" x="-8" y="22" text-anchor="end">
             {shorten(namesAt(edges, node.id, 'to'), 16)}

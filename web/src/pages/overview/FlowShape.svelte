@@ -1,4 +1,4 @@
-<!-- @component One node of the flow diagram, at the origin: a box for a topic, a wheel, or the gate of a reader. -->
+<!-- @component One node of the flow diagram, at the origin: a database, a box for a topic, a wheel, or the gate of a reader. -->
 <svelte:options namespace="svg" />
 
 <script lang="ts" module>
@@ -39,6 +39,18 @@
       <text class="t-name" x="10" y="-7">{shorten(node.name, 27 - rate.length)}</text>
       <text class="t-num" x={TOPIC_WIDTH - 10} y="-7" text-anchor="end">{rate}</text>
       <text class={noteClass} x="10" y="12">{node.note}</text>
+    {:else if node.kind === 'mirror'}
+      <path
+        class={['wheel', { failed: node.trouble === 'fail' }]}
+        d="M-16 -13a16 6 0 0 1 32 0v26a16 6 0 0 1-32 0z"
+      />
+      <path
+        class={['spokes', { turn: !node.trouble }]}
+        d="M-16 -13a16 6 0 0 0 32 0M-16 -4.3a16 6 0 0 0 32 0M-16 4.3a16 6 0 0 0 32 0"
+      />
+      {#if node.trouble === 'wait'}<path class="gate shut" d="M23 -14v28" />{/if}
+      <text class="t-name halo" y="34" text-anchor="middle">{shorten(node.name, 15)}</text>
+      <text class="{noteClass} t-small halo" y="48" text-anchor="middle">{node.note}</text>
     {:else if node.kind === 'processor'}
       <circle class={['wheel', { failed: node.trouble === 'fail' }]} r="17" />
       {#if node.trouble}<path class="gate shut" d="M-24 -14v28" />{/if}

@@ -32,6 +32,7 @@
         text="Create a topic and produce a record. This page then shows who writes and who reads."
       >
         <a class="btn go" href={href('topics', undefined, { new: 1 })}>Create a topic</a>
+        <a class="btn" href={href('mirrors')}>Mirror a database</a>
         <a class="btn" href="/docs">Read the API reference</a>
       </State>
     {:else if demo && session.mayRead(demo) && router.query('view') !== 'flow'}<FirstRun

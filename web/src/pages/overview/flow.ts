@@ -1,11 +1,12 @@
 // Builds the graph of topics, processors and readers, with their current rates.
 
-import type { Processor, Queue } from '../../api/lists';
+import type { Mirror, Processor, Queue } from '../../api/lists';
 import { whyUnavailable, type Reader } from '../../api/topics';
 import { groupBy, sum } from '../../collections';
 import { formatCount, plural } from '../../format';
 import { href } from '../../links';
 import { groupMetric, processorMetric, samples, topicMetric } from '../../state/samples.svelte';
+import { statusOf as mirrorStatusOf } from '../mirrors/mirror';
 import { outputsOf } from '../processors/stages';
 import { statusOf } from '../queues/queue';
 import { isUserTopic, type Inventory } from './inventory';
@@ -58,6 +59,7 @@ export function buildFlow(inventory: Inventory): Flow {
     });
   }
   addQuietTopics(flow, inventory);
+  for (const mirror of inventory.mirrors) addMirror(flow, mirror);
   return flow;
 }
 
@@ -76,8 +78,23 @@ function addQuietTopics({ nodes, edges }: Flow, inventory: Inventory) {
   }
 }
 
-function identify(kind: 'topic' | 'processor', name: string) {
+function identify(kind: 'topic' | 'processor' | 'mirror', name: string) {
   return { id: `${kind}/${name}`, kind, name, href: href(`${kind}s`, name) };
+}
+
+/** It has a channel to each of its tables that the flow shows. */
+function addMirror({ nodes, edges }: Flow, mirror: Mirror) {
+  const node = identify('mirror', mirror.name);
+  const { kind, text } = mirrorStatusOf(mirror);
+  const tables = mirror.status.tables.map(({ name }) => ({ to: `topic/${name}`, rate: topicRate(name) }));
+  const shown = tables.filter(({ to }) => nodes.some(({ id }) => id === to));
+  edges.push(...shown.map((table) => ({ from: node.id, ...table })));
+  nodes.push({
+    ...node,
+    rate: sum(tables, ({ rate }) => rate),
+    note: text,
+    trouble: kind === 'failed' ? 'fail' : kind === 'waiting' ? 'wait' : undefined,
+  });
 }
 
 function processorNode(name: string, stages: Processor[]): FlowNode {

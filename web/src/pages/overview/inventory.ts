@@ -1,7 +1,14 @@
 // Reads what the overview shows besides the samples: the objects of the broker, and which groups are stuck.
 
 import type { Schemas } from '../../api/client';
-import { listProcessors, listQueuesOrNone, type Processor, type Queue } from '../../api/lists';
+import {
+  listMirrors,
+  listProcessors,
+  listQueuesOrNone,
+  type Mirror,
+  type Processor,
+  type Queue,
+} from '../../api/lists';
 import { addWebhookFailures } from '../../api/queues';
 import { ifFound, readGroup } from '../../api/reads';
 import { listReaders, summarizeTopics, type Reader, type Topic } from '../../api/topics';
@@ -13,6 +20,7 @@ export interface Inventory {
   topics: Topic[];
   /** Of all topics, except internal ones. */
   totals: Schemas['TopicTotals'];
+  mirrors: Mirror[];
   processors: Processor[];
   queues: Queue[];
   readers: Reader[];
@@ -25,8 +33,9 @@ export interface Inventory {
 const CHECKED_GROUPS_MAX = 10;
 
 export async function loadInventory(): Promise<Inventory> {
-  const [summary, processors, queues, allReaders] = await Promise.all([
+  const [summary, mirrors, processors, queues, allReaders] = await Promise.all([
     summarizeTopics({ sort: 'attention' }),
+    listMirrors(),
     listProcessors(),
     listQueuesOrNone().then(addWebhookFailures),
     listReaders(),
@@ -45,6 +54,7 @@ export async function loadInventory(): Promise<Inventory> {
   return {
     topics,
     totals: summary.totals,
+    mirrors,
     processors,
     queues,
     readers,

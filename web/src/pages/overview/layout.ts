@@ -2,7 +2,7 @@
 
 export interface FlowNode {
   id: string;
-  kind: 'topic' | 'processor' | 'reader';
+  kind: 'mirror' | 'topic' | 'processor' | 'reader';
   name: string;
   href: string;
   note: string;
@@ -27,20 +27,22 @@ export interface Flow {
 }
 
 export interface PlacedNode extends FlowNode {
-  /** The length of the longest path to the node, without cycles. */
+  /** The length of the longest path to the node, without cycles. Mirrors are before the first column. */
   column: number;
   row: number;
   /** The node beside which it was placed. */
   parent?: string;
 }
 
-/** Keeps the nodes in trouble and then the busiest ones, each with the topics that it reads. */
+const FIRST_COLUMNS = { mirror: -1, topic: 0, processor: 1, reader: 1 };
+
+/** Keeps the nodes in trouble and then the busiest ones, each with the topics that it reads, or with its mirror. */
 export function limitFlow({ nodes, edges }: Flow, nodesMax: number): Flow {
   const kept = new Set<string>();
   for (const node of nodes.toSorted((a, b) => importance(b) - importance(a))) {
     if (kept.size === nodesMax) break;
-    const sources =
-      node.kind === 'topic' ? [] : edges.filter(({ to }) => to === node.id).map(({ from }) => from);
+    const inputs = edges.filter(({ to }) => to === node.id).map(({ from }) => from);
+    const sources = node.kind === 'topic' ? inputs.filter((id) => id.startsWith('mirror/')) : inputs;
     const added = [node.id, ...sources].filter((id) => !kept.has(id));
     if (kept.size + added.length <= nodesMax) added.forEach((id) => kept.add(id));
   }
@@ -63,9 +65,9 @@ export function placeNodes({ nodes, edges }: Flow): PlacedNode[] {
     const childRows = nodes
       .filter(({ id }) => isLinked(edges, node.id, id))
       .flatMap((child) => visit(child, node.id));
-    // A processor is in line with its first output; a topic is in the middle of its readers.
+    // A processor is in line with its first output; a topic or a mirror is in the middle of what it feeds.
     const first = childRows[0] ?? rows++;
-    entry.row = node.kind === 'topic' ? (first + (childRows.at(-1) ?? first)) / 2 : first;
+    entry.row = node.kind === 'processor' ? first : (first + (childRows.at(-1) ?? first)) / 2;
     upstreamFirst.unshift(entry);
     return [entry.row];
   }
@@ -74,7 +76,7 @@ export function placeNodes({ nodes, edges }: Flow): PlacedNode[] {
   for (const node of [...nodes.filter(({ id }) => !edges.some(({ to }) => to === id)), ...nodes]) visit(node);
   for (const [index, node] of upstreamFirst.entries()) {
     const inputs = upstreamFirst.slice(0, index).filter(({ id }) => isLinked(edges, id, node.id));
-    node.column = Math.max(node.kind === 'topic' ? 0 : 1, ...inputs.map(({ column }) => column + 1));
+    node.column = Math.max(FIRST_COLUMNS[node.kind], ...inputs.map(({ column }) => column + 1));
   }
   return [...placed.values()];
 }

@@ -6,6 +6,7 @@ import { whyUnavailable } from '../../api/topics';
 import { describeForecast, findUrgent } from '../../forecast';
 import { plural } from '../../format';
 import { href } from '../../links';
+import { statusOf as mirrorStatusOf } from '../mirrors/mirror';
 import { nextStage } from '../processors/stages';
 import { statusOf, whyWaiting } from '../queues/queue';
 import type { Inventory } from './inventory';
@@ -51,6 +52,10 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
   for (const { name, state, failure } of processors) {
     if (state === 'failed')
       yield { title: `${name} has failed`, reason: failure?.reason ?? '', href: href('processors', name) };
+  }
+  for (const mirror of inventory.mirrors) {
+    const { kind, title, reason } = mirrorStatusOf(mirror);
+    if (kind === 'failed' || kind === 'waiting') yield { title, reason, href: href('mirrors', mirror.name) };
   }
   yield* findLosses(inventory);
   for (const disk of cluster ? findDisks(cluster, 'low') : []) yield { ...disk, href: href('server') };

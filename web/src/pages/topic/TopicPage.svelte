@@ -43,7 +43,7 @@
 
 <PageTitle title={name}>
   {#if resource.value}
-    {const { partitions, partition_count, effective_config: config } = $derived(resource.value)}
+    {const { partitions, partition_count, mirror, effective_config: config } = $derived(resource.value)}
     {const compacted = $derived(config['cleanup.policy'].includes('compact'))}
     <div class="facts">
       {@render fact(plural(countOffsets(partitions), compacted ? 'offset' : 'record'))}
@@ -66,6 +66,9 @@
           <b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s
         </span>{/if}
       {#if readers.value}{@render fact(plural(readers.value.length, 'reader'))}{/if}
+      {#if mirror}<span>
+          written by the mirror <a class="link" href={href('mirrors', mirror)}>{mirror}</a>
+        </span>{/if}
       <Roles topic={name} />
     </div>
   {/if}
@@ -77,7 +80,9 @@
     {#if resource.value?.internal === false}
       <a class="btn" href={href('sql', undefined, { sql: selectAll(name) })}>Query</a>
       <a class="btn" href={href('processors', undefined, { new: 1, source: name })}>Create a processor</a>
-      <a class="btn" href={href('produce', undefined, { topic: name })}>Produce</a>
+      {#if !resource.value.mirror}<a class="btn" href={href('produce', undefined, { topic: name })}>
+          Produce
+        </a>{/if}
     {/if}
   {/snippet}
 </PageTitle>
