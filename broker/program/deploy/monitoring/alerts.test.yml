@@ -631,6 +631,44 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_mirror_lag_seconds{job="levada", instance="a", mirror="late"}', values: 0x9 61x60}
+      - {series: 'levada_mirror_lag_seconds{job="levada", instance="a", mirror="quiet"}', values: 5x70}
+      - {series: 'levada_mirror_waiting{job="levada", instance="a", mirror="new"}', values: 0x9 1x60}
+      - {series: 'levada_mirror_held_wal_bytes{job="levada", instance="a", mirror="late"}', values: 0x9 3221225472x60}
+      - {series: 'levada_mirror_held_wal_bytes{job="levada", instance="a", mirror="quiet"}', values: 1024x70}
+      - {series: 'levada_mirror_failed_tables{job="levada", instance="a", mirror="quiet"}', values: 0x9 2x60}
+    alert_rule_test:
+      - {alertname: LevadaMirrorBehind, eval_time: 19m, exp_alerts: []}
+      - alertname: LevadaMirrorBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, mirror: late}
+            exp_annotations:
+              summary: 'The mirror late is behind its database.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirror-is-behind
+          - exp_labels: {severity: warning, job: levada, mirror: new}
+            exp_annotations:
+              summary: 'The mirror new is behind its database.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirror-is-behind
+      - {alertname: LevadaMirrorHoldsWal, eval_time: 19m, exp_alerts: []}
+      - alertname: LevadaMirrorHoldsWal
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, mirror: late}
+            exp_annotations:
+              summary: 'The database of the mirror late keeps 3GiB of WAL for it.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirror-is-behind
+      - {alertname: LevadaMirrorTableFailed, eval_time: 14m, exp_alerts: []}
+      - alertname: LevadaMirrorTableFailed
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, mirror: quiet}
+            exp_annotations:
+              summary: 'The mirror quiet cannot keep 2 of its tables.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirrored-table-has-failed
+
+  - interval: 1m
+    input_series:
       - {series: 'levada_store_available{job="levada", instance="a"}', values: 1x9 0x60}
       - {series: 'levada_store_available{job="levada", instance="b"}', values: 1x70}
     alert_rule_test:

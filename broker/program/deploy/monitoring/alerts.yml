@@ -335,6 +335,33 @@ groups:
           summary: 'The webhook of the queue {{ or $labels.queue "(other)" }} has failed {{ $value }} times in a row.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-webhook-fails
 
+  - name: levada-mirrors
+    rules:
+      # Before its first commit, a mirror has no lag.
+      - alert: LevadaMirrorBehind
+        expr: max by (job, mirror) (levada_mirror_lag_seconds) > 60 or max by (job, mirror) (levada_mirror_waiting) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The mirror {{ or $labels.mirror "(other)" }} is behind its database.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirror-is-behind
+
+      - alert: LevadaMirrorHoldsWal
+        expr: max by (job, mirror) (levada_mirror_held_wal_bytes) > 2 * 1024 ^ 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The database of the mirror {{ or $labels.mirror "(other)" }} keeps {{ $value | humanize1024 }}B of WAL for it.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirror-is-behind
+
+      - alert: LevadaMirrorTableFailed
+        expr: max by (job, mirror) (levada_mirror_failed_tables) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The mirror {{ or $labels.mirror "(other)" }} cannot keep {{ $value }} of its tables.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirrored-table-has-failed
+
   - name: levada-store
     rules:
       - alert: LevadaStoreUnavailable

@@ -146,6 +146,8 @@ def check_rules(prometheus: Prometheus) -> None:
         with_any_values = re.sub(r'="[^"]*"', '!=""', series)
         # Only a forecast that is known has a series with a name, and the rates of this cluster are too new.
         with_any_values = re.sub(r'(_seconds\{.*), (group|processor)!=""', r"\1", with_any_values)
+        # This cluster has no database, so only the series for all other mirrors.
+        with_any_values = with_any_values.replace('mirror!=""', 'mirror=""')
         assert prometheus.query(with_any_values), f"no series is like {series}"
 
 
