@@ -36,6 +36,7 @@ class World:
 class Event:
     name: str
     happen: Callable[[World], None]
+    # Whether only the long form has it.
     is_slow: bool = False
 
 
@@ -208,7 +209,7 @@ EVENTS = [
         "ALTER TABLE visits DETACH PARTITION visits_b; UPDATE visits_b SET page = '/detached'",
         "ALTER TABLE visits ATTACH PARTITION visits_b FOR VALUES FROM (10) TO (MAXVALUE)",
     ),
-    migration("a partition is truncated", "TRUNCATE visits_a"),
+    migration("a partition is truncated", "TRUNCATE visits_a", is_slow=True),
     migration(
         "a partition comes and goes",
         "CREATE TABLE visits_c PARTITION OF visits FOR VALUES FROM (MINVALUE) TO (0); INSERT INTO visits VALUES (-1, '/{n}')",
@@ -219,6 +220,7 @@ EVENTS = [
         "a label of an enum is renamed",
         "ALTER TYPE mood RENAME VALUE 'first' TO 'second'",
         "ALTER TYPE mood RENAME VALUE 'second' TO 'first'",
+        is_slow=True,
     ),
     migration(
         "a table is created and dropped",
@@ -232,6 +234,7 @@ EVENTS = [
         "ALTER PUBLICATION levada DROP TABLE people; UPDATE people SET name = '{n}'",
         "ALTER PUBLICATION levada ADD TABLE people (id, name) WHERE (id % 2 = {id} % 2)",
         "ALTER PUBLICATION levada DROP TABLE people; ALTER PUBLICATION levada ADD TABLE people",
+        is_slow=True,
     ),
     migration(
         "a table gets another key",
@@ -276,13 +279,13 @@ EVENTS = [
     Event("the mirror's node is killed", kill_node),
     Event("the broker restarts", restart_broker, is_slow=True),
     Event("the broker is restored from its store", restore_broker),
-    Event("the broker is restored from copies of its disks", restore_disks),
+    Event("the broker is restored from copies of its disks", restore_disks, is_slow=True),
     Event("the mirror is paused", pause, is_slow=True),
     Event("a user asks for a copy", lambda world: world.mirror.act("copy"), is_slow=True),
-    Event("a session of the mirror is ended", end_session),
-    Event("the slot is dropped", drop_slot),
+    Event("a session of the mirror is ended", end_session, is_slow=True),
+    Event("the slot is dropped", drop_slot, is_slow=True),
     Event("the database restarts", lambda world: restart_database(world, "fast"), is_slow=True),
-    Event("the database crashes", lambda world: restart_database(world, "immediate")),
+    Event("the database crashes", lambda world: restart_database(world, "immediate"), is_slow=True),
     Event("a standby is promoted", promote_standby),
     Event("the database is restored", restore_database),
 ]

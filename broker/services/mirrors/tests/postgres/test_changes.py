@@ -56,6 +56,7 @@ def test_a_migration_copies_only_its_table_and_the_next_query_sees_it(mirror: Mi
     assert len(mirror.broker.records("others")) == 1
 
 
+@pytest.mark.slow
 def test_a_query_can_name_a_column_right_after_its_commit(mirror: Mirror) -> None:
     mirror.start(SHOP)
     mirror.database.run("ALTER TABLE orders ADD status text DEFAULT 'new'")
@@ -171,6 +172,7 @@ def test_the_queries_of_a_dropped_table_fail_until_it_is_there_again(mirror: Mir
     mirror.assert_equal("others", "orders")
 
 
+@pytest.mark.slow
 def test_row_security_that_comes_later_is_an_error_and_no_empty_table(mirror: Mirror) -> None:
     mirror.start(SHOP)
     mirror.database.run("ALTER TABLE orders ENABLE ROW LEVEL SECURITY")

@@ -72,6 +72,7 @@ def test_a_wrong_url_or_password_gets_its_cause_and_creates_nothing(mirror: Mirr
     assert mirror.broker.call("GET", "mirrors")["mirrors"] == mirror.broker.call("GET", "topics")["topics"] == database.slots() == []
 
 
+@pytest.mark.slow
 def test_a_changed_password_is_named_until_the_mirror_gets_it(mirror: Mirror) -> None:
     mirror.start(ORDERS)
     mirror.database.run(f"ALTER ROLE {USER} PASSWORD 'nëw'; INSERT INTO orders VALUES (2)")
@@ -133,6 +134,7 @@ def test_a_mirror_is_never_a_synchronous_standby(mirror: Mirror) -> None:
     mirror.assert_equal("orders")
 
 
+@pytest.mark.slow
 def test_a_name_that_exists_is_refused_and_a_prefix_avoids_it(mirror: Mirror) -> None:
     mirror.database.run(PUBLISHED)
     mirror.broker.call("POST", "topics", {"name": "orders"})

@@ -33,6 +33,7 @@ def test_a_copy_writes_the_differences_after(mirror: Mirror, loss: str) -> None:
     assert mirror.database.slots() == [mirror.wait_for("following")["slot"]]
 
 
+@pytest.mark.slow
 def test_a_slot_whose_wal_the_server_has_removed_is_replaced(mirror: Mirror) -> None:
     mirror.start(ORDERS)
     stop_broker(mirror)
@@ -57,6 +58,7 @@ def test_a_restart_of_the_broker_needs_no_copy(mirror: Mirror) -> None:
     assert [record["value"]["note"] for record in mirror.broker.records("orders")] == ["a", "b", "x", "y"]
 
 
+@pytest.mark.slow
 def test_a_row_that_is_no_utf_8_fails_only_its_table(mirror: Mirror) -> None:
     mirror.database.create_database("bytes", "SQL_ASCII")
     mirror.start(f"{ORDERS}; CREATE TABLE others (id int PRIMARY KEY)")
@@ -123,6 +125,7 @@ def test_the_server_shuts_down_while_it_is_followed_and_copied(mirror: Mirror, r
     mirror.assert_equal("orders")
 
 
+@pytest.mark.slow
 def test_readers_are_told_when_the_database_is_down(mirror: Mirror) -> None:
     mirror.start(ORDERS)
     mirror.database.stop()
@@ -156,6 +159,7 @@ def test_a_broker_that_cannot_store_confirms_nothing_and_drops_a_slot_that_holds
     mirror.assert_equal("orders")
 
 
+@pytest.mark.slow
 def test_a_quiet_mirror_lets_the_wal_of_other_tables_go(mirror: Mirror) -> None:
     mirror.start(f"{ORDERS}; CREATE PUBLICATION levada FOR TABLE orders")
     mirror.database.run("CREATE TABLE others AS SELECT generate_series(1, 1000)")
@@ -187,12 +191,14 @@ def test_a_topic_that_has_lost_its_records_in_an_unclean_election_is_copied(
     mirror.start(ORDERS)
     kept = mirror.status()["node"]
     lost = kept % len(broker.nodes) + 1
+    broker.call("PATCH", "topics/orders", {"config": {"replication.factor": 1, "min.insync.replicas": 1}})
     broker.levada("cluster", "reassign", "orders", "--partition=0", f"--replicas={lost}")
     until(lambda: broker.partition("orders")["replicas"] == [lost])
     database.run(CHANGES)
     mirror.assert_equal("orders")
 
     broker.kill(broker.node(lost))
+    until(lambda: broker.call("GET", "cluster")["partitions"]["leaderless"] == 1)
     database.stop()
     broker.levada("cluster", "reassign", "orders", "--partition=0", f"--replicas={kept}")
     broker.levada("cluster", "elect", "orders", "--partition=0", "--unclean")

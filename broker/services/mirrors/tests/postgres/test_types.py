@@ -2,6 +2,7 @@
 
 from decimal import Decimal
 
+import pytest
 from brokers import Mirror
 
 UUID = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
@@ -111,6 +112,7 @@ def test_a_value_that_sql_cannot_hold_gives_null_and_a_warning(mirror: Mirror) -
         assert result.rows in ([(1, None)], [(1, [None, None])]) and result.warnings, column
 
 
+@pytest.mark.slow
 def test_sql_finds_and_deletes_a_row_by_a_key_of_each_type(mirror: Mirror) -> None:
     tables = [
         f"CREATE TABLE t{index} (id {key[0]} PRIMARY KEY); INSERT INTO t{index} VALUES ('{key[1]}')" for index, key in enumerate(KEYS)

@@ -56,6 +56,7 @@ def test_only_the_mirror_writes_its_tables_until_it_is_deleted(mirror: Mirror) -
     assert broker.rows("SELECT COUNT(*) FROM orders") == [(2,)]
 
 
+@pytest.mark.slow
 def test_a_pause_drops_the_slot_and_the_next_copy_counts_the_differences(mirror: Mirror) -> None:
     broker = mirror.broker
     mirror.start(ORDERS)
@@ -71,6 +72,7 @@ def test_a_pause_drops_the_slot_and_the_next_copy_counts_the_differences(mirror:
     until(lambda: None not in (mirror.status()[name] for name in ("lag_ms", "held_wal_bytes", "position")), mirror.status)
 
 
+@pytest.mark.slow
 def test_a_persistent_query_gets_each_change_of_a_table(mirror: Mirror) -> None:
     mirror.start(ORDERS)
     mirror.broker.sql("CREATE TABLE counts AS SELECT n, COUNT(*) AS orders FROM orders GROUP BY n")
@@ -147,6 +149,7 @@ def test_the_password_is_in_no_response_export_or_backup(mirror: Mirror, tmp_pat
     assert [text for text in texts if PASSWORD_MARKER in text] == []
 
 
+@pytest.mark.slow
 def test_another_server_needs_the_password_again(mirror: Mirror, relay: Relay) -> None:
     mirror.start(ORDERS)
     mirror.set(mirror.database.url(None, application_name="other"))
@@ -158,6 +161,7 @@ def test_another_server_needs_the_password_again(mirror: Mirror, relay: Relay) -
     assert len(mirror.database.slots()) == 1
 
 
+@pytest.mark.slow
 def test_a_mirror_needs_its_address_in_the_list_of_the_broker(mirror: Mirror, relay: Relay) -> None:
     database = mirror.database
     mirror.broker.stop()
