@@ -16,6 +16,7 @@ use crate::error::QueryCause;
 use crate::sample::sample_if_readable;
 use crate::script::Script;
 use crate::service::QueryService;
+use crate::statements::mirrored_join_warnings;
 
 /// The plan of so short a query, with its parameters, usually costs less than the switch to another thread.
 const SHORT_TEXT_BYTES_MAX: usize = 1 << 10;
@@ -130,7 +131,9 @@ impl PlanJob {
         if who.acts_for_ticket() {
             return Ok((planned, Vec::new()));
         }
-        let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
+        let Planned { plan, image, .. } = &planned;
+        let of_mirrors = mirrored_join_warnings(plan, image, &|table| image.mirror_of(table).is_some());
+        let warnings = [&statement.warnings, &statement.slips(), plan.warnings(), &of_mirrors].concat();
         Ok((planned, warnings))
     }
 }

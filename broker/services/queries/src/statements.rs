@@ -9,6 +9,7 @@ mod effects;
 mod functions;
 mod lists;
 mod materialized;
+mod mirrored_joins;
 mod omissions;
 mod persistent;
 mod project;
@@ -36,6 +37,7 @@ use crate::catalog::{Catalog, Planned};
 use crate::error::QueryCause;
 use crate::service::QueryService;
 pub(crate) use lists::{QueryCosts, explain};
+pub(crate) use mirrored_joins::mirrored_join_warnings;
 pub(crate) use project::apply_files;
 
 /// The result of a statement.

@@ -13,12 +13,12 @@ use levada_threads::{boxed, random_id};
 use serde_json::value::RawValue;
 
 use super::definitions::Definition;
-use crate::catalog::{self, Catalog, Planned, stored_kind};
+use crate::catalog::{self, Catalog, Planned, stored_declaration, stored_kind};
 use crate::error::QueryCause;
 use crate::sample::sample_if_readable;
 use crate::statements::declarations::{to_create, user_topic};
 use crate::statements::texts::kind_word;
-use crate::statements::{Attempt, checked_name};
+use crate::statements::{Attempt, checked_name, mirrored_join_warnings};
 
 /// What a definition would store.
 #[derive(Default)]
@@ -63,8 +63,10 @@ impl Attempt<'_> {
     pub(super) async fn draft(&self, image: &Image, definition: &Definition) -> Result<Draft, QueryCause> {
         let Planned { image, plan, used_names, .. } =
             self.plan_in(&without_query(image, definition), definition).await?;
+        let of_mirrors = mirrored_join_warnings(&plan, &image, &|table| self.will_be_mirrored(&image, table));
         let attempt = self.of_definition(image, definition);
-        let warnings = [&definition.statement.warnings, &definition.statement.slips(), plan.warnings()].concat();
+        let statement = &definition.statement;
+        let warnings = [&statement.warnings, &statement.slips(), plan.warnings(), &of_mirrors].concat();
         let mut draft = Draft { warnings, plan: Some(plan.clone()), ..Draft::default() };
         match plan {
             Plan::Create(plan) => {
@@ -95,6 +97,15 @@ impl Attempt<'_> {
     pub(super) fn of_definition<'b>(&'b self, image: Arc<Image>, definition: &'b Definition) -> Attempt<'b> {
         let span = definition.statement.span;
         Attempt { image, used_names: BTreeSet::new(), text: definition.own_text(), span, ..*self }
+    }
+
+    /// The imagined metadata have the tables of a project's new mirror, but not that mirror.
+    fn will_be_mirrored(&self, imagined: &Image, table: &TopicName) -> bool {
+        if self.image.topics.contains_key(table) {
+            self.image.mirror_of(table).is_some()
+        } else {
+            stored_declaration(imagined, table).is_some_and(|declaration| declaration.is_mirrored())
+        }
     }
 
     pub(super) fn function_command(&self, function: &FunctionDeclaration) -> Result<Command, SqlError> {

@@ -1,0 +1,66 @@
+//! The warning about a continuous join of a stream with a mirror's table. Such a join waits for the processors that
+//! write its table, but not for a mirror. A wait would not make it right: the mirror's records have the times of their
+//! appends, so a changed row counts only for later records. Not here: the warnings about a mirror's state (`mirrors`).
+
+use std::collections::BTreeSet;
+
+use levada_api::RowKindWord;
+use levada_metadata::Image;
+use levada_model::TopicName;
+use levada_sql::plan::{Plan, Stage};
+
+const LATE_ROWS: &str = "so a record that arrives before the mirror has its row is joined with the older row or with \
+    none, and stays so: for the current rows, use LIVE or CREATE MATERIALIZED VIEW, or write FOR CURRENT ROWS after \
+    the table";
+
+/// One for each table that a stream looks up, if it is mirrored, or if processors make it from a mirrored one.
+pub(crate) fn mirrored_join_warnings(
+    plan: &Plan,
+    image: &Image,
+    is_mirrored: &dyn Fn(&TopicName) -> bool,
+) -> Vec<String> {
+    let tables = looked_up_topics(continuous_stages(plan)).into_iter().filter_map(|topic| TopicName::new(topic).ok());
+    tables
+        .filter(|table| origins(image, table).into_iter().any(is_mirrored))
+        .map(|table| format!("the rows of {table} come from a mirror, {LATE_ROWS}"))
+        .collect()
+}
+
+/// Those of a push query or a persistent one. A materialized view computes its result again.
+fn continuous_stages(plan: &Plan) -> &[Stage] {
+    match plan {
+        Plan::Query(query) if query.is_push => &query.stages,
+        Plan::Create(create) => match &create.query {
+            Some(query) if query.view.is_none() => &query.stages,
+            _ => &[],
+        },
+        Plan::InsertQuery { query, .. } => &query.stages,
+        _ => &[],
+    }
+}
+
+/// The stored topics that streams look up, directly or through earlier stages.
+fn looked_up_topics(stages: &[Stage]) -> BTreeSet<&str> {
+    let mut topics = BTreeSet::new();
+    for Stage { document, .. } in stages.iter().rev() {
+        if topics.remove(document.sink.topic.as_str()) {
+            topics.extend(document.sources.iter().map(|source| source.topic.as_str()));
+        } else if let Some(join) = &document.join
+            && (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
+        {
+            topics.extend(join.right.topics().map(String::as_str));
+        }
+    }
+    topics
+}
+
+/// A topic, and all from which processors make it.
+fn origins<'a>(image: &'a Image, topic: &'a TopicName) -> BTreeSet<&'a TopicName> {
+    let mut found = BTreeSet::from([topic]);
+    let mut open = vec![topic];
+    while let Some(topic) = open.pop() {
+        let sources = image.writers_of(topic).flat_map(|writer| &image.processors[writer].spec.sources);
+        open.extend(sources.map(|source| &source.topic).filter(|source| found.insert(*source)));
+    }
+    found
+}

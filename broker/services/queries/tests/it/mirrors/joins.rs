@@ -1,0 +1,46 @@
+//! Continuous joins of a stream with a mirror's table.
+
+use std::time::Duration;
+
+use levada_harness::{me, pass, simulate};
+use serde_json::json;
+
+use super::{TOTALS, start, warnings};
+use crate::support::{sql_request, warnings_of};
+
+const JOIN: &str = "SELECT s.id, t.n FROM s JOIN t ON s.id = t.id";
+const CURRENT: &str = "SELECT s.id, t.n FROM s JOIN t FOR CURRENT ROWS ON s.id = t.id";
+
+#[test]
+fn a_join_that_can_miss_rows_of_a_mirror_warns_and_its_remedies_have_them() {
+    simulate(1, async {
+        let (_cluster, node, mirror) = start(1).await;
+        node.sql("CREATE STREAM s (id BIGINT); CREATE TABLE own (id BIGINT PRIMARY KEY, n BIGINT)").await;
+        node.sql(TOTALS).await;
+        let inner = "SELECT s.id, g.c FROM s JOIN (SELECT n, COUNT(*) AS c FROM t GROUP BY n) g ON s.id = g.n";
+        for (sql, table) in [
+            (format!("CREATE STREAM joined AS {JOIN}"), Some("t")),
+            (format!("INSERT INTO joined {JOIN}"), Some("t")),
+            (format!("CREATE STREAM grouped AS {inner}"), Some("t")),
+            ("CREATE STREAM made AS SELECT s.id, x.n FROM s JOIN totals x ON s.id = x.k".to_owned(), Some("totals")),
+            ("CREATE STREAM plain AS SELECT s.id, o.n FROM s JOIN own o ON s.id = o.id".to_owned(), None),
+            (format!("CREATE TABLE updated AS {CURRENT}"), None),
+            (format!("CREATE MATERIALIZED VIEW computed AS {JOIN}"), None),
+        ] {
+            let found = warnings(&node, &me(), &sql).await;
+            let expected = table.map(|table| format!("the rows of {table} come from a mirror"));
+            assert!(expected.map_or(!found.contains("mirror"), |text| found.contains(&text)), "{sql}: {found}");
+        }
+        let mut push = node.subscribe(&me(), sql_request(&format!("{JOIN} EMIT CHANGES"))).await;
+        assert!(warnings_of(&push.lines_within(1).await).join("; ").contains("the rows of t come from a mirror"));
+
+        node.sql("INSERT INTO s VALUES (1), (8)").await;
+        assert_eq!(node.rows("SELECT n FROM updated").await, [json!({"n": 1})]);
+        pass(Duration::from_secs(1)).await;
+        mirror.commit(&[("t", 1, json!({"n": 2})), ("t", 8, json!({"n": 8}))]).await;
+        for result in ["updated", "computed"] {
+            let rows = node.rows(&format!("SELECT n FROM {result} ORDER BY n")).await;
+            assert_eq!(rows, [json!({"n": 2}), json!({"n": 8})], "{result}");
+        }
+    });
+}
