@@ -83,6 +83,8 @@ pub enum QueryCause {
         table: TopicName,
         /// Why, and what to do.
         cause: String,
+        /// Whether the client should connect again until the mirror has mended the table.
+        is_retryable: bool,
     },
     /// The key index of this topic needs a file, and the disk has no space for it.
     #[error(
@@ -173,6 +175,14 @@ impl QueryCause {
         matches!(self, Self::MirrorNotReady(_) | Self::CommitGone(_))
     }
 
+    /// The same error for a live or push query. An open page must outlast a table that fails for a while.
+    pub(crate) fn for_lasting_query(mut self) -> Self {
+        if let Self::MirrorTableFailed { is_retryable, .. } = &mut self {
+            *is_retryable = true;
+        }
+        self
+    }
+
     /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause by itself.
     pub(crate) fn repeated(&self) -> Self {
         match self {
@@ -182,8 +192,8 @@ impl QueryCause {
             Self::Denied(denied) => denied.clone().into(),
             Self::MirrorNotReady(reason) => Self::MirrorNotReady(reason.clone()),
             Self::CommitGone(table) => Self::CommitGone(table.clone()),
-            Self::MirrorTableFailed { table, cause } => {
-                Self::MirrorTableFailed { table: table.clone(), cause: cause.clone() }
+            Self::MirrorTableFailed { table, cause, is_retryable } => {
+                Self::MirrorTableFailed { table: table.clone(), cause: cause.clone(), is_retryable: *is_retryable }
             }
             Self::DiskLow(topic) => Self::DiskLow(topic.clone()),
             Self::Fetch(FetchError::NotFound(topic)) => FetchError::NotFound(topic.clone()).into(),

@@ -179,7 +179,7 @@ impl LiveQuery {
             biased;
             () = runs.until_unwanted(&run) => return,
             () = service.engine.wait_for_image(|_| false) => FetchError::Closing.into(),
-            cause = self.run_updates() => cause,
+            cause = self.run_updates() => cause.for_lasting_query(),
         };
         // Its memory is free before a viewer sees the end.
         drop(self);

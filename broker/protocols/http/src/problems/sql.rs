@@ -28,7 +28,9 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
         cause @ (QueryCause::MirrorNotReady(_) | QueryCause::CommitGone(_)) => {
             Problem::new(ErrorCode::MirrorNotReady, cause.to_string())
         }
-        cause @ QueryCause::MirrorTableFailed { .. } => Problem::new(ErrorCode::MirrorTableFailed, cause.to_string()),
+        cause @ QueryCause::MirrorTableFailed { is_retryable, .. } => {
+            Problem { retryable: is_retryable, ..Problem::new(ErrorCode::MirrorTableFailed, cause.to_string()) }
+        }
         cause @ QueryCause::DiskLow(_) => Problem::new(ErrorCode::DiskLow, cause.to_string()),
         cause @ QueryCause::IndexFailed { .. } => Problem::new(ErrorCode::StorageFailed, cause.to_string()),
         QueryCause::Denied(error) => denied(&error),

@@ -83,7 +83,8 @@ impl KeyIndexes {
                 }
             }
         }
-        // A build needs much memory, so that it writes its file only a few times. Afterwards, queries and other indexes need it more.
+        // A build needs much memory, so that it writes its file only a few times. Afterwards, queries and other
+        // indexes need it more.
         let is_large = index.file.is_some() && index.unwritten_bytes() > index.share.bytes_max() / CACHE_PART;
         if is_large && self.check_disk(&topic).is_ok() { self.move_to_file(who, topic, index).await } else { Ok(index) }
     }

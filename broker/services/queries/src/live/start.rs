@@ -29,7 +29,7 @@ pub(crate) async fn start(
     let prepared = prepare_once(service, script, statement, &service.runs.plans.get(hash)).await?;
     let permissions = permissions(service, &script.who, &prepared, script.is_partial);
     permissions.check().map_err(|denied| service.engine.access().reject(denied))?;
-    service.mirrors.check(&script.who, &prepared.topics, prepared.wait).await?;
+    service.mirrors.check(&script.who, &prepared.topics, prepared.wait).await.map_err(QueryCause::for_lasting_query)?;
     let (columns, _) = prepared.description.get_or_try_init(|| describe(service, &script.who, &prepared.plan)).await?;
     let member = service.live_runs.join(hash, &script.who, &prepared, service.engine.now());
     if member.is_first() {

@@ -137,7 +137,11 @@ impl Mirrors {
     pub(super) async fn check_tables(&self, who: &Principal, commit: &MirrorCommit) -> Result<(), QueryCause> {
         for UsedTable { name, .. } in commit.tables.iter().filter(|table| table.is_read()) {
             if let Some(cause) = commit.failure(name) {
-                return Err(QueryCause::MirrorTableFailed { table: name.clone(), cause: cause.to_owned() });
+                return Err(QueryCause::MirrorTableFailed {
+                    table: name.clone(),
+                    cause: cause.to_owned(),
+                    is_retryable: false,
+                });
             }
             if commit.lacks(name) {
                 let delay = self.describe_delay(who, commit).await;

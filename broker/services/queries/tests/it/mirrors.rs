@@ -2,6 +2,7 @@
 //! of `levada-mirrors`).
 
 mod fake;
+mod joins;
 mod seeded;
 mod shop;
 
@@ -180,7 +181,15 @@ fn a_table_without_a_copy_or_with_a_failure_has_no_rows_and_the_others_continue(
         let mut page = Page::open(&node, "LIVE SELECT * FROM t").await;
         mirror.tables.lock().get_mut(&name("t")).unwrap().failure = Some("grant SELECT".to_owned());
         mirror.commit(&[]).await;
-        for error in [node.error("SELECT * FROM t").await, page.lines.error().await] {
+        for (error, may_retry) in [
+            (node.error("SELECT * FROM t").await, false),
+            (page.lines.error().await, true),
+            (node.error("LIVE SELECT * FROM t").await, true),
+            (node.error("SELECT * FROM t EMIT CHANGES").await, true),
+        ] {
+            assert!(
+                matches!(error.cause, QueryCause::MirrorTableFailed { is_retryable, .. } if is_retryable == may_retry)
+            );
             assert_eq!(error.to_string(), "t gets no changes from its database: grant SELECT");
         }
         assert_eq!(
@@ -188,6 +197,12 @@ fn a_table_without_a_copy_or_with_a_failure_has_no_rows_and_the_others_continue(
             "totals is made from t, which gets no changes from its database: grant SELECT"
         );
         assert_eq!(warnings(&node, &me(), "SELECT * FROM u").await, "");
+        assert!(warnings(&node, &me(), "SELECT * FROM v").await.contains("grant SELECT"));
+        pass(Duration::from_secs(3)).await;
+        mirror.tables.lock().get_mut(&name("t")).unwrap().failure = None;
+        mirror.commit(&[]).await;
+        pass(Duration::from_secs(10)).await;
+        assert_eq!(warnings(&node, &me(), "SELECT * FROM v").await, "");
         mirror.change(MirrorChange::Depart(name("u"))).await;
         assert!(node.error("SELECT * FROM u").await.to_string().contains("has left the publication"));
     });

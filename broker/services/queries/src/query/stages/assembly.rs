@@ -51,7 +51,7 @@ impl Stages {
             let gives_history = histories.contains(&&planned.document.sink.topic);
             if let Some(operation) = &planned.once {
                 let earlier =
-                    spec.sources.iter().filter_map(|source| stages.iter().position(|it| it.sink == source.topic));
+                    spec.sources.iter().filter_map(|source| stages.iter().position(|stage| stage.sink == source.topic));
                 let origins = earlier.map(Origin::Stage).collect();
                 let run = OnceStage::new(operation, now, &slices).await?;
                 let run = Run::Once(Box::new(run));
@@ -218,10 +218,10 @@ fn begin(
             if is_looked_up { Begin::LookedUpRows } else { Begin::CurrentRows }
         }
         InputRole::All | InputRole::Left => {
-            Begin::Stream(source.start, bounds.and_then(|it| it.time_from.as_ref()?.at(now)))
+            Begin::Stream(source.start, bounds.and_then(|bounds| bounds.time_from.as_ref()?.at(now)))
         }
     };
-    let selection = match (bounds.and_then(|it| it.keys.clone()), term) {
+    let selection = match (bounds.and_then(|bounds| bounds.keys.clone()), term) {
         _ if plan.is_push && matches!(begin, Begin::Stream(..)) => RowSelection::All,
         (Some(keys), _) => RowSelection::Keys(keys),
         (None, Some(term)) => RowSelection::Term(term.clone()),
