@@ -104,14 +104,14 @@ impl Parser<'_> {
             return;
         }
         levada_model::cancellation_point();
-        let [schema, table] = [0, 2].map(|ahead| self.ahead(ahead).text);
+        let [schema, table] = [0, 2].map(|ahead| self.ahead(ahead).text.trim_matches('"'));
         let is_source = self.tokens_of_statement().windows(4).any(|tokens| {
             tokens[2].is(".")
-                && tokens[1].text.eq_ignore_ascii_case(schema)
-                && tokens[3].text.eq_ignore_ascii_case(table)
+                && tokens[1].text.trim_matches('"').eq_ignore_ascii_case(schema)
+                && tokens[3].text.trim_matches('"').eq_ignore_ascii_case(table)
                 && (tokens[0].is("FROM") || tokens[0].is("JOIN"))
         });
-        if is_source || schema.trim_matches('"').eq_ignore_ascii_case(DEFAULT_SCHEMA) {
+        if is_source || schema.eq_ignore_ascii_case(DEFAULT_SCHEMA) {
             self.needs.add(Feature::SqlPostgres);
             self.advance();
             self.advance();
@@ -122,9 +122,6 @@ impl Parser<'_> {
     fn with_flags(&mut self, pattern: Expr, ignores_case: bool) -> Result<Expr, SqlError> {
         let flags = if ignores_case { "(?is)" } else { "(?s)" };
         let span = pattern.span;
-        if let ExprKind::String(text) = &pattern.kind {
-            return Ok(Expr { kind: ExprKind::String(format!("{flags}{text}")), span });
-        }
         let left = Expr { kind: ExprKind::String(flags.to_owned()), span }.into();
         self.node(ExprKind::Binary { operator: Operator::Concat, left, right: pattern.into() }, span)
     }

@@ -7,7 +7,7 @@
 -- record: 1 {"id":1,"n":7}
 SELECT public.orders.n AS v FROM public.orders; -- rows: [5]
 SELECT billing.orders.n + orders.id AS v FROM billing.orders; -- rows: [8]
-SELECT "billing"."Orders"."n" AS v FROM "billing"."Orders"; -- rows: [7]
+SELECT "billing"."Orders"."n" AS v FROM BILLING."Orders"; -- rows: [7]
 WITH orders AS (SELECT 1 AS n) SELECT n AS v FROM public.orders; -- rows: [5]
 SELECT n FROM billing."orders"; -- error: did you mean "billing.Orders"?
 SELECT o.address.city FROM orders o; -- error: write -> before a field
@@ -63,7 +63,6 @@ INSERT INTO x VALUES (1, 2) ON CONFLICT (id) DO NOTHING; -- error: INSERT replac
 -- value: {"s":"Ab\nc"}
 SELECT ARRAY[s ~ 'b.c$', s ~ '^a', s ~* '^a', s !~ '^a', s !~* ?, NULL ~ 'a'] AS v FROM x;
   -- params: ["^a"]
-  -- no-view: write the values in place of ?
   -- rows: [[true, false, true, true, false, null]]
 SELECT 'a' || s ~ '^aA' AND NOT s ~ 'z' AS v FROM x; -- rows: [true]
 
