@@ -31,6 +31,7 @@ pub struct Connection {
     /// The queries whose `ReadyForQuery` has not arrived.
     unanswered: usize,
     pub(crate) process_id: i32,
+    /// The server's version, such as 150004 for 15.4.
     pub(crate) version: u32,
     pub(crate) protection: Protection,
     /// The publication for which the query of the catalog's sum is prepared.
@@ -58,18 +59,6 @@ impl Connection {
     #[must_use]
     pub fn process_id(&self) -> i32 {
         self.process_id
-    }
-
-    /// The server's version, such as 150004 for 15.4.
-    #[must_use]
-    pub fn version(&self) -> u32 {
-        self.version
-    }
-
-    /// Whether the server has proved who it is.
-    #[must_use]
-    pub fn is_verified(&self) -> bool {
-        self.protection == Protection::Verified
     }
 
     /// Runs one or more statements, and returns the rows of all.

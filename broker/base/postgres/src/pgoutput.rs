@@ -3,9 +3,6 @@
 use crate::frames::DROPPED_CELL;
 use crate::{Lsn, PostgresError};
 
-/// PostgreSQL counts its times from the year 2000.
-pub(crate) const EPOCH_MS: i64 = 946_684_800_000;
-
 /// A message of the stream. Only committed transactions appear, in the order of their commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
@@ -13,8 +10,6 @@ pub enum Change<'a> {
     Begin {
         /// The start of its commit record.
         commit: Lsn,
-        /// The time of its commit, since 1970.
-        time_ms: i64,
         /// Its id.
         xid: u32,
     },
@@ -22,8 +17,6 @@ pub enum Change<'a> {
     Commit {
         /// The position after it.
         end: Lsn,
-        /// The time of the commit, since 1970.
-        time_ms: i64,
     },
     /// The columns of a table. They come before its first change, and again when they may have changed.
     Relation(Relation),
@@ -115,11 +108,17 @@ impl<'a> Change<'a> {
 
     fn read(reader: &mut Reader<'a>) -> Option<Self> {
         Some(match reader.u8()? {
-            b'B' => Self::Begin { commit: reader.lsn()?, time_ms: reader.time_ms()?, xid: reader.u32()? },
+            b'B' => {
+                let commit = reader.lsn()?;
+                reader.skip_time()?;
+                Self::Begin { commit, xid: reader.u32()? }
+            }
             b'C' => {
                 // Flags, and the start of the commit record.
                 reader.bytes(1 + 8)?;
-                Self::Commit { end: reader.lsn()?, time_ms: reader.time_ms()? }
+                let end = reader.lsn()?;
+                reader.skip_time()?;
+                Self::Commit { end }
             }
             b'R' => Self::Relation(Relation::read(reader)?),
             b'I' => Self::Insert { table: reader.u32()?, new: Tuple::read(reader, b"N")? },
@@ -213,8 +212,8 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_be_bytes).map(Lsn)
     }
 
-    pub(crate) fn time_ms(&mut self) -> Option<i64> {
-        Some(i64::from_be_bytes(self.array()?).div_euclid(1000) + EPOCH_MS)
+    pub(crate) fn skip_time(&mut self) -> Option<()> {
+        self.bytes(8).map(drop)
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {

@@ -6,11 +6,13 @@ use levada_threads::boxed;
 use postgres_protocol::escape::escape_identifier;
 
 use crate::connection::{failure, in_time};
-use crate::pgoutput::{EPOCH_MS, Reader};
+use crate::pgoutput::Reader;
 use crate::{Connection, Lsn, PostgresError};
 
 /// The type of `XLogData`, two positions, and a time.
 const DATA_HEADER_BYTES: usize = 25;
+/// PostgreSQL counts its times from the year 2000.
+const EPOCH_MS: i64 = 946_684_800_000;
 
 /// The stream of a slot. The server ends it after 30 s without a status.
 pub struct Replication(Connection);
@@ -88,12 +90,6 @@ impl Replication {
         output.put_u8(wants_reply.into());
         in_time(self.0.flush()).await
     }
-
-    /// Ends the session, so that the server logs no lost connection.
-    #[boxed]
-    pub async fn close(self) {
-        self.0.close().await;
-    }
 }
 
 impl StreamMessage {
@@ -112,7 +108,7 @@ impl StreamMessage {
 
     fn read_keepalive(mut reader: Reader<'_>) -> Option<Self> {
         let position = reader.lsn()?;
-        reader.time_ms()?;
+        reader.skip_time()?;
         Some(Self::Keepalive { position, wants_reply: reader.u8()? != 0 })
     }
 }

@@ -54,8 +54,7 @@ impl Connection {
                    pg_current_wal_flush_lsn(), pg_current_wal_insert_lsn(), current_setting('wal_block_size'), \
                    pg_size_bytes(current_setting('wal_segment_size'))";
         let row = self.query_row(sql).await?;
-        // On an empty page, the server names the place after the header. No record ends there, so no stream would reach
-        // it.
+        // On an empty page, the server names the place after the header. No record ends there, so no stream reaches it.
         let Lsn(next) = row.parse(2)?;
         let header_bytes = match (next.checked_rem(row.parse(3)?), next.checked_rem(row.parse(4)?)) {
             (_, Some(SEGMENT_HEADER_BYTES)) => SEGMENT_HEADER_BYTES,
@@ -94,8 +93,8 @@ impl Connection {
     }
 
     /// Begins a transaction that sees exactly the commits before the returned position. It waits like
-    /// [`create_slot`](Self::create_slot), and needs a free slot meanwhile. The session ends if it is then idle for 60
-    /// s.
+    /// [`create_slot`](Self::create_slot), and needs a free slot meanwhile. The session ends if it is then idle for a
+    /// minute.
     #[boxed]
     pub async fn begin_snapshot(&mut self, name: &str) -> Result<Lsn, PostgresError> {
         self.queue("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;

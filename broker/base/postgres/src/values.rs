@@ -51,6 +51,10 @@ impl ValueWriter {
             ColumnKind::Array { element, delimiter } => {
                 // Bounds, as in [0:1]={7,8}.
                 let mut rest = if text.starts_with('[') { text.split_once('=')?.1 } else { text };
+                if has_arrays_for_strings(kind, rest) {
+                    json::write_string(text, out);
+                    return Some(());
+                }
                 self.write_array(element, char::from(*delimiter), &mut rest, out)?;
                 if !rest.is_empty() {
                     return None;
@@ -114,6 +118,15 @@ impl ValueWriter {
 
 fn element_of(kind: &ColumnKind) -> Option<&ColumnKind> {
     if let ColumnKind::Array { element, .. } = kind { Some(element) } else { None }
+}
+
+/// Whether an array of strings has more dimensions than its column. SQL would read the inner arrays as strings without
+/// a warning, so the record gets PostgreSQL's text, which is no array.
+fn has_arrays_for_strings(kind: &ColumnKind, text: &str) -> bool {
+    text.strip_prefix('{').is_some_and(|rest| match element_of(kind) {
+        Some(element) => has_arrays_for_strings(element, rest),
+        None => *kind == ColumnKind::String,
+    })
 }
 
 /// Takes a text in double quotes from the start of `rest`, and puts it into `out` without its escapes.

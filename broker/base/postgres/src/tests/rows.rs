@@ -86,6 +86,7 @@ fn each_type_has_one_form_in_a_copy_and_in_the_stream() {
         (-INT, "{}", "[]"),
         (-INT, "[0:1][1:2]={{1,NULL},{3,4}}", "[[1,null],[3,4]]"),
         (-TEXT, r#"{NULL,"NULL","","{a,\"\\}",ü}"#, r#"[null,"NULL","","{a,\"\\}","ü"]"#),
+        (-TEXT, "{{a,b},{c,d}}", r#""{{a,b},{c,d}}""#),
         (-17, r#"{"\\x41"}"#, r#"["QQ=="]"#),
         (-3802, r#"{"{\"a\": 1}","null",7}"#, r#"[{"a":1},null,7]"#),
     ] {
@@ -193,8 +194,8 @@ fn transactions_and_relations_are_read_whole_or_not_at_all() {
     let commit = [&b"C\0"[..], &9_u64.to_be_bytes(), &12_u64.to_be_bytes(), &time].concat();
     let truncate = b"T\0\0\0\x02\0\0\0\0\x07\0\0\0\x08";
     let relation = b"R\0\0\0\x07public\0orders\0d\0\x01\x01a\0\0\0\0\x17\xff\xff\xff\xff";
-    assert_eq!(Change::parse(&begin), Ok(Change::Begin { commit: Lsn(9), time_ms: 946_684_800_001, xid: 256 }));
-    assert_eq!(Change::parse(&commit), Ok(Change::Commit { end: Lsn(12), time_ms: 946_684_800_001 }));
+    assert_eq!(Change::parse(&begin), Ok(Change::Begin { commit: Lsn(9), xid: 256 }));
+    assert_eq!(Change::parse(&commit), Ok(Change::Commit { end: Lsn(12) }));
     assert_eq!(Change::parse(truncate), Ok(Change::Truncate { tables: vec![7, 8] }));
     for bytes in [&begin[..], &commit, truncate, relation] {
         assert!((0..bytes.len()).all(|length| Change::parse(&bytes[..length]).is_err()));

@@ -8,6 +8,7 @@ use tokio::join;
 
 use super::server::{PASSWORD, Server, Session};
 use super::{catalog_table, describe, message, xlog_data};
+use crate::connection::Protection;
 use crate::{Connection, Lsn, PostgresError, Severity, StreamMessage, check_ca};
 
 const PLAIN: &str = "sslmode=disable";
@@ -53,7 +54,7 @@ async fn connect_tls(mode: &str, ca: Option<&Certificate>, own: &Certificate, ke
             session.complete().await;
         }
     });
-    connection.map(|connection| connection.is_verified()).map_err(|error| error.to_string())
+    connection.map(|connection| connection.protection == Protection::Verified).map_err(|error| error.to_string())
 }
 
 #[tokio::test]
@@ -113,7 +114,7 @@ async fn scram_binds_the_channel_if_both_ends_can() {
             assert_eq!(session.run_scram(mechanisms, PASSWORD).await, expected);
             session.complete().await;
         });
-        assert_eq!(connection.unwrap().is_verified(), binding == "require");
+        assert_eq!(connection.unwrap().protection == Protection::Verified, binding == "require");
     }
     for (code, data) in [(0, ""), (3, ""), (5, "salt"), (10, "SCRAM-SHA-256\0\0")] {
         let error = login_error("channel_binding=require", async |server| {
@@ -201,7 +202,7 @@ async fn sslmode_prefer_tries_without_tls_if_the_rules_of_the_server_ask_for_tha
         server.accept_tls(&certificate, &key).await.unwrap().fail("28000", "no pg_hba.conf entry").await;
         server.accept().await.complete().await;
     });
-    assert_eq!(connection.map(|connection| (connection.process_id(), connection.version())), Ok((42, 150_004)));
+    assert_eq!(connection.map(|connection| (connection.process_id(), connection.version)), Ok((42, 150_004)));
 }
 
 #[tokio::test]
