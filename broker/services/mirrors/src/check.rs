@@ -10,7 +10,7 @@ use levada_model::limits::MIRROR_TABLES_MAX;
 use levada_model::{Principal, TopicName};
 use levada_postgres::Description;
 
-use crate::context::{Database, check_new_table, table_name, too_many_tables};
+use crate::context::{Database, check_new_table, source_of, table_name, too_many_tables};
 use crate::error::{MirrorError, plain_finding, to_finding};
 use crate::task::declaration_of;
 
@@ -56,11 +56,11 @@ pub(crate) async fn check(
     let image = engine.image();
     let mut names = Names { engine, image: &image, who, mirror, used: BTreeSet::new() };
     for description in &report.tables {
-        let source = format!("{}.{}", description.schema, description.name);
+        let source = source_of(description);
         let prefix = &database.document.prefix;
         let mut table =
             MirrorTable { name: format!("{prefix}{}", description.short_name()), source, ..MirrorTable::default() };
-        match table_name(prefix, &description.schema, &description.name) {
+        match table_name(prefix, description) {
             Err(error) => checked.fail(&mut table, FindingSeverity::Warning, format!("{error}; rename the table")),
             Ok(name) => match names.take(&name) {
                 Ok(is_new) => checked.describe(&mut table, name, description, is_new),

@@ -8,7 +8,7 @@ use levada_engine::{CommandError, EngineHandle, Topic};
 use levada_metadata::{Command, Image, MirrorChange, MirrorHistory, MirrorImage, MirrorPassword, MirrorTableState};
 use levada_model::limits::MIRROR_TABLES_MAX;
 use levada_model::{MirrorName, NameError, Operation, Principal, Resource, TopicId, TopicName};
-use levada_postgres::{ConnectOptions, Connection, PostgresError};
+use levada_postgres::{ConnectOptions, Connection, Description, PostgresError};
 use levada_queries::QueryService;
 use levada_sql::syntax::differs_only_by_case;
 use levada_threads::random_id;
@@ -150,11 +150,6 @@ impl MirrorContext {
         self.database.connect().await
     }
 
-    /// The name that a table of the database has in the broker.
-    pub(crate) fn table_name(&self, schema: &str, table: &str) -> Result<TopicName, NameError> {
-        table_name(&self.prefix, schema, table)
-    }
-
     /// Makes a name that of a published table, with a new topic if it is new. Without a declaration, it keeps its own.
     pub(crate) async fn put_table(
         &self,
@@ -242,11 +237,19 @@ pub(crate) fn present_owner(engine: &EngineHandle, name: &MirrorName, mirror: &M
 }
 
 /// The name that a table of the database has in the broker.
-pub(crate) fn table_name(prefix: &str, schema: &str, table: &str) -> Result<TopicName, NameError> {
-    match schema {
-        "public" => TopicName::new(&format!("{prefix}{table}")),
-        _ => TopicName::new(&format!("{prefix}{schema}.{table}")),
-    }
+pub(crate) fn table_name(prefix: &str, description: &Description) -> Result<TopicName, NameError> {
+    TopicName::new(&format!("{prefix}{}", description.short_name()))
+}
+
+/// The schema and the name of a table in the database.
+pub(crate) fn source_of(description: &Description) -> String {
+    format!("{}.{}", description.schema, description.name)
+}
+
+/// The same without a description, from the name of the table in the broker.
+pub(crate) fn source_of_name(prefix: &str, table: &TopicName) -> String {
+    let short_name = table.as_str().strip_prefix(prefix).unwrap_or(table.as_str());
+    if short_name.contains('.') { short_name.to_owned() } else { format!("public.{short_name}") }
 }
 
 /// Checks that `who` may create a table with this name.

@@ -107,6 +107,6 @@ fn next_password(url: &DatabaseUrl, has_ca: bool, old: Option<&MirrorImage>) -> 
     }
     Err(MirrorError::field(
         "/url",
-        "the host, the port or the user has changed, or the server is checked less; give the password again",
+        "the host, port, user or options have changed, or the server is checked less; give the password again",
     ))
 }

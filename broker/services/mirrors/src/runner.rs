@@ -16,7 +16,7 @@ use levada_tls::AllowList;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::context::{Database, MirrorContext, present_owner};
+use crate::context::{Database, MirrorContext, present_owner, source_of_name};
 use crate::document::Document;
 use crate::task::{Progress, Task};
 
@@ -139,14 +139,11 @@ impl Runners {
         };
         let prefix = Document::of(&mirror.spec).map(|document| document.prefix).unwrap_or_default();
         let published = mirror.tables.iter().filter(|(_, state)| **state == MirrorTableState::Published);
-        let tables = published.map(|(table, _)| {
-            let source = table.as_str().strip_prefix(&prefix).unwrap_or(table.as_str());
-            MirrorTable {
-                name: table.to_string(),
-                source: if source.contains('.') { source.to_owned() } else { format!("public.{source}") },
-                state: ShownState::Pending,
-                ..MirrorTable::default()
-            }
+        let tables = published.map(|(table, _)| MirrorTable {
+            name: table.to_string(),
+            source: source_of_name(&prefix, table),
+            state: ShownState::Pending,
+            ..MirrorTable::default()
         });
         let node = leader_of(&self.engine.image(), mirror).map(|(leader, _)| leader.0);
         MirrorStatus { state, reason, node, tables: tables.collect(), ..MirrorStatus::default() }

@@ -70,7 +70,7 @@ impl PeerCall for ReachMirror {
 }
 
 impl MirrorService {
-    /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
+    /// The service starts and stops with the engine; see [`levada_engine::Engine::open_with_all`].
     #[must_use]
     pub fn new(engine: EngineHandle, queries: Arc<QueryService>, allowed: AllowList) -> Arc<Self> {
         let runners = Arc::new(Runners { engine, queries, allowed });

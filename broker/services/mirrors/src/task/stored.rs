@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::halt::Halt;
 use super::progress::Progress;
 use super::rules::Source;
-use crate::context::MirrorContext;
+use crate::context::{MirrorContext, source_of};
 
 /// The key of the record with all [`StoredTable`]s. They are large, so only a commit that changes them has it.
 pub(super) const TABLES_KEY: &[u8] = b"tables";
@@ -137,10 +137,6 @@ impl LastCommit {
         let source = serde_json::from_str(record.source.get()).ok()?;
         Some(Self { source: Some(source), as_of: record.as_of, tables: tables.collect(), doubt: None })
     }
-}
-
-pub(super) fn source_of(description: &Description) -> String {
-    format!("{}.{}", description.schema, description.name)
 }
 
 #[cfg(test)]

@@ -17,9 +17,9 @@ use tokio::time::Instant;
 
 use super::halt::Halt;
 use super::rules::{Lessons, Source};
-use super::stored::{CutRows, StoredTable, TABLES_KEY, source_of};
+use super::stored::{CutRows, StoredTable, TABLES_KEY};
 use super::writer::{Writer, only_partition};
-use crate::context::MirrorContext;
+use crate::context::{MirrorContext, source_of, source_of_name, table_name};
 
 /// How often a table asks again for a name that it could not have.
 const NAME_RETRY: Duration = Duration::from_secs(2);
@@ -179,7 +179,7 @@ impl Tables {
         description: &Description,
         taken: &mut BTreeSet<TopicName>,
     ) -> Option<TopicName> {
-        let cause = match context.table_name(&description.schema, &description.name) {
+        let cause = match table_name(&context.prefix, description) {
             Ok(name) if taken.insert(name.clone()) => return Some(name),
             Ok(name) => format!("another table has the name {name} too; rename one of them"),
             Err(error) => format!("{error}; rename the table"),
@@ -213,13 +213,8 @@ impl Tables {
                 "it was dropped or renamed in the database, or has left the publication; publish it again, or run DROP \
                  TABLE \"{name}\" DELETE TOPIC"
             );
-            let source = name.as_str().strip_prefix(&context.prefix).unwrap_or(name.as_str());
-            let source = if source.contains('.') { source.to_owned() } else { format!("public.{source}") };
-            self.failed.push((
-                name.clone(),
-                partition.high_watermark(),
-                failed_status(name.to_string(), source, cause),
-            ));
+            let status = failed_status(name.to_string(), source_of_name(&context.prefix, name), cause);
+            self.failed.push((name.clone(), partition.high_watermark(), status));
         }
         Ok(())
     }
