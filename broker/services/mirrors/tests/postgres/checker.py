@@ -12,7 +12,7 @@ MONEY_QUERY = "the balances"
 ALL_QUERIES = {**QUERIES, MONEY_QUERY: BALANCES}
 VIEWS = {"joined": "a join", "balances": MONEY_QUERY}
 # The only warning that excuses wrong rows.
-HALF_TRANSACTION = "may have half a transaction"
+HALF_TRANSACTION = "half a transaction"
 
 
 class Checker:
@@ -82,7 +82,7 @@ class Checker:
         """Returns the warnings."""
         result = self.broker.sql(sql)
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
-        number = None if self._is_excused(result.warnings) else self._check_result("a query", query, rows)
+        number = None if self._is_excused(result.warnings, self.is_restoring) else self._check_result("a query", query, rows)
         if number is not None and number < least and not result.warnings:
             self.violations.append(f"a query: {sql} has the transaction {number}, but {least} was committed before")
         return result.warnings
@@ -91,8 +91,11 @@ class Checker:
         while True:
             try:
                 last = 0
+                # A page may get its versions late.
+                may_be_warned = self.is_restoring
                 for rows, warnings in versions(self.broker.lines(f"LIVE {ALL_QUERIES[query]}")):
-                    if not self._is_excused(warnings) and (number := self._check_result("a page", query, rows)) is not None:
+                    may_be_warned = self._is_excused(warnings, may_be_warned)
+                    if not may_be_warned and (number := self._check_result("a page", query, rows)) is not None:
                         self._check_order("a page", last, number)
                         last = self.shown[query] = number
             except Problem as problem:
@@ -104,9 +107,9 @@ class Checker:
             if self.application.has_stopped.wait(0.3):
                 return
 
-    def _is_excused(self, warnings: list[str]) -> bool:
+    def _is_excused(self, warnings: list[str], may_be_warned: bool) -> bool:
         is_warned = any(HALF_TRANSACTION in warning for warning in warnings)
-        if is_warned and not self.is_restoring:
+        if is_warned and not may_be_warned:
             self.violations.append(f"a warning without a reason: {warnings}")
         return is_warned
 
