@@ -28220,6 +28220,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `mirrored-topic` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `precondition-failed`: another client has changed the topic */
             412: {
                 headers: {
@@ -28353,7 +28362,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `keyless-records`: the topic cannot be compacted, because it has records without a key; `store-required` */
+            /** @description `keyless-records`: the topic cannot be compacted, because it has records without a key; `store-required`; `mirrored-topic` */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -30018,6 +30027,15 @@ export interface operations {
             };
             /** @description `request-timeout` */
             408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `mirrored-topic` */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };
