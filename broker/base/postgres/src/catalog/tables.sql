@@ -69,7 +69,7 @@ FROM publication p LEFT JOIN LATERAL (
             WHERE root = c.oid AND id <> root ORDER BY id
         ),
         -- Ids and xmin also show a change that was undone between two checks. The stream may lack rows from that time.
-        'version', to_hex(hashtextextended(concat_ws(' ', p.oid, p.version, e.oid, s.oid,
+        'version', to_hex(hashtextextended(concat_ws(' ', p.oid, p.version, e.oid, s.oid, c.relnatts,
             (SELECT xmin FROM pg_depend WHERE s.oid IS NOT NULL AND classid = 'pg_class'::regclass AND objid = c.oid
                 AND refclassid = 'pg_namespace'::regclass LIMIT 1),
             (SELECT oid FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p'),
