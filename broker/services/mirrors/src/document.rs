@@ -76,7 +76,11 @@ fn parse_url(text: &SecretText) -> Result<DatabaseUrl, MirrorError> {
 }
 
 fn check_prefix(prefix: &str, old: Option<&MirrorImage>) -> Result<(), MirrorError> {
-    let example = TopicName::new(&format!("{prefix}orders")).map_err(|error| MirrorError::field("/prefix", error))?;
+    // The error does not repeat the value, which may be a URL with its password in the wrong field.
+    let Ok(example) = TopicName::new(&format!("{prefix}orders")) else {
+        let reason = "expected the start of a topic's name: a short text of ASCII letters, digits, '.', '_' and '-'";
+        return Err(MirrorError::field("/prefix", reason));
+    };
     if example.is_internal() {
         return Err(MirrorError::field("/prefix", "it is reserved for the broker's own topics; choose another one"));
     }

@@ -1,5 +1,5 @@
-//! Whole engines with a mirror, in simulated time. No address is allowed, so the mirror never has a connection. Not here:
-//! all that needs a database (the folder `tests/postgres`).
+//! Whole engines with a mirror, in simulated time. No address is allowed, so the mirror never has a connection. Not
+//! here: all that needs a database (the folder `tests/postgres`).
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -209,6 +209,7 @@ fn the_password_is_never_shown_and_stays_only_for_the_same_server() {
             (json!({"url": "mysql://ada:hunter2@db.example/shop"}), "/url: "),
             (json!({"url": URL, "prefix": "new."}), "/prefix: the mirror's tables"),
             (json!({"url": URL, "prefix": "__processor."}), "/prefix: it is reserved"),
+            (json!({"url": URL, "prefix": "postgresql://ada:hunter2@db.example"}), "/prefix: expected the start"),
             (json!({"url": URL, "publication": ""}), "/publication: "),
             (json!({"url": URL, "ca": "text"}), "/ca: "),
             (json!({"url": URL, "publication": "other"}), "the broker may not connect to db.example:5432"),
