@@ -324,8 +324,8 @@ fn fit_int(number: i64, ty: &Type) -> Result<Value<'static>, Failure> {
     }
 }
 
-/// A plain number with more digits than any `DECIMAL` has, up to the digit that decides its rounding. As a double, it would keep
-/// only 17 digits.
+/// A plain number with more digits than any `DECIMAL` has, up to the digit that decides its rounding. As a double, it
+/// would keep only 17 digits.
 fn cut_fraction(text: &str, scale: u8) -> Option<Decimal> {
     let (whole, fraction) = text.split_once('.')?;
     if whole.contains('_') || !fraction.bytes().all(|digit| digit.is_ascii_digit()) {

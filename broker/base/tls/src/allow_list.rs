@@ -8,7 +8,8 @@ use std::{fmt, io};
 
 use thiserror::Error;
 
-/// The networks of IPv4 that are not globally routable: IANA's special-purpose registry, multicast and the reserved rest.
+/// The networks of IPv4 that are not globally routable: IANA's special-purpose registry, multicast and the reserved
+/// rest.
 const SPECIAL_V4: [([u8; 4], u32); 14] = [
     ([0, 0, 0, 0], 8),
     ([10, 0, 0, 0], 8),
@@ -220,7 +221,8 @@ impl Network {
         Self { first: IpAddr::V6(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0)), prefix_bits }
     }
 
-    /// None also for `10.1.2.3/8`, which may mean the address or the network, and for IPv4 in the form of IPv6, which never matches.
+    /// None also for `10.1.2.3/8`, which may mean the address or the network, and for IPv4 in the form of IPv6, which
+    /// never matches.
     fn parse(text: &str) -> Option<Self> {
         let (first, prefix) = text.split_once('/').map_or((text, None), |(first, prefix)| (first, Some(prefix)));
         let first: IpAddr = first.parse().ok()?;
@@ -290,8 +292,8 @@ fn is_name(text: &str) -> bool {
     has_labels && !is_number
 }
 
-/// A socket can only be bound to an address of its machine. With `ip_nonlocal_bind` it can be bound to any address, such as one for
-/// documentation, and then the test says nothing. Binding sends no packet.
+/// A socket can only be bound to an address of its machine. With `ip_nonlocal_bind` it can be bound to any address,
+/// such as one for documentation, and then the test says nothing. Binding sends no packet.
 fn interface_of(address: IpAddr) -> Interface {
     let address = address.to_canonical();
     let unused: IpAddr = match address {

@@ -122,8 +122,8 @@ pub(crate) fn uuid_text(text: &str) -> Result<String, Failure> {
     Ok(digits)
 }
 
-/// The value with the texts that PostgreSQL's JSON has for times and bytes. As numbers in JSON, a day and a moment would
-/// look alike.
+/// The value with the texts that PostgreSQL's JSON has for times and bytes. As numbers in JSON, a day and a moment
+/// would look alike.
 pub(crate) fn with_texts(value: Value<'_>) -> Result<Value<'_>, Failure> {
     Ok(match value {
         Value::Timestamp(..) => Value::String(format!("{}+00:00", time_text(value)?).into()),

@@ -1,7 +1,8 @@
-//! The forms of PostgreSQL that depend on the catalog or on the value of a `?`: `= ANY(array)`, casts to `uuid` and to enums,
-//! arrays in a text, and the alias of a source as its row.
+//! The forms of PostgreSQL that depend on the catalog or on the value of a `?`: `= ANY(array)`, casts to `uuid` and to
+//! enums, arrays in a text, and the alias of a source as its row.
 //!
-//! The planner writes them as `IN` and as plain literals where it can. They then use indexes, and select the rows of a ticket.
+//! The planner writes them as `IN` and as plain literals where it can. They then use indexes, and select the rows of a
+//! ticket.
 
 use levada_api::echo;
 use levada_model::Feature;
@@ -58,7 +59,8 @@ pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlErr
     Ok(())
 }
 
-/// In the arguments of a function that builds JSON, replaces the alias of a source by its columns. These are not resolved yet.
+/// In the arguments of a function that builds JSON, replaces the alias of a source by its columns. These are not
+/// resolved yet.
 pub(super) fn write_out_rows(function: &Name, arguments: &mut [Expr], names: &Names<'_>) {
     if names.module(function).is_some() || !listed_name(function).is_some_and(|name| JSON_BUILDERS.contains(&name)) {
         return;
@@ -152,7 +154,8 @@ fn converted(value: &Expr, to: &DatabaseMeaning) -> Result<Expr, SqlError> {
     }
 }
 
-/// A text such as `'{a,b}'` is an array where it is cast to one, or stands beside one. Any other use of it there would fail.
+/// A text such as `'{a,b}'` is an array where it is cast to one, or stands beside one. Any other use of it there would
+/// fail.
 fn read_array_texts(expr: &mut Expr, names: &Names<'_>) {
     if !expr.children().into_iter().any(|child| matches!(&child.kind, ExprKind::String(text) if text.starts_with('{')))
     {

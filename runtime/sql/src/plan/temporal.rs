@@ -34,8 +34,8 @@ pub(super) fn apply_current_rows(source: &Source, rows: &mut Relation, planner: 
     Ok(())
 }
 
-/// Whether a bounded query reads a source as if it had `FOR CURRENT ROWS`. The records of a mirrored table have the times
-/// at which they were copied, so its history is not that of the database.
+/// Whether a bounded query reads a source as if it had `FOR CURRENT ROWS`. The records of a mirrored table have the
+/// times at which they were copied, so its history is not that of the database.
 pub(super) fn implies_current_rows(source: &Source, declaration: &Declaration) -> bool {
     declaration.is_mirrored() && source.as_of.is_none()
 }

@@ -109,7 +109,8 @@ impl Parser<'_> {
         self.name_and_alias().map(|(name, _)| name)
     }
 
-    /// The same, with the last part of a name that has points. The names of topics often have characters that need quotes.
+    /// The same, with the last part of a name that has points. The names of topics often have characters that need
+    /// quotes.
     fn name_and_alias(&mut self) -> Result<(Name, Option<Name>), SqlError> {
         let token = self.peek();
         let rest = self.rest();

@@ -1,4 +1,5 @@
-//! `GROUP BY` the key of a table. Each group then has one row of that table, so the query can use its other columns too.
+//! `GROUP BY` the key of a table. Each group then has one row of that table, so the query can use its other columns
+//! too.
 
 use levada_model::Feature;
 
@@ -46,7 +47,8 @@ impl Select<'_> {
         Ok(())
     }
 
-    /// Warns of the types among the values of `GROUP BY` or `DISTINCT`. Beside the key of its table, a column decides nothing.
+    /// Warns of the types among the values of `GROUP BY` or `DISTINCT`. Beside the key of its table, a column decides
+    /// nothing.
     pub(super) fn check_equal_values(&self, values: &[&Expr]) {
         if !self.names.planner.notes.has_database_types.get() {
             return;
