@@ -84,7 +84,7 @@ impl Client {
         Ok(Self {
             http: http_client(&base, options, SILENCE_MAX)?,
             patient: http_client(&base, options, PATIENT_SILENCE_MAX)?,
-            shown: without_password(base.as_str().trim_end_matches('/')),
+            shown: format!("{}{}", base.origin().ascii_serialization(), base.path().trim_end_matches('/')),
             base,
             filter: Arc::default(),
             encoding: Arc::default(),
@@ -283,7 +283,7 @@ fn parse_url(url: &str) -> Result<Url, ClientError> {
     valid.ok_or_else(|| ClientError::Url { url: without_password(url) })
 }
 
-/// A URL may have a token as its password. That of a database may also have a password in its query, or one with a `/`.
+/// For a text that is no valid address. It may be a database's URL, with a password in its query or one with a `/`.
 fn without_password(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let start = rest.rfind('@').map_or(0, |at| at + 1);
