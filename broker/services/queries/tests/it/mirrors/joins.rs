@@ -17,11 +17,11 @@ fn a_join_that_can_miss_rows_of_a_mirror_warns_and_its_remedies_have_them() {
         let (_cluster, node, mirror) = start(1).await;
         node.sql("CREATE STREAM s (id BIGINT); CREATE TABLE own (id BIGINT PRIMARY KEY, n BIGINT)").await;
         node.sql(TOTALS).await;
-        let inner = "SELECT s.id, g.c FROM s JOIN (SELECT n, COUNT(*) AS c FROM t GROUP BY n) g ON s.id = g.n";
+        let inner = "SELECT s.id, g.n FROM s JOIN (SELECT id, n FROM t WHERE n > 0) g ON s.id = g.id";
         for (sql, table) in [
             (format!("CREATE STREAM joined AS {JOIN}"), Some("t")),
             (format!("INSERT INTO joined {JOIN}"), Some("t")),
-            (format!("CREATE STREAM grouped AS {inner}"), Some("t")),
+            (format!("CREATE STREAM filtered AS {inner}"), Some("t")),
             ("CREATE STREAM made AS SELECT s.id, x.n FROM s JOIN totals x ON s.id = x.k".to_owned(), Some("totals")),
             ("CREATE STREAM plain AS SELECT s.id, o.n FROM s JOIN own o ON s.id = o.id".to_owned(), None),
             (format!("CREATE TABLE updated AS {CURRENT}"), None),
