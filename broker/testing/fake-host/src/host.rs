@@ -286,12 +286,14 @@ impl ModuleVersion for Version {
         // The script of a function of SQL is no JSON.
         document.append(&mut serde_json::from_str(text).unwrap_or_default());
         let bytes = Script { interpreter: self.description.digest, text: text.to_owned() }.to_bytes();
-        self.host.0.artifacts.lock().insert(ModuleDigest::of(&bytes));
+        document.insert("is_script".to_owned(), true.into());
         self.host.version_of(document.into(), &bytes)
     }
 
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
-        if !self.host.0.artifacts.lock().contains(&self.description.digest) {
+        // A script has no compiled file of its own, and the real host always keeps that of its interpreter.
+        let is_script = self.document["is_script"] == json!(true);
+        if !is_script && !self.host.0.artifacts.lock().contains(&self.description.digest) {
             return Err(ModuleLoadError::Host { reason: "the compiled module was deleted".to_owned() });
         }
         let stats = ModuleStats { instructions: Some(0), ..ModuleStats::default() };
