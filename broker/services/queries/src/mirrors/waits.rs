@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Mirrors;
 use super::commits::{Commits, MirrorCommit, is_declared};
-use super::log::until_stable;
+use super::log::{ANSWER_WAIT, until_stable};
 use crate::error::QueryCause;
 
 /// After its time, a wait may take so much longer: for the cause from another node, and for the markers of a commit.
@@ -90,14 +90,23 @@ impl Mirrors {
         let mut lag = None;
         for mut commit in commits.0.into_iter().filter(|commit| !commit.mirror.paused) {
             let reached = timeout_at(deadline + GRACE, self.reach_present(&commit, deadline)).await;
-            if let Err(cause) = reached.unwrap_or_else(|_| Err(NO_ANSWER.to_owned())) {
-                self.find_recent(&mut commit).await;
-                if !commit.is_delayed(self.engine().now()) {
-                    lag.get_or_insert(MirrorLag { mirror: commit.name, cause });
-                }
+            if let Err(cause) = reached.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()))
+                && !self.is_surely_delayed(&mut commit).await
+            {
+                lag.get_or_insert(MirrorLag { mirror: commit.name, cause });
             }
         }
         lag
+    }
+
+    /// Whether the newest commit gives its readers a warning. A recent commit would not show that: during a failover
+    /// it is missing or old, and the query then reads a newer one.
+    async fn is_surely_delayed(&self, commit: &mut MirrorCommit) -> bool {
+        let newest = async { self.log_of(&commit.mirror).await?.newest(&|_| true).await };
+        let Ok(Ok(record)) = timeout(ANSWER_WAIT, newest).await else { return false };
+        commit.record = record;
+        commit.doubt = self.engine().image().mirror_doubt(&commit.mirror);
+        commit.is_delayed(self.engine().now())
     }
 
     async fn reach_present(&self, commit: &MirrorCommit, deadline: Instant) -> Result<(), String> {

@@ -255,6 +255,20 @@ fn an_old_commit_is_a_warning_for_each_reader_until_the_next_one() {
 }
 
 #[test]
+fn the_first_query_of_a_node_warns_while_the_mirror_fails_over() {
+    simulate(1, async {
+        let (cluster, _, mirror) = start(3).await;
+        cluster.in_sync().await;
+        let leader = cluster.leader("__mirror.shop", 0).await;
+        let survivor = cluster.node(cluster.other_than(&[leader]));
+        *mirror.unread.lock() = None;
+        cluster.kill(leader);
+        let warning = warnings(&survivor, &me(), "SELECT n FROM t").await;
+        assert!(warning.ends_with(CAUSE), "{warning}");
+    });
+}
+
+#[test]
 fn lost_records_and_left_out_values_are_warnings() {
     simulate(1, async {
         let (_cluster, node, mirror) = start(1).await;
