@@ -124,7 +124,7 @@ impl MirrorService {
     pub async fn delete(&self, who: &Principal, name: &MirrorName) -> Result<Vec<MirrorFinding>, MirrorError> {
         let mirror = self.find(who, name, Operation::Alter).await?;
         // The slot goes first: if this call fails in between, the mirror is still there to name it.
-        let status = self.pause_for(&Principal::broker(), name, &mirror).await?;
+        let status = self.pause_for(who, name, &mirror).await?;
         self.propose(who, name, &mirror, MirrorChange::Delete).await?;
         Ok(status.findings)
     }
