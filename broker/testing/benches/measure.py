@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Measures all figures of the manual with one program, and writes them into its pages. Nothing else may use the machine meanwhile.
 
-In broker/docs/reference/measurements.md, each block of commands is followed by the table that they print. A row that
-broker/docs/operate/performance.md has is renewed there, and left out of that table. The README repeats some rows, in short.
+In broker/docs/reference/measurements.md, each block of commands is followed by a table with some of the rows that they print. Only
+the rows that a page has are renewed: those of these tables, of broker/docs/operate/performance.md, and of the README. To add a row, copy
+it from the output in target/measurements. A table without rows gets all rows of its commands that Performance does not have.
 """
 
 import argparse
@@ -17,16 +18,16 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-ALL_ROWS = ROOT / "broker/docs/reference/measurements.md"
+FURTHER_ROWS = ROOT / "broker/docs/reference/measurements.md"
 MAIN_ROWS = ROOT / "broker/docs/operate/performance.md"
 README = ROOT / "README.md"
 RESULTS = ROOT / "target/measurements"
-HEAD = "| what | Levada | against | ratio | lowest to highest turn |\n|---|---|---|---|---|\n"
-COMMANDS_AND_TABLE = re.compile(r"(?P<block>^```sh\n(?P<commands>[^`]*)```\n\n)(?:\|.*\n)+", re.MULTILINE)
+COMMANDS_AND_TABLE = re.compile(r"(?P<head>^```sh\n(?P<commands>[^`]*)```\n\n\|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)*)", re.MULTILINE)
 TABLE = re.compile(r"^(?P<head>\| what \| Levada \|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)+)", re.MULTILINE)
 SETTING = re.compile(r"^\*\*The machine\*\*.*(?:\n.+)*", re.MULTILINE)
 LONG_NUMBER = re.compile(r"(?<![\w.,])\d{4,}(?:\.\d+)?\b")
 FIGURES = re.compile(r" ?\d.*")
+NUMBER = re.compile(r"\d+(?:[,.]\d+)*")
 
 Row = list[str]
 
@@ -44,17 +45,16 @@ def main() -> None:
     if not options.resume:
         shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
-    page = ALL_ROWS.read_text()
+    page = FURTHER_ROWS.read_text()
     blocks = [match["commands"] for match in COMMANDS_AND_TABLE.finditer(page)]
     if len(blocks) != page.count("```sh"):
-        sys.exit(f"{ALL_ROWS}: a block of commands has no table after it")
+        sys.exit(f"{FURTHER_ROWS}: a block of commands has no table after it")
     tables = {block: [row for command in block.splitlines() for row in measure(program, command, folder)] for block in blocks}
     rows = [row for table in tables.values() for row in table]
 
     main_page, main_rows = renew_rows(MAIN_ROWS, rows)
     readme, _ = renew_rows(README, rows)
-    others = {commands: [row for row in table if row not in main_rows] for commands, table in tables.items()}
-    ALL_ROWS.write_text(COMMANDS_AND_TABLE.sub(lambda match: match["block"] + HEAD + to_text(others[match["commands"]]), page))
+    FURTHER_ROWS.write_text(renew_further_rows(page, tables, main_rows))
     MAIN_ROWS.write_text(SETTING.sub(describe_setting(program), main_page))
     README.write_text(readme)
 
@@ -84,15 +84,43 @@ def renew_rows(page: Path, measured: list[Row]) -> tuple[str, list[Row]]:
     def renew_table(table: re.Match[str]) -> str:
         renewed = []
         for old in to_rows(table["rows"]):
-            found = [row for row in measured if name_of(row) == name_of(old)]
-            if len(found) != 1:
-                sys.exit(f"{page}: {len(found)} rows of the results are {name_of(old)}: copy one from there, and run again with --resume")
-            used.append(found[0])
-            what, ours, against, ratio, _ = found[0]
-            renewed.append([what, ours, FIGURES.sub("", against), ratio] if page == README else found[0])
+            new = find_row(page, old, measured)
+            used.append(new)
+            what, ours, against, ratio, _ = new
+            renewed.append([what, ours, FIGURES.sub("", against), ratio] if page == README else new)
         return table["head"] + to_text(renewed)
 
     return TABLE.sub(renew_table, page.read_text()), used
+
+
+def renew_further_rows(text: str, tables: dict[str, list[Row]], main_rows: list[Row]) -> str:
+    """Returns the text of Measurements with the new figures. `tables` has the measured rows of each block of commands."""
+
+    def renew_table(table: re.Match[str]) -> str:
+        measured = tables[table["commands"]]
+        if table["rows"]:
+            renewed = [find_row(FURTHER_ROWS, old, measured) for old in to_rows(table["rows"])]
+        else:
+            renewed = [row for row in measured if row not in main_rows]
+        return table["head"] + to_text(renewed)
+
+    return COMMANDS_AND_TABLE.sub(renew_table, text)
+
+
+def find_row(page: Path, old: Row, measured: list[Row]) -> Row:
+    """Returns the measured row that renews a row of the page, or exits."""
+    found = [row for row in measured if name_of(row) == name_of(old)]
+    if not found:
+        # The name of some loads has a measured number, such as the size of a module.
+        found = [row for row in measured if name_without_numbers(row) == name_without_numbers(old)]
+    if len(found) != 1:
+        sys.exit(f"{page}: {len(found)} rows of the results are {name_of(old)}: copy one from there, and run again with --resume")
+    return found[0]
+
+
+def name_without_numbers(row: Row) -> tuple[str, str]:
+    load, baseline = name_of(row)
+    return NUMBER.sub("", load), baseline
 
 
 def name_of(row: Row) -> tuple[str, str]:
