@@ -7,8 +7,9 @@ export function subscribe(options: Options): Subscription;
 export function query<R = Row>(options: QueryOptions<R>): Query<R>;
 
 /**
- * As `sync()` of each query, and the page sees their changes in one step: they stand still until all are ready, for at most
- * 5 seconds. It first waits for the promises among the arguments, such as the request that writes.
+ * Waits as `sync()` of each query does, and shows the changes of all these queries to the page in one step. Until all are
+ * ready, and for at most 5 seconds, the page sees no change of these queries. The function first waits for the promises among
+ * the arguments, such as the request that writes.
  */
 export function sync(...items: (Query<unknown> | PromiseLike<unknown>)[]): Promise<void>;
 
@@ -22,42 +23,50 @@ export class Subscription {
 
 export class Query<R = Row> {
   constructor(options: QueryOptions<R>);
-  /** A new object after each change. */
+  /** The present rows, warnings and status. It is a new object after each change. */
   get state(): QueryState<R>;
   /**
    * Calls the listener with the state, now and after each change, as a store of Svelte does. Returns the function that
    * removes the listener. A query without `onRows` runs only while it has a listener.
    */
   readonly subscribe: (listener: (state: QueryState<R>) => void) => () => void;
-  /** What the broker says about the result, as soon as it has planned the query. */
+  /** The `columns`, `kind`, `push` and `live` of the result, as soon as the broker has planned the query. */
   get header(): Header | undefined;
   /** Whether rows were dropped because of `keep` or `rowsMax`. */
   get isCut(): boolean;
+  /** The present value for each `?`. */
   get params(): readonly unknown[];
-  /** Runs the query with other values, also after an error. The rows stay until the new result is there, with `isOld`. */
+  /** Runs the query with other values, also after an error. The old rows stay until the new result is complete. */
   setParams(params: unknown[]): void;
   /**
    * Resolves when the rows of a live query have all writes that were acknowledged before the call, also across lost
    * connections. It rejects with a `SyncError`.
    */
   sync(): Promise<void>;
+  /** Ends the query. */
   close(): void;
 }
 
 export class Producer {
   constructor(options: ProduceOptions);
-  /** Adds a record with this JSON value to the next batch. The broker adds the key and the headers of a ticket. */
+  /**
+   * Adds a record with this JSON value to the next batch. `record` can have a `key` and `headers`. With a ticket, give only
+   * the value, because the ticket sets the key and the headers.
+   */
   send(value: unknown, record?: { key?: string; headers?: Record<string, string> }): void;
   /** Resolves when all records that were sent are stored, or were given to `onError`. */
   flush(): Promise<void>;
-  /** Flushes, and ends the producer. After 30 seconds, no batch is tried again, and the rest goes to `onError`. */
+  /**
+   * Flushes, and ends the producer. After 30 seconds, the producer stops retrying, and gives the unconfirmed values to
+   * `onError`.
+   */
   close(): Promise<void>;
 }
 
 export interface QueryState<R = Row> {
   /** The last whole result. An unchanged row keeps its object. */
   readonly rows: readonly R[];
-  /** With `LIVE`, a warning ends with its cause. */
+  /** With `LIVE`: the warnings of the present version. Without `LIVE`: the newest 20 warnings. */
   readonly warnings: readonly string[];
   /** Why the query has ended. */
   readonly error?: Problem;
@@ -69,7 +78,7 @@ export interface QueryState<R = Row> {
   readonly isOld: boolean;
   /** With `LIVE`: the value of `NOW()` in this version, in milliseconds since 1970. */
   readonly asOf?: number;
-  /** With `LIVE`: for how long a busy broker has owed the next version. */
+  /** With `LIVE`: for how many milliseconds the next version has been overdue, because the broker is busy. */
   readonly ageMs: number;
 }
 
@@ -81,21 +90,22 @@ export interface SyncError extends Error {
 export interface Progress {
   /** The position after the delivered records. Use it as `from` to continue later. */
   cursor: string;
-  /** Offsets between this position and the end. */
+  /** The number of offsets between this position and the ends of the partitions. */
   lag: number;
-  /** Records that the filter has dropped, on all connections together. */
+  /** The number of records that the filter has dropped, on all connections together. */
   dropped: number;
 }
 
 export interface BrokerOptions {
-  /** The broker, with the path that a proxy gives it. It may be relative to the page. Default: the origin of the page. */
+  /**
+   * The address of the broker, with the path that a proxy gives it. The address may be relative to the page, such as
+   * `/levada`. Default: the origin of the page.
+   */
   url?: string;
   /**
    * A function that gets a new ticket from the page's own server, or a fixed ticket. The module calls the function before a
-   * ticket expires, and again after a failure. After a logout, return null: that ends the queries with the status 401.
-   *
-   * All calls with the same `url` and `ticket` share one ticket and one WebSocket, which outlive the last query by a second.
-   * For another user, pass another function.
+   * ticket expires, and again after a failure. After a logout, return null: that ends the queries with the status 401,
+   * and gives the waiting values of a producer to `onError`. When another user logs in, pass another function.
    */
   ticket?: string | (() => string | null | Promise<string | null>);
 }
@@ -103,28 +113,40 @@ export interface BrokerOptions {
 export interface ConnectionOptions extends BrokerOptions {
   /** How many records or rows may be delivered and not yet handled. Default: 1000. */
   credit?: number;
+  /** Gets true when the broker has accepted the subscription or query, and false when the module must connect or retry. */
   onConnection?: (connected: boolean) => void;
   /**
-   * The subscription has ended, because a retry cannot help. The status is 401 if the broker rejects the login, and 403 if a
-   * permission is missing. Default: an uncaught error, unless a query has a listener.
+   * Gets the problem that has ended the subscription or query, because a retry cannot help. Default: an uncaught error, unless
+   * the query has a listener or a `sync` waits.
    */
   onError?: (problem: Problem) => void;
 }
 
 export interface Options extends ConnectionOptions {
+  /** The names of the topics to follow. */
   topics: string[];
-  /** `latest` (default), `earliest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. */
+  /** Where to begin: `earliest`, `latest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. Default: `latest`. */
   from?: string;
-  /** `json` (default) parses values, which rounds large numbers. `text` keeps them as `value_text`. */
+  /**
+   * `json` parses each value, which rounds large numbers. `text` gives the exact value in `value_text`, and `base64` in
+   * `value_base64`. Default: `json`.
+   */
   format?: 'json' | 'text' | 'base64';
-  /** A module that runs at the broker: `module:NAME`. */
+  /** A module that filters the records in the broker, as `module:NAME`. */
   filter?: string;
   /** The config of the filter, as JSON text. */
   filterConfig?: string;
-  /** Gets the records in order. If it returns a promise, their credit is granted again when that settles. */
+  /**
+   * Gets the new records, in order. To slow the broker down, return a promise: the records count for `credit` until the
+   * promise settles.
+   */
   onRecords: (records: TopicRecord[]) => unknown;
+  /** Gets the new position after each delivery, and when the filter has dropped records. */
   onProgress?: (progress: Progress) => void;
-  /** Retention or damage has removed records before they were delivered. */
+  /**
+   * Gets the `topic`, `partition`, `from`, `to` and `cause` of records that retention or damage removed before their
+   * delivery.
+   */
   onGap?: (gap: Gap) => void;
 }
 
@@ -138,13 +160,16 @@ export interface Change<R = Row> {
 }
 
 export interface QueryOptions<R = Row> extends ConnectionOptions {
-  /** One `SELECT`. With `LIVE` or `EMIT CHANGES` it continues. Give either `sql` or `name`. */
+  /** One `SELECT`. With `LIVE` or `EMIT CHANGES`, the query keeps running. Give either `sql` or `name`. */
   sql?: string;
   /** The name of a query in the ticket. The ticket then also sets `from` and `idleMs`. */
   name?: string;
   /** A value for each `?`. With `name`, a value for each of the query's `page_params`. */
   params?: unknown[];
-  /** Where it begins to read streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. */
+  /**
+   * Where the query begins to read streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. Default: `latest` if
+   * the result is a stream that continues, and otherwise `earliest`.
+   */
   from?: string;
   /** The broker sends at most one version, or one change for each key, in this time. */
   intervalMs?: number;
@@ -152,24 +177,28 @@ export interface QueryOptions<R = Row> extends ConnectionOptions {
   idleMs?: number;
   /** How many of the newest rows of a stream are in `rows`. Default: 1000. */
   keep?: number;
-  /** The most rows in `rows`: the first ones of a query without `EMIT`, and else the newest. Default: no limit. */
+  /**
+   * The most rows in `rows`. A query without `EMIT` keeps its first rows, and any other query its newest rows. Default: no
+   * limit.
+   */
   rowsMax?: number;
   /**
-   * Gets the whole result as soon as it is complete, and again after changes. `changes` are those since the last call.
-   * If it returns a promise, their credit is granted again when that settles.
+   * Gets the whole result as soon as it is complete, and again after changes. `changes` has a `{ key, row }` for each change
+   * since the last call; `row` is null for a deletion. To slow the broker down, return a promise.
    */
   onRows?: (rows: R[], changes: Change<R>[]) => unknown;
-  /** Default: a warning in the console. */
+  /** Gets the text of each warning, for example that records were skipped. Default: a warning in the console. */
   onWarning?: (detail: string) => void;
-  /** The query has sent its last row. */
+  /** Is called after the last row, if the query runs once, or has reached its `LIMIT` with `EMIT CHANGES`. */
   onEnd?: () => void;
 }
 
 export interface ProduceOptions extends BrokerOptions {
+  /** The name of the topic to write. */
   topic: string;
   /** How long a record waits for others of its batch, while the page is visible. Default: 100. */
   lingerMs?: number;
-  /** Gets the values that the producer has given up. Default: an error in the console. */
+  /** Gets the values that the producer has given up, and the reason. Default: an error in the console. */
   onError?: (problem: Problem, values: unknown[]) => void;
 }
 
