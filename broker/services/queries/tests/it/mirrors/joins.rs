@@ -42,5 +42,10 @@ fn a_join_that_can_miss_rows_of_a_mirror_warns_and_its_remedies_have_them() {
             let rows = node.rows(&format!("SELECT n FROM {result} ORDER BY n")).await;
             assert_eq!(rows, [json!({"n": 2}), json!({"n": 8})], "{result}");
         }
+        for result in ["joined", "filtered", "made", "plain", "updated", "computed"] {
+            let found = warnings(&node, &me(), &format!("SELECT n FROM {result}")).await;
+            let can_miss_rows = ["joined", "filtered", "made"].contains(&result);
+            assert_eq!(found.contains("may be wrong: a stream looks up rows of a mirror"), can_miss_rows, "{found}");
+        }
     });
 }
