@@ -135,7 +135,7 @@ impl LiveQuery {
     /// The watch of the topics would notice a new warning only a second later.
     async fn check_mirrors(&mut self) {
         let mirrors = &self.service.mirrors;
-        let lag = mirrors.wait(&self.topics, self.prepared.wait).await.map(Box::new);
+        let lag = mirrors.wait(&self.topics, self.prepared.wait).await.filter(|lag| !lag.is_delayed).map(Box::new);
         let is_warned = self.audience != Audience::Topic
             && !mirrors.recent_warnings(&self.script.who, &self.topics).await.is_empty();
         if lag != self.mirror_lag || is_warned {

@@ -32,11 +32,13 @@ pub trait MirrorProgress: Send + Sync {
     fn cause_of_delay<'a>(&'a self, mirror: &'a MirrorName) -> MirrorFuture<'a, String>;
 }
 
-/// A mirror that has not reached the present in time. Its last commit is not old yet, so no other warning says that.
+/// A mirror that has not reached the present in time.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct MirrorLag {
     pub(super) mirror: MirrorName,
     pub(super) cause: String,
+    /// Whether its newest commit gives its readers a warning too.
+    pub(crate) is_delayed: bool,
 }
 
 impl Mirrors {
@@ -87,13 +89,13 @@ impl Mirrors {
 
     #[boxed]
     async fn wait_for_all(&self, commits: Commits, deadline: Instant) -> Option<MirrorLag> {
-        let mut lag = None;
+        let mut lag: Option<MirrorLag> = None;
         for mut commit in commits.0.into_iter().filter(|commit| !commit.mirror.paused) {
             let reached = timeout_at(deadline + GRACE, self.reach_present(&commit, deadline)).await;
-            if let Err(cause) = reached.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()))
-                && !self.is_surely_delayed(&mut commit).await
-            {
-                lag.get_or_insert(MirrorLag { mirror: commit.name, cause });
+            let Err(cause) = reached.unwrap_or_else(|_| Err(NO_ANSWER.to_owned())) else { continue };
+            if lag.as_ref().is_none_or(|earlier| earlier.is_delayed) {
+                let is_delayed = self.is_surely_delayed(&mut commit).await;
+                lag = Some(MirrorLag { mirror: commit.name, cause, is_delayed });
             }
         }
         lag

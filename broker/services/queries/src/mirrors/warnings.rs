@@ -49,6 +49,10 @@ impl Mirrors {
         format!("the result may lack the latest commits of the database: {delay}")
     }
 
+    pub(crate) fn is_read_at_old_commit(&self, lag: &MirrorLag, commits: &Commits) -> bool {
+        commits.0.iter().any(|commit| commit.name == lag.mirror && commit.is_delayed(self.engine().now()))
+    }
+
     /// Why a mirror has no newer commit.
     #[boxed]
     pub(super) async fn describe_delay(&self, who: &Principal, commit: &MirrorCommit) -> String {

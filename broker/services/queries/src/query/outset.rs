@@ -78,6 +78,8 @@ impl Outset {
         let began = Instant::now();
         let lag = mirrors.wait(topics, wait).await;
         let commits = mirrors.fix(who, planned, topics, &Commits::default()).await?;
+        // An old commit has its own warning. But a newer commit, which still lacks rows, may have followed the wait.
+        let lag = lag.filter(|lag| !mirrors.is_read_at_old_commit(lag, &commits));
         Ok(Self {
             warnings: mirrors.warnings(who, &commits).await,
             lag_warning: lag.map(|lag| mirrors.lag_warning(who, &lag)),
