@@ -12,7 +12,7 @@ use levada_model::limits::MIRRORS_MAX;
 use levada_model::{Feature, MirrorName, Operation, Principal, Resource, ShareUse, TopicId, TopicName, check_share};
 use levada_threads::{boxed, random_id};
 
-use crate::check::{Checked, TakenName, check};
+use crate::check::{Checked, TakenName, check, check_slot_is_unused};
 use crate::context::{Database, create_table_topic, is_free, present_owner};
 use crate::document::{Document, shown_document, to_spec};
 use crate::error::MirrorError;
@@ -59,6 +59,9 @@ impl MirrorService {
                 }
                 checked => checked?,
             };
+            if is_changed && old.is_some_and(|old| old.spec.password == MirrorPassword::Missing) {
+                check_slot_is_unused(&database).await?;
+            }
             if is_dry_run {
                 let status = if is_changed { None } else { self.status(name).await }.unwrap_or_default();
                 return Ok((with_checks(describe(name, mirror, status)?, checked, is_changed), false));

@@ -78,6 +78,24 @@ pub(crate) async fn check(
     if checked.has_error() { Err(MirrorError::CheckFailed(checked.findings)) } else { Ok(checked) }
 }
 
+/// A restored mirror has the slot's name of its original. If both ran, they would take the slot from each other, and
+/// copy all tables each time. Call it only for a mirror that has not run since its restore.
+pub(crate) async fn check_slot_is_unused(database: &Database) -> Result<(), MirrorError> {
+    let mut connection = database.connect().await?;
+    let slot = connection.slot(&database.slot).await?;
+    connection.close().await;
+    let Some(process_id) = slot.and_then(|slot| slot.process_id) else { return Ok(()) };
+    Err(MirrorError::CheckFailed(vec![MirrorFinding {
+        severity: FindingSeverity::Error,
+        detail: format!(
+            "another broker reads the slot {}, probably the one that has made the backup: stop that broker, or pause \
+             its mirror; if that broker is gone, end its session",
+            database.slot
+        ),
+        statement: Some(format!("SELECT pg_terminate_backend({process_id});")),
+    }]))
+}
+
 /// The names that the tables of a publication take, one after the other.
 struct Names<'a> {
     engine: &'a EngineHandle,

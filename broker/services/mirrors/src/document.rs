@@ -68,7 +68,7 @@ pub(crate) fn to_spec(
         check_ca(pem).map_err(|error| MirrorError::field("/ca", error))?;
     }
     check_prefix(given.prefix.as_deref().unwrap_or_default(), old)?;
-    Ok(MirrorSpec { owner: who.without_login(), document, password: next_password(&url, given.ca.is_some(), old)? })
+    Ok(MirrorSpec { owner: who.without_login(), document, password: next_password(&url, given.ca.as_deref(), old)? })
 }
 
 fn parse_url(text: &SecretText) -> Result<DatabaseUrl, MirrorError> {
@@ -98,7 +98,11 @@ fn check_prefix(prefix: &str, old: Option<&MirrorImage>) -> Result<(), MirrorErr
 
 /// A stored password goes only to the server that it was given for. Otherwise a user who does not know it could make
 /// the broker send it to a server of their own.
-fn next_password(url: &DatabaseUrl, has_ca: bool, old: Option<&MirrorImage>) -> Result<MirrorPassword, MirrorError> {
+fn next_password(
+    url: &DatabaseUrl,
+    ca: Option<&str>,
+    old: Option<&MirrorImage>,
+) -> Result<MirrorPassword, MirrorError> {
     if let Some(password) = url.password() {
         return Ok(MirrorPassword::Secret(Secret::new(password.to_owned())));
     }
@@ -106,11 +110,11 @@ fn next_password(url: &DatabaseUrl, has_ca: bool, old: Option<&MirrorImage>) -> 
         return Ok(MirrorPassword::Unused);
     };
     let earlier = Document::of(old)?;
-    if url.may_keep_password_of(&earlier.url) && (has_ca || earlier.ca.is_none()) {
+    if url.may_keep_password_of(&earlier.url) && ca == earlier.ca.as_deref() {
         return Ok(old.password.clone());
     }
     Err(MirrorError::field(
         "/url",
-        "the host, port, user or options have changed, or the server is checked less; give the password again",
+        "the host, port, user, options or ca have changed, or the server is checked less; give the password again",
     ))
 }

@@ -36,6 +36,8 @@ def test_a_mirror_verifies_its_server_and_binds_its_login_to_the_certificate(mir
 
     assert "certificate" in mirror.refusal(url, ca=other.read_text())["detail"]
     assert "certificate" in mirror.refusal(url)["detail"]
+    with pytest.raises(Problem, match="give the password again"):
+        mirror.set(database.url(None, sslmode="verify-full", channel_binding="require"), ca=other.read_text())
     assert "pg_hba" in mirror.refusal(database.url(sslmode="disable"))["detail"]
 
     # The running mirror does not take a server with the certificate of another name.

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 from brokers import Broker, Mirror, Problem
-from processes import TIMEOUT_S
+from processes import TIMEOUT_S, Sandbox
 from servers import USER, Postgres, Relay, until
 
 ORDERS = "CREATE TABLE orders (id int PRIMARY KEY, note text); INSERT INTO orders VALUES (1, 'a'), (2, 'b')"
@@ -167,7 +167,7 @@ def test_a_quiet_mirror_lets_the_wal_of_other_tables_go(mirror: Mirror) -> None:
     until(lambda: mirror.database.value(f"SELECT confirmed_flush_lsn >= '{position}' FROM pg_replication_slots"), mirror.status)
 
 
-def test_a_restored_broker_warns_its_readers_and_needs_the_password_again(mirror: Mirror) -> None:
+def test_a_restored_broker_warns_its_readers_and_needs_the_password_again(mirror: Mirror, sandbox: Sandbox) -> None:
     mirror.start(ORDERS)
     mirror.broker.back_up()
     mirror.database.run(CHANGES)
@@ -177,9 +177,21 @@ def test_a_restored_broker_warns_its_readers_and_needs_the_password_again(mirror
     assert mirror.broker.call("GET", mirror.path)["needs_password"]
     result = mirror.broker.sql("SELECT id FROM orders ORDER BY id", wait_ms=0)
     assert result.rows == [(1,), (2,)] and "half a transaction" in str(result.warnings)
+
+    # pg_recvlogical stands for the original broker.
+    database = mirror.database
+    [slot] = database.slots()
+    options = ["--start", "--no-loop", "--file=/dev/null", "-o", "proto_version=1", "-o", "publication_names=levada"]
+    sandbox.start(database.installation.programs / "pg_recvlogical", "--dbname", database.url(), "--slot", slot, *options)
+    until(lambda: database.value("SELECT active FROM pg_replication_slots"))
+    finding = mirror.refusal()
+    assert "another broker reads the slot" in finding["detail"]
+    database.run(finding["statement"])
+    until(lambda: not database.value("SELECT active FROM pg_replication_slots"))
+
     mirror.set()
     mirror.assert_equal("orders")
-    assert len(mirror.database.slots()) == 1
+    assert database.slots() == [slot]
 
 
 @pytest.mark.slow
