@@ -20,7 +20,10 @@ const DEFINITIONS: [&str; 9] = ["fn", "struct", "enum", "trait", "type", "const"
 const README_WORDS_MAX: usize = 700;
 /// The folders of the manual that users and operators read, and not only search.
 const GUIDE_FOLDERS: [&str; 3] = ["broker/docs/start", "broker/docs/use", "broker/docs/operate"];
-const GUIDE_WORDS_MAX: usize = 65_000;
+/// A guide has about 2,000 words.
+const GUIDE_WORDS_MAX: usize = 2_500;
+/// It lists each guarantee with all its exceptions, so no part of it can move.
+const GUARANTEES: &str = "broker/docs/operate/guarantees.md";
 /// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
 /// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an entry.
@@ -134,9 +137,12 @@ fn the_readme_is_short() {
 fn the_guides_are_short() {
     let folders = GUIDE_FOLDERS.map(|folder| root().join(folder));
     let mut guides = pages();
-    guides.retain(|page| folders.iter().any(|folder| page.starts_with(folder)));
-    let words: usize = guides.iter().map(|page| count_words(page)).sum();
-    assert!(words <= GUIDE_WORDS_MAX, "{GUIDE_FOLDERS:?} have {words} words; move rare cases to broker/docs/reference");
+    guides.retain(|page| folders.iter().any(|folder| page.starts_with(folder)) && !page.ends_with(GUARANTEES));
+    for guide in guides {
+        let words = count_words(&guide);
+        let name = guide.display();
+        assert!(words <= GUIDE_WORDS_MAX, "{name} has {words} words; move rare cases to broker/docs/reference");
+    }
 }
 
 #[test]
