@@ -6,7 +6,7 @@ import { defineConfig } from 'eslint/config';
 import ts from 'typescript-eslint';
 
 export default defineConfig(
-  { ignores: ['**/dist', 'src/api/schema.d.ts'] },
+  { ignores: ['**/dist', 'generated'] },
   js.configs.recommended,
   ts.configs.strict,
   svelte.configs.recommended,

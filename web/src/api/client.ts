@@ -1,7 +1,7 @@
 // The typed client of the HTTP API. Every failure becomes an `ApiError`.
 
 import createClient from 'openapi-fetch';
-import type { components, paths } from './schema';
+import type { components, paths } from '../../generated/schema';
 
 export type Schemas = components['schemas'];
 

@@ -2,7 +2,7 @@
 
 import { api, unwrap, type Schemas } from './client';
 import { listQueuesOrNone, type Queue } from './lists';
-import type { operations } from './schema';
+import type { operations } from '../../generated/schema';
 
 export type Topic = Schemas['Topic'];
 export type Reader = Omit<Schemas['Reader'], 'kind'> & {

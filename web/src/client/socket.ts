@@ -1,7 +1,7 @@
 // The WebSocket that all subscriptions with the same `url` and `ticket` share: its login, and a new socket when one is
 // lost. The protocol is in broker/docs/internals/formats/websocket.md.
 
-import type { components } from '../api/schema';
+import type { components } from '../../generated/schema';
 import { backoffMs, noBroker, RETRY_MS_MAX } from './broker';
 import { LOGGED_OUT, REJECTIONS_MAX, Tickets } from './tickets';
 import type { BrokerOptions, Problem } from './types/levada';

@@ -1,7 +1,7 @@
 // Requests about one processor. Documents and values travel as text, so that they keep their digits.
 
 import { api, rawBody, unwrap, type Schemas } from '../../api/client';
-import type { operations } from '../../api/schema';
+import type { operations } from '../../../generated/schema';
 import { setAt } from '../../records/edit';
 import { textAt } from '../../records/json';
 import { parseKeepingValues } from '../../records/response';

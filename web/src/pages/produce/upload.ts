@@ -1,7 +1,7 @@
 // Sends a file to the broker: its bytes in one request, or in parts if the broker takes no request of that size.
 
 import { api, ApiError, rawBody, unwrap, type Schemas } from '../../api/client';
-import type { operations } from '../../api/schema';
+import type { operations } from '../../../generated/schema';
 import { formatCount } from '../../format';
 import { readText } from '../../records/file';
 import { randomUuid } from './draft';
