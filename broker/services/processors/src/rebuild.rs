@@ -11,5 +11,6 @@ mod foreign_records;
 mod losses;
 mod publisher;
 pub(crate) mod readers;
+mod run_file;
 mod sorted_runs;
 pub(crate) mod start;

@@ -6,10 +6,11 @@ use std::ops::ControlFlow;
 use bytes::{Buf, Bytes};
 use levada_engine::EngineHandle;
 use levada_model::{Offset, Record, RecordPart, Timestamp};
-use levada_state_file::{PagedFile, file_error};
-use levada_streams::{FileError, StateFile};
+use levada_state_file::file_error;
+use levada_streams::FileError;
 use levada_threads::random_id;
 
+use super::run_file::RunFile;
 use super::sorted_runs::SortedRuns;
 use crate::local_tombstones::make_local;
 use crate::tasks::range_reads::{Row, STEP_BYTES_MAX};
@@ -44,7 +45,7 @@ pub struct Comparison {
     /// A key is the record's key and the side.
     rows: SortedRuns,
     memory_bytes_max: usize,
-    file: Option<PagedFile>,
+    file: Option<RunFile>,
 }
 
 /// The differences of some keys.
@@ -125,8 +126,7 @@ impl Comparison {
         let mut records = Vec::new();
         let mut pair = Pair::default();
         let mut bytes = 0;
-        let file = self.file.as_ref().map(|file| file as &dyn StateFile);
-        let flow = self.rows.scan(file, &mut |key, row| {
+        let flow = self.rows.scan(self.file.as_ref(), &mut |key, row| {
             let (side, key) = key.split_last().expect("it ends with its side");
             if pair.key != key {
                 if bytes > STEP_BYTES_MAX {
@@ -153,12 +153,12 @@ impl Comparison {
         }
     }
 
-    fn create_file(&self) -> Result<PagedFile, FileError> {
+    fn create_file(&self) -> Result<RunFile, FileError> {
         let (storage, folder) = self.engine.scratch_dir();
         for folder in folder.parent().into_iter().chain([&*folder]) {
             storage.create_dir(folder).map_err(file_error)?;
         }
-        PagedFile::temporary(storage, &folder.join(format!("rebuild-{}", random_id())), self.memory_bytes_max / 4)
+        RunFile::create(storage, folder.join(format!("rebuild-{}", random_id())))
     }
 }
 

@@ -5,16 +5,19 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
+use std::vec;
 
 use levada_extension::VisitEntry;
-use levada_streams::{FileError, FileWriter, StateFile};
+use levada_streams::FileError;
 
-/// A run is stored and read in blocks of about this size. With redb's header, most of them fill 32 KiB.
+use super::run_file::{BlockPlace, RunFile};
+
+/// A run is stored and read in blocks of about this size.
 const BLOCK_BYTES: usize = 28 << 10;
 /// A larger value is stored outside of the blocks, because a scan keeps one block of each run in memory.
 const INLINE_BYTES_MAX: usize = 4 << 10;
-/// An entry begins with the lengths of its key and its value, and whether the value is the number of a file's entry.
+/// An entry begins with the lengths of its key and its value, and whether the value is a [`BlockPlace`].
 const HEAD_BYTES: usize = 9;
 
 /// The entries. A scan gives those of one key in the order of their arrival, and may leave out all but the last one.
@@ -24,10 +27,8 @@ pub(super) struct SortedRuns {
     buffer: Vec<u8>,
     /// The [`rank`] and the start of each of them.
     slots: Vec<(u64, usize)>,
-    /// The numbers of each run's blocks.
-    runs: Vec<Range<u64>>,
-    /// The number of the file's next entry.
-    next_number: u64,
+    /// The blocks of each run.
+    runs: Vec<Vec<BlockPlace>>,
     scan: Option<Scan>,
 }
 
@@ -42,8 +43,10 @@ struct Cursor {
     rank: u64,
     block: Vec<u8>,
     at: usize,
-    /// The blocks after this one. Those of a later run have higher numbers.
-    rest: Range<u64>,
+    /// A later run has a higher number.
+    run: usize,
+    /// The blocks after this one.
+    rest: vec::IntoIter<BlockPlace>,
 }
 
 struct Entry<'a> {
@@ -65,9 +68,9 @@ impl SortedRuns {
     }
 
     /// Moves the buffered entries to the file, which must be the same in all calls.
-    pub(super) fn spill(&mut self, file: &dyn StateFile) -> Result<(), FileError> {
+    pub(super) fn spill(&mut self, file: &mut RunFile) -> Result<(), FileError> {
         self.sort();
-        file.write(&mut |file| self.write_run(file))?;
+        self.write_run(file)?;
         self.buffer.clear();
         self.slots.clear();
         Ok(())
@@ -75,15 +78,12 @@ impl SortedRuns {
 
     /// Visits the next entries, until `visit` breaks at one, with which the next call begins. After the last entry, the
     /// next call begins with the first one. With a file, all entries must be spilled.
-    pub(super) fn scan(
-        &mut self,
-        file: Option<&dyn StateFile>,
-        visit: VisitEntry<'_>,
-    ) -> Result<ControlFlow<()>, FileError> {
+    pub(super) fn scan(&mut self, file: Option<&RunFile>, visit: VisitEntry<'_>) -> Result<ControlFlow<()>, FileError> {
         let mut scan = match (self.scan.take(), file) {
             (Some(scan), _) => scan,
             (None, Some(file)) => {
-                let cursors = self.runs.iter().map(|blocks| Cursor::open(file, blocks.clone()).map(Reverse));
+                let cursors =
+                    self.runs.iter().enumerate().map(|(run, blocks)| Cursor::open(file, run, blocks).map(Reverse));
                 Scan::Runs(cursors.collect::<Result<_, _>>()?)
             }
             (None, None) => {
@@ -111,47 +111,41 @@ impl SortedRuns {
         slots.dedup_by(|first, second| compare(buffer, *first, *second).is_eq());
     }
 
-    fn write_run(&mut self, file: &mut dyn FileWriter) -> Result<(), FileError> {
-        let mut number = self.next_number;
-        // Large values are numbered from the top, so that the blocks of a run have consecutive numbers.
-        let mut large = u64::MAX - (self.runs.len() as u64) * (1 << 32);
+    fn write_run(&mut self, file: &mut RunFile) -> Result<(), FileError> {
+        let mut places = Vec::new();
         let mut block = Vec::with_capacity(BLOCK_BYTES + INLINE_BYTES_MAX);
         for (index, (_, start)) in self.slots.iter().enumerate() {
             let Entry { key, value, .. } = Entry::at(&self.buffer, *start);
             if value.len() > INLINE_BYTES_MAX {
-                file.set(&large.to_be_bytes(), Some(value))?;
-                write_entry(&mut block, &[key], &[&large.to_be_bytes()], true);
-                large -= 1;
+                write_entry(&mut block, &[key], &[&file.append(value)?.encode()], true);
             } else {
                 block.extend_from_slice(&self.buffer[*start..][..HEAD_BYTES + key.len() + value.len()]);
             }
             if block.len() >= BLOCK_BYTES || index + 1 == self.slots.len() {
-                file.set(&number.to_be_bytes(), Some(&block))?;
+                places.push(file.append(&block)?);
                 block.clear();
-                number += 1;
             }
         }
-        if number > self.next_number {
-            self.runs.push(self.next_number..number);
+        if !places.is_empty() {
+            self.runs.push(places);
         }
-        self.next_number = number;
         Ok(())
     }
 }
 
 impl Cursor {
-    fn open(file: &dyn StateFile, blocks: Range<u64>) -> Result<Self, FileError> {
-        let mut cursor = Self { rank: 0, block: Vec::new(), at: 0, rest: blocks };
+    fn open(file: &RunFile, run: usize, blocks: &[BlockPlace]) -> Result<Self, FileError> {
+        let mut cursor = Self { rank: 0, block: Vec::new(), at: 0, run, rest: Vec::from(blocks).into_iter() };
         cursor.advance(file, 0)?;
         Ok(cursor)
     }
 
     /// Returns false at the end of the run.
-    fn advance(&mut self, file: &dyn StateFile, bytes: usize) -> Result<bool, FileError> {
+    fn advance(&mut self, file: &RunFile, bytes: usize) -> Result<bool, FileError> {
         self.at += bytes;
         if self.at == self.block.len() {
-            let Some(number) = self.rest.next() else { return Ok(false) };
-            read(file, &number.to_be_bytes(), &mut self.block)?;
+            let Some(place) = self.rest.next() else { return Ok(false) };
+            file.read(place, &mut self.block)?;
             self.at = 0;
         }
         self.rank = rank(self.entry().key);
@@ -166,7 +160,7 @@ impl Cursor {
 impl Ord for Cursor {
     fn cmp(&self, other: &Self) -> Ordering {
         let by_key = self.rank.cmp(&other.rank).then_with(|| compare_keys(self.entry().key, other.entry().key));
-        by_key.then(self.rest.end.cmp(&other.rest.end))
+        by_key.then(self.run.cmp(&other.run))
     }
 }
 
@@ -195,14 +189,14 @@ impl<'a> Entry<'a> {
 
 fn merge(
     cursors: &mut BinaryHeap<Reverse<Cursor>>,
-    file: &dyn StateFile,
+    file: &RunFile,
     visit: VisitEntry<'_>,
 ) -> Result<ControlFlow<()>, FileError> {
     let mut large = Vec::new();
     while let Some(mut first) = cursors.peek_mut() {
         let Entry { key, value, is_outside } = first.0.entry();
         if is_outside {
-            read(file, value, &mut large)?;
+            file.read(BlockPlace::decode(value), &mut large)?;
         }
         if visit(key, if is_outside { &large } else { value }).is_break() {
             return Ok(ControlFlow::Break(()));
@@ -215,11 +209,6 @@ fn merge(
         }
     }
     Ok(ControlFlow::Continue(()))
-}
-
-fn read(file: &dyn StateFile, number: &[u8], value: &mut Vec<u8>) -> Result<(), FileError> {
-    value.clear();
-    file.get(number, &mut |found| value.extend_from_slice(found))
 }
 
 fn write_entry(bytes: &mut Vec<u8>, key: &[&[u8]], value: &[&[u8]], is_outside: bool) {
@@ -255,16 +244,13 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use levada_state_file::PagedFile;
-
     use super::*;
 
     #[test]
     fn scans_in_pages_give_the_last_value_of_each_key_in_order_with_and_without_a_file() {
         let folder = tempfile::tempdir().unwrap();
-        let file =
-            PagedFile::temporary(Arc::new(levada_log::DiskStorage), &folder.path().join("runs"), 1 << 20).unwrap();
-        for file in [None, Some(&file as &dyn StateFile)] {
+        let file = RunFile::create(Arc::new(levada_log::DiskStorage), folder.path().join("runs")).unwrap();
+        for mut file in [None, Some(file)] {
             let mut runs = SortedRuns::default();
             let mut expected = BTreeMap::new();
             for number in 0..3_000_usize {
@@ -273,7 +259,7 @@ mod tests {
                 let value = number.to_string().repeat(if number % 50 == 0 { 3_000 } else { 20 }).into_bytes();
                 runs.push(&[&key], &[&value]);
                 expected.insert((key.len(), key), value);
-                if let Some(file) = file
+                if let Some(file) = &mut file
                     && number % 1_000 == 999
                 {
                     runs.spill(file).unwrap();
@@ -292,7 +278,7 @@ mod tests {
                     found.push((key.to_vec(), value.to_vec()));
                     ControlFlow::Continue(())
                 };
-                while runs.scan(file, visit).unwrap().is_break() {}
+                while runs.scan(file.as_ref(), visit).unwrap().is_break() {}
                 assert_eq!(found, expected);
             }
         }
