@@ -55,7 +55,7 @@ use self::parser::Parser;
 use crate::error::{Span, SqlError};
 use crate::types::Type;
 
-/// The place of a statement in a script.
+/// The place of a statement in a text with several statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatementText {
     /// As [`Statement::span`].
@@ -123,7 +123,7 @@ pub fn parse_type(text: &str) -> Result<Type, SqlError> {
     PartParser(&mut Needs::default()).sql_type(text)
 }
 
-/// Divides a script of any length at each `;` outside quotes and comments. It does not check the statements.
+/// Divides a text of any length at each `;` outside quotes and comments. It does not check the statements.
 #[must_use]
 pub fn split_statements(text: &str) -> Vec<StatementText> {
     let tokens = tokens(text);

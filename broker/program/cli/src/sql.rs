@@ -1,6 +1,6 @@
 //! `levada sql`: runs a text or a file of statements, or is a shell for them.
 //!
-//! Not here: how a script is sent (`script.rs`), and how results are printed (`results.rs`).
+//! Not here: how the statements are sent (`runner.rs`), and how results are printed (`results.rs`).
 
 pub(crate) mod caret;
 mod grid;
@@ -8,7 +8,7 @@ mod live;
 mod plan;
 mod progress;
 mod results;
-mod script;
+mod runner;
 mod shell;
 
 use std::io::{self, IsTerminal as _};
@@ -25,7 +25,7 @@ use crate::failure::Usage;
 use crate::input::{STDIN, position, read_text};
 use crate::output::{Format, Output, note};
 use crate::signals::{INTERRUPTED, Shutdown};
-use script::{Ending, Runner};
+use runner::{Ending, Runner};
 
 /// Run SQL statements, or open a shell for them.
 #[derive(Debug, Args)]
@@ -73,7 +73,7 @@ pub(crate) struct SqlCommand {
 
 pub(crate) async fn run(command: SqlCommand, connection: &Connection) -> anyhow::Result<ExitCode> {
     let SqlCommand { text, file, params, from, cursor, wait_ms, interval_ms, idle_ms, output } = command;
-    let text = read_script(text, file)?;
+    let text = read_statements(text, file)?;
     if text.is_none() && (!params.is_empty() || cursor.is_some()) {
         return Err(Usage("--param and --cursor need a text or a file".to_owned()).into());
     }
@@ -93,7 +93,7 @@ pub(crate) async fn run(command: SqlCommand, connection: &Connection) -> anyhow:
 }
 
 /// The statements; none if the user types them into a shell.
-fn read_script(text: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
+fn read_statements(text: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
     match (text, file) {
         (Some(text), _) if text == STDIN => read_text(Path::new(STDIN)).map(Some),
         (Some(text), _) if !text.contains(' ') && Path::new(&text).is_file() => {

@@ -18,7 +18,7 @@ use crate::lines::SqlLines;
 use crate::lookup::{LookedUp, look_up, stored_value};
 use crate::mirrors::until_stable;
 use crate::query::Outset;
-use crate::script::{Script, check_fields, check_idempotence, check_order};
+use crate::request_context::{RequestContext, check_fields, check_idempotence, check_order};
 use crate::service::QueryService;
 use crate::statements::QueryCosts;
 use crate::{changes, dry_run, live, query, statements, stored_params};
@@ -41,13 +41,13 @@ impl QueryService {
         request: SqlRequest,
         once: Idempotence,
     ) -> Result<SqlLines, QueryError> {
-        self.run_request(Script { once, ..Script::new(who, request) }, false).await
+        self.run_request(RequestContext { once, ..RequestContext::new(who, request) }, false).await
     }
 
     /// As [`run`](Self::run), for a request that must change nothing: one `SELECT`, after any `SET`.
     #[boxed]
     pub async fn query(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
-        self.run_request(Script::new(who, request), true).await
+        self.run_request(RequestContext::new(who, request), true).await
     }
 
     /// Makes the stored definitions equal to those of some files. Returns the plan, and does not wait for a rebuild.
@@ -142,11 +142,11 @@ impl QueryService {
 
     pub(crate) async fn run_request(
         self: &Arc<Self>,
-        mut script: Script,
+        mut context: RequestContext,
         is_read_only: bool,
     ) -> Result<SqlLines, QueryError> {
-        let lines = self.run_script(&mut script, is_read_only).await;
-        lines.map_err(|cause| QueryError::in_text(cause, &script.request.sql, script.is_partial))
+        let lines = self.run_statements(&mut context, is_read_only).await;
+        lines.map_err(|cause| QueryError::in_text(cause, &context.request.sql, context.is_partial))
     }
 
     fn admit(&self, who: &Principal) -> Result<(), QueryCause> {
@@ -162,71 +162,83 @@ impl QueryService {
         Ok(())
     }
 
-    async fn run_script(self: &Arc<Self>, script: &mut Script, is_read_only: bool) -> Result<SqlLines, QueryCause> {
-        self.admit(&script.who)?;
-        let request = script.request.clone();
+    async fn run_statements(
+        self: &Arc<Self>,
+        context: &mut RequestContext,
+        is_read_only: bool,
+    ) -> Result<SqlLines, QueryCause> {
+        self.admit(&context.who)?;
+        let request = context.request.clone();
         let statements =
-            run_for(&script.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
+            run_for(&context.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
-        check_idempotence(&statements, &script.once)?;
-        check_fields(&script.request, &statements)?;
+        check_idempotence(&statements, &context.once)?;
+        check_fields(&context.request, &statements)?;
         for statement in statements.into_iter().map(Arc::new) {
             if statement.is_live {
-                return live::start(self, script, &statement).await;
+                return live::start(self, context, &statement).await;
             }
             if statement.is_query() {
-                return query::start(self, script, &statement).await;
+                return query::start(self, context, &statement).await;
             }
             // A statement is planned again if the metadata change under it.
             loop {
-                let (planned, slips) = self.plan(script, &statement).await?;
+                let (planned, slips) = self.plan(context, &statement).await?;
                 match planned.plan {
                     Plan::Explain(stages) => {
                         let inner = statement.explained().expect("the statement is an EXPLAIN");
                         if inner.is_query() {
-                            let costs = self.explain_costs(script, inner).await?;
-                            script.add(statements::explain(stages, Some(costs)), slips);
+                            let costs = self.explain_costs(context, inner).await?;
+                            context.add(statements::explain(stages, Some(costs)), slips);
                         } else {
-                            let warnings = self.explain_effects(script, inner).await?;
+                            let warnings = self.explain_effects(context, inner).await?;
                             let costs = match inner.view_query() {
-                                Some(select) => Some(self.explain_costs(script, &select).await?),
+                                Some(select) => Some(self.explain_costs(context, &select).await?),
                                 None => None,
                             };
-                            script.add(statements::explain(stages, costs), [slips, warnings].concat());
+                            context.add(statements::explain(stages, costs), [slips, warnings].concat());
                         }
                     }
-                    Plan::Set { start } => script.set(start),
-                    Plan::Change(_) => match changes::run(self, script, &statement, planned).await? {
-                        Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
+                    Plan::Set { start } => context.set(start),
+                    Plan::Change(_) => match changes::run(self, context, &statement, planned).await? {
+                        Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
                         None => continue,
                     },
-                    _ => match stored_params::run_in_script(self, script, &statement, planned).await? {
-                        Some((answer, warnings)) => script.add(answer, [slips, warnings].concat()),
+                    _ => match stored_params::run_in_request(self, context, &statement, planned).await? {
+                        Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
                         None => continue,
                     },
                 }
                 break;
             }
         }
-        Ok(SqlLines::complete(std::mem::take(&mut script.lines)))
+        Ok(SqlLines::complete(std::mem::take(&mut context.lines)))
     }
 
     /// What a `CREATE` or an `INSERT` would do to the queries and results that exist.
     #[boxed]
-    async fn explain_effects(&self, script: &Script, statement: &Statement) -> Result<Vec<String>, QueryCause> {
-        let (planned, _) = self.plan_with_own_image(script, &Arc::new(statement.clone())).await?;
-        Ok(statements::preview(self, &script.who, planned, script.text_of(statement), statement.span).await)
+    async fn explain_effects(
+        &self,
+        context: &RequestContext,
+        statement: &Statement,
+    ) -> Result<Vec<String>, QueryCause> {
+        let (planned, _) = self.plan_with_own_image(context, &Arc::new(statement.clone())).await?;
+        Ok(statements::preview(self, &context.who, planned, context.text_of(statement), statement.span).await)
     }
 
     /// Whether a `SELECT` is routed, shared and indexed.
-    async fn explain_costs(self: &Arc<Self>, script: &Script, select: &Statement) -> Result<QueryCosts, QueryCause> {
-        let (planned, _) = self.plan_with_own_image(script, &Arc::new(select.clone())).await?;
+    async fn explain_costs(
+        self: &Arc<Self>,
+        context: &RequestContext,
+        select: &Statement,
+    ) -> Result<QueryCosts, QueryCause> {
+        let (planned, _) = self.plan_with_own_image(context, &Arc::new(select.clone())).await?;
         let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
-        let text = script.text_of(select).to_owned();
+        let text = context.text_of(select).to_owned();
         let is_live = select.is_live;
         let service = self.clone();
-        let who = script.who.clone();
-        let slices = self.processors.slices(&script.who);
+        let who = context.who.clone();
+        let slices = self.processors.slices(&context.who);
         Ok(slices.run(move || query::explain(&plan, &planned.image, &service, &who, &text, is_live)).await?)
     }
 }

@@ -30,7 +30,7 @@ use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::key_index::KeyForm;
 use crate::prepared::PreparedQuery;
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::service::QueryService;
 use crate::statements::Answer;
 use crate::tombstones::key_form;
@@ -50,7 +50,7 @@ const TURN_OF_REQUEST: u64 = 1 << 32;
 struct Change<'a> {
     service: &'a Arc<QueryService>,
     who: &'a Principal,
-    script: &'a Script,
+    context: &'a RequestContext,
     statement: &'a Statement,
     plan: Arc<ChangePlan>,
     image: Arc<Image>,
@@ -79,12 +79,12 @@ struct Row {
 #[boxed]
 pub(crate) async fn run(
     service: &Arc<QueryService>,
-    script: &Script,
+    context: &RequestContext,
     statement: &Statement,
     planned: Planned,
 ) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
-    let who = &script.who;
-    let warnings = service.target_warnings(who, &planned, script.text_of(statement), statement.span).await;
+    let who = &context.who;
+    let warnings = service.target_warnings(who, &planned, context.text_of(statement), statement.span).await;
     let Planned { plan: Plan::Change(plan), image, used_names, .. } = planned else {
         unreachable!("the caller has checked the plan")
     };
@@ -95,10 +95,10 @@ pub(crate) async fn run(
     let mut change = Change {
         service,
         who,
-        script,
+        context,
         statement,
         form: key_form(&service.engine, &topic, Some(&plan.row)),
-        once: if statement.is_update() { script.once.clone() } else { Idempotence::No },
+        once: if statement.is_update() { context.once.clone() } else { Idempotence::No },
         plan: Arc::from(plan),
         image,
         used_names,

@@ -17,7 +17,7 @@ use levada_threads::boxed;
 use serde_json::value::RawValue;
 
 use crate::error::{QueryCause, QueryError};
-use crate::script::{Script, check_fields};
+use crate::request_context::{RequestContext, check_fields};
 use crate::service::QueryService;
 pub use error::HolderError;
 pub use lines::HolderLines;
@@ -61,20 +61,20 @@ impl QueryService {
             request.cursor = Some(cursor::open(&secret, &cursor).ok_or_else(HolderError::invalid_cursor)?);
             request.from = None;
         }
-        let lines = self.run_request(script_of(maker, &query, request), true).await;
+        let lines = self.run_request(context_of(maker, &query, request), true).await;
         let lines = lines.map_err(|error| HolderError::of_query(error, &query.sql))?;
         Ok(HolderLines::new(lines, name, query, secret))
     }
 
     async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<String>, QueryCause> {
-        let script = script_of(who, query, request_of(query, Vec::new()));
+        let context = context_of(who, query, request_of(query, Vec::new()));
         let mut statements = parse_statements(&query.sql)?;
         if statements.len() != 1 || !statements[0].is_query() {
             let span = statements.iter().rfind(|it| !it.is_query()).or(statements.last()).map(|it| it.span);
             return Err(SqlError::invalid(span.unwrap_or_default(), "a query of a ticket is exactly one SELECT").into());
         }
-        check_fields(&script.request, &statements)?;
-        crate::query::check(self, &script, &Arc::new(statements.remove(0))).await
+        check_fields(&context.request, &statements)?;
+        crate::query::check(self, &context, &Arc::new(statements.remove(0))).await
     }
 }
 
@@ -83,9 +83,9 @@ fn rounded_interval(ms: u64) -> u64 {
     INTERVALS_MS.into_iter().find(|step| *step >= ms).unwrap_or(ms)
 }
 
-fn script_of(who: &Principal, query: &TicketQuery, request: SqlRequest) -> Script {
+fn context_of(who: &Principal, query: &TicketQuery, request: SqlRequest) -> RequestContext {
     let page_params = (0..query.params.len()).filter(|index| query.params[*index].is_none()).collect();
-    Script { page_params: Some(page_params), ..Script::new(who, request) }
+    RequestContext { page_params: Some(page_params), ..RequestContext::new(who, request) }
 }
 
 /// The request with the ticket's values, and those of the page in the gaps. A missing one is `NULL`.

@@ -30,7 +30,7 @@ use crate::memory::Share;
 use crate::mirrors::MirrorLag;
 use crate::prepared::PreparedQuery;
 use crate::query::{ClockReading, CompiledStages, Extent, KeptAggregate};
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::service::QueryService;
 use crate::watcher::{Alarm, Watch};
 use members::Outer;
@@ -65,7 +65,7 @@ struct LiveQuery {
     run: Arc<LiveRun>,
     audience: Audience,
     /// The request, with the principal that all viewers have in common.
-    script: Script,
+    context: RequestContext,
     statement: Arc<Statement>,
     prepared: Arc<PreparedQuery>,
     /// Those that its own computations read.
@@ -118,11 +118,11 @@ impl LiveQuery {
     fn spawn(
         service: &Arc<QueryService>,
         run: &Arc<LiveRun>,
-        script: Script,
+        context: RequestContext,
         statement: &Arc<Statement>,
         audience: Audience,
     ) -> Result<(), QueryCause> {
-        let query = Self::new(service, run, script, statement, audience);
+        let query = Self::new(service, run, context, statement, audience);
         let query = query.inspect_err(|cause| audience.runs(service).fail(run, cause.repeated()))?;
         spawn_task(&Handle::current(), query.run_while_wanted());
         Ok(())
@@ -132,7 +132,7 @@ impl LiveQuery {
     fn new(
         service: &Arc<QueryService>,
         run: &Arc<LiveRun>,
-        script: Script,
+        context: RequestContext,
         statement: &Arc<Statement>,
         audience: Audience,
     ) -> Result<Box<Self>, QueryCause> {
@@ -161,8 +161,8 @@ impl LiveQuery {
             interval_end: Instant::now(),
             version: None,
             counts: LiveCounts::default(),
-            share: service.indexes.memory.for_query(&script.who),
-            script,
+            share: service.indexes.memory.for_query(&context.who),
+            context,
             prepared,
         });
         query.share.give_up_free_bytes();
@@ -265,9 +265,9 @@ impl LiveQuery {
         if self.run.has_had_several_subjects() {
             self.share.leave_subject();
         }
-        let request = &self.script.request;
+        let request = &self.context.request;
         let request_bytes = request.sql.len()
-            + request.params.iter().chain(&self.script.members).map(|value| value.get().len()).sum::<usize>();
+            + request.params.iter().chain(&self.context.members).map(|value| value.get().len()).sum::<usize>();
         let of_plan = self.prepared.plan.stages.len() * STAGE_BYTES + request_bytes * BYTES_PER_REQUEST_BYTE;
         let of_watches: usize = self.watches.iter().map(Watch::memory_bytes).sum();
         let owner = ("the query", "let fewer rows pass WHERE");
@@ -295,10 +295,10 @@ impl LiveQuery {
     /// For one of the [`computed_queries`]. The runs of a principal share each equal document, which one of them
     /// compiles.
     fn compiled_stages(&mut self, index: usize) -> Arc<CompiledStages> {
-        let Self { service, script, prepared, audience, compiled, .. } = self;
+        let Self { service, context, prepared, audience, compiled, .. } = self;
         for query in &computed_queries(prepared, *audience)[compiled.len()..] {
             let documents = query.specs.iter().map(|spec| {
-                let text = serde_json::to_vec(&(script.who.as_str(), spec)).expect("plain data has a JSON form");
+                let text = serde_json::to_vec(&(context.who.as_str(), spec)).expect("plain data has a JSON form");
                 // A document with a module keeps its user, who has the subject of a ticket.
                 if query.modules.is_empty() {
                     service.compiled.get(service.indexes.hasher.hash(&text))
@@ -313,7 +313,7 @@ impl LiveQuery {
 
     /// For a computation or a version.
     fn new_share(&self) -> Share {
-        let mut share = self.service.indexes.memory.for_query(&self.script.who);
+        let mut share = self.service.indexes.memory.for_query(&self.context.who);
         // Otherwise the subject of the first viewer could stop the run for all others.
         if self.run.has_had_several_subjects() {
             share.leave_subject();

@@ -13,8 +13,8 @@ use serde_json::value::RawValue;
 
 use crate::catalog::{self, Catalog, Planned};
 use crate::error::QueryCause;
+use crate::request_context::RequestContext;
 use crate::sample::sample_if_readable;
-use crate::script::Script;
 use crate::service::QueryService;
 use crate::statements::mirrored_join_warnings;
 
@@ -39,22 +39,22 @@ impl QueryService {
     /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
     pub(crate) async fn plan(
         &self,
-        script: &Script,
+        context: &RequestContext,
         statement: &Arc<Statement>,
     ) -> Result<(Planned, Vec<String>), QueryCause> {
         self.engine.catch_up().await?;
-        self.plan_with_own_image(script, statement).await
+        self.plan_with_own_image(context, statement).await
     }
 
     /// The same with the metadata that this node has.
     pub(crate) async fn plan_with_own_image(
         &self,
-        script: &Script,
+        context: &RequestContext,
         statement: &Arc<Statement>,
     ) -> Result<(Planned, Vec<String>), QueryCause> {
-        let fields = self.sampled_fields(&script.who, statement).await;
+        let fields = self.sampled_fields(&context.who, statement).await;
         // Otherwise the record of one customer would decide what a name means in the queries of all others.
-        if script.page_params.is_some()
+        if context.page_params.is_some()
             && let Some((topic, _)) = fields.first()
         {
             let detail = format!(
@@ -64,13 +64,13 @@ impl QueryService {
             return Err(SqlError::invalid(statement.span, detail).into());
         }
         let params_bytes: usize =
-            script.request.params.iter().chain(&script.members).map(|value| value.get().len()).sum();
-        let is_short = statement.is_query() && script.text_of(statement).len() + params_bytes <= SHORT_TEXT_BYTES_MAX;
+            context.request.params.iter().chain(&context.members).map(|value| value.get().len()).sum();
+        let is_short = statement.is_query() && context.text_of(statement).len() + params_bytes <= SHORT_TEXT_BYTES_MAX;
         let engine = self.engine.clone();
-        let who = script.who.clone();
-        let request = script.request.clone();
-        let set = script.start.clone();
-        let page_params = script.page_params.clone();
+        let who = context.who.clone();
+        let request = context.request.clone();
+        let set = context.start.clone();
+        let page_params = context.page_params.clone();
         let job = PlanJob {
             engine,
             who,
@@ -78,10 +78,10 @@ impl QueryService {
             statement: statement.clone(),
             set,
             page_params,
-            members: script.members.clone(),
+            members: context.members.clone(),
             fields,
         };
-        let slices = self.processors.slices(&script.who);
+        let slices = self.processors.slices(&context.who);
         if is_short { slices.run_brief(move || job.run()).await } else { slices.run(move || job.run()).await }
     }
 

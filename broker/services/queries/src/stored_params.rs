@@ -11,7 +11,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::catalog::Planned;
 use crate::error::QueryCause;
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::service::QueryService;
 use crate::statements::{self, Answer, query_of};
 
@@ -29,19 +29,19 @@ enum ListUse {
 }
 
 /// Runs a statement of a request, as [`run`](statements::run) does.
-pub(crate) async fn run_in_script(
+pub(crate) async fn run_in_request(
     service: &QueryService,
-    script: &Script,
+    context: &RequestContext,
     statement: &Statement,
     planned: Planned,
 ) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
-    let mut text = script.text_of(statement).to_owned();
+    let mut text = context.text_of(statement).to_owned();
     let mut warning = None;
     if let Some(query) = query_of(&planned.plan)
         && statement.parameters > 0
     {
-        let written = match text_with_values(service, script, statement, query, ListUse::Elements).await {
-            None => text_with_values(service, script, statement, query, ListUse::OneValue).await,
+        let written = match text_with_values(service, context, statement, query, ListUse::Elements).await {
+            None => text_with_values(service, context, statement, query, ListUse::OneValue).await,
             written => written,
         };
         match written {
@@ -51,7 +51,7 @@ pub(crate) async fn run_in_script(
             None => warning = Some(KEEPS_MARKS.to_owned()),
         }
     }
-    let mut answer = statements::run(service, &script.who, planned, &text, statement.span).await?;
+    let mut answer = statements::run(service, &context.who, planned, &text, statement.span).await?;
     if let Some((_, warnings)) = &mut answer {
         warnings.extend(warning);
     }
@@ -62,12 +62,12 @@ pub(crate) async fn run_in_script(
 #[boxed]
 async fn text_with_values(
     service: &QueryService,
-    script: &Script,
+    context: &RequestContext,
     statement: &Statement,
     query: &PersistentQuery,
     list_use: ListUse,
 ) -> Option<String> {
-    let request = script.request.clone();
+    let request = context.request.clone();
     let span = statement.span;
     let write = move || {
         let before = split_statements(&request.sql[..span.start as usize]);
@@ -76,8 +76,8 @@ async fn text_with_values(
         let text = with_values(&request.sql[span.start as usize..span.end as usize], &params).ok()?;
         Some((parse_statements(&text).ok()?.pop()?, text))
     };
-    let (written, text) = run_for(&script.who, CpuWork::Unpack, script.request.sql.len(), write).await?;
-    let (planned, _) = service.plan_with_own_image(script, &Arc::new(written)).await.ok()?;
+    let (written, text) = run_for(&context.who, CpuWork::Unpack, context.request.sql.len(), write).await?;
+    let (planned, _) = service.plan_with_own_image(context, &Arc::new(written)).await.ok()?;
     let [old, new] =
         [query, query_of(&planned.plan)?].map(|query| query.stages.iter().map(|stage| json!(stage.document)));
     old.eq(new).then_some(text)

@@ -24,7 +24,7 @@ use crate::live_run::{Change, Present, Rows, Version};
 use crate::memory::Share;
 use crate::prepared::PreparedQuery;
 use crate::query::Extent;
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::service::QueryService;
 
 /// The query of one view.
@@ -161,8 +161,8 @@ impl ViewQuery {
         })
         .await?;
         // A reader of the view waits for the writers of its sources itself.
-        let script = Script::new(&self.owner, SqlRequest { wait_ms: Some(0), ..SqlRequest::new(text) });
-        let run = OwnedRun::open(&self.service, &script, &Arc::new(statement)).await?;
+        let context = RequestContext::new(&self.owner, SqlRequest { wait_ms: Some(0), ..SqlRequest::new(text) });
+        let run = OwnedRun::open(&self.service, &context, &Arc::new(statement)).await?;
         let share = self.service.indexes.memory.for_query(&self.owner);
         Ok(OpenQuery { run, layout: Arc::new(layout), last: None, share })
     }

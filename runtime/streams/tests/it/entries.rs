@@ -13,7 +13,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde::{Deserialize, Serialize};
 
-use crate::random_runs::{evictions, options, run_script, script};
+use crate::random_runs::{evictions, options, run_schedule, schedule};
 use crate::sql_aggregates::table_changes;
 use crate::support::{Event, HOPPING, Task, all, calls, events, keyed, with_roles};
 
@@ -152,14 +152,14 @@ proptest! {
 
     #[test]
     fn windows_give_the_same_rows_with_entries_and_leave_none_behind(
-        options in prop_oneof![options(), sessions()], input in repeated_values(), script in script(), evictions in evictions(),
+        options in prop_oneof![options(), sessions()], input in repeated_values(), schedule in schedule(), evictions in evictions(),
         rows_max in select(&[1, 2, 1_000][..]),
     ) {
         let records = keyed(&input);
         let kind = OperatorOptions::Query(options);
-        let expected = run_script(&mut Task::with(kind, false), &Tally, &records, &[], &[], 1_000).rows;
+        let expected = run_schedule(&mut Task::with(kind, false), &Tally, &records, &[], &[], 1_000).rows;
         let mut task = with_entries(kind);
-        assert_eq!(run_script(&mut task, &Tally, &records, &script, &evictions, rows_max).rows, expected);
+        assert_eq!(run_schedule(&mut task, &Tally, &records, &schedule, &evictions, rows_max).rows, expected);
         if options.windows != Windows::None {
             task.lines(&Tally, &keyed(&events("last@100000")));
             assert_no_entries(&mut task);
@@ -168,12 +168,12 @@ proptest! {
 
     #[test]
     fn subtractions_give_the_same_rows_with_entries_and_leave_none_behind(
-        text in table_changes(), script in script(), evictions in evictions(),
+        text in table_changes(), schedule in schedule(), evictions in evictions(),
     ) {
         let records = with_roles(&text);
         let expected = Task::with(OperatorOptions::Subtracting, true).lines(&Tally, &records);
         let mut task = with_entries(OperatorOptions::Subtracting);
-        assert_eq!(run_script(&mut task, &Tally, &records, &script, &evictions, 1_000).rows, expected);
+        assert_eq!(run_schedule(&mut task, &Tally, &records, &schedule, &evictions, 1_000).rows, expected);
         for row in text.split_whitespace().filter_map(|record| record.strip_prefix("+:")) {
             if text.matches(row).count() == 1 {
                 task.lines(&Tally, &with_roles(&format!("-:{row}")));

@@ -10,7 +10,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
 use crate::join_model;
-use crate::random_runs::{evictions, run_script, script};
+use crate::random_runs::{evictions, run_schedule, schedule};
 use crate::support::{Concat, Task, lines, with_roles};
 
 const KINDS: [JoinKind; 4] = [JoinKind::Inner, JoinKind::Left, JoinKind::Right, JoinKind::Full];
@@ -24,11 +24,11 @@ proptest! {
 
     #[test]
     fn aborts_kills_and_evictions_change_no_pair(
-        (options, text) in cases(), script in script(), evictions in evictions(), rows_max in select(&[1, 2, 3, 1_000][..]),
+        (options, text) in cases(), schedule in schedule(), evictions in evictions(), rows_max in select(&[1, 2, 3, 1_000][..]),
     ) {
         let mut task = Task::with(options, true);
         let records = with_roles(&text);
-        let done = run_script(&mut task, &Concat(1), &records, &script, &evictions, rows_max);
+        let done = run_schedule(&mut task, &Concat(1), &records, &schedule, &evictions, rows_max);
         assert_eq!((done.rows, done.late), expected(options, &records));
         task.commit(b"");
         // A checkpoint removes the expired parts from the file.

@@ -57,16 +57,16 @@ proptest! {
 
     #[test]
     fn aborts_kills_and_sweeps_change_no_row_and_no_state(
-        options in options(), merges: bool, events in events(), script in script(),
+        options in options(), merges: bool, events in events(), schedule in schedule(),
     ) {
-        check_run(options, merges, &events, &script, &[]);
+        check_run(options, merges, &events, &schedule, &[]);
     }
 
     #[test]
     fn evictions_and_a_failing_file_change_no_row_and_no_state(
-        options in options(), merges: bool, events in events(), script in script(), evictions in evictions(),
+        options in options(), merges: bool, events in events(), schedule in schedule(), evictions in evictions(),
     ) {
-        check_run(options, merges, &events, &script, &evictions);
+        check_run(options, merges, &events, &schedule, &evictions);
     }
 
     #[test]
@@ -111,7 +111,7 @@ pub(crate) fn events() -> impl Strategy<Value = Vec<Event>> {
     })
 }
 
-pub(crate) fn script() -> impl Strategy<Value = Vec<(usize, Then)>> {
+pub(crate) fn schedule() -> impl Strategy<Value = Vec<(usize, Then)>> {
     use Then::{Abort, Commit, Continue, Kill, LoseAnswer, Undo};
     let then = [Continue, Continue, Continue, Undo, Abort, Abort, Kill, LoseAnswer].into_iter().chain([Commit; 8]);
     vec((0..5_usize, select(then.collect::<Vec<_>>())), 0..80)
@@ -133,28 +133,28 @@ fn check_run(
     options: WindowOptions,
     merges: bool,
     events: &[Event],
-    script: &[(usize, Then)],
+    schedule: &[(usize, Then)],
     evictions: &[Eviction],
 ) -> Task {
     let mut task = Task::with(options, merges);
-    let done = run_script(&mut task, &Concat(1), &keyed(events), script, evictions, WINDOW_PLAN_ROWS_MAX);
+    let done = run_schedule(&mut task, &Concat(1), &keyed(events), schedule, evictions, WINDOW_PLAN_ROWS_MAX);
     check_end(&mut task, &done, &Model::run(options, merges, events), !evictions.is_empty());
     task
 }
 
-/// Follows the script, and then processes the remaining records.
-pub(crate) fn run_script(
+/// Follows the schedule, and then processes the remaining records.
+pub(crate) fn run_schedule(
     task: &mut Task,
     aggregator: &dyn Aggregator,
     records: &[KeyedRecord<'_>],
-    script: &[(usize, Then)],
+    schedule: &[(usize, Then)],
     evictions: &[Eviction],
     plan_rows_max: usize,
 ) -> Done {
     let mut done = Done::default();
     let mut committed = Done::default();
     let mut state = Vec::new();
-    for (index, (size, then)) in script.iter().enumerate() {
+    for (index, (size, then)) in schedule.iter().enumerate() {
         task.operator.set_log_slack(0);
         task.operator.set_plan_rows_max(plan_rows_max);
         let before = done.clone();

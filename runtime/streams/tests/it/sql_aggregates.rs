@@ -13,7 +13,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::random_runs::{events, evictions, options, run_script, script};
+use crate::random_runs::{events, evictions, options, run_schedule, schedule};
 use crate::support::{Concat, Task, all, calls, keyed, lines, with_roles};
 
 const RUNNING: WindowOptions = WindowOptions { windows: Windows::None, grace_ms: 0, emit: Emit::Changes, offset_ms: 0 };
@@ -104,7 +104,7 @@ proptest! {
 
     #[test]
     fn a_query_gives_the_rows_of_other_aggregates_without_needless_tombstones(
-        options in options(), mut events in events(), script in script(), evictions in evictions(),
+        options in options(), mut events in events(), schedule in schedule(), evictions in evictions(),
     ) {
         events.retain(|(.., value)| value.as_ref().is_some_and(|value| value != "fold"));
         let records = keyed(&events);
@@ -115,17 +115,17 @@ proptest! {
             if value.starts_with("null") { in_sink.remove(window) } else { in_sink.insert(window.to_owned()) | true }
         });
         let mut task = Task::with(OperatorOptions::Query(options), true);
-        assert_eq!(run_script(&mut task, &Having(2), &records, &script, &evictions, 3).rows, expected);
+        assert_eq!(run_schedule(&mut task, &Having(2), &records, &schedule, &evictions, 3).rows, expected);
     }
 
     #[test]
     fn subtraction_gives_the_aggregate_of_the_current_rows(
-        text in table_changes(), having in 2..9_usize, script in script(), evictions in evictions(),
+        text in table_changes(), having in 2..9_usize, schedule in schedule(), evictions in evictions(),
     ) {
         let mut task = Task::with(OperatorOptions::Subtracting, true);
         let records = with_roles(&text);
         let (expected, groups) = subtraction_model(&records, having);
-        assert_eq!(run_script(&mut task, &Having(having), &records, &script, &evictions, 99).rows, expected);
+        assert_eq!(run_schedule(&mut task, &Having(having), &records, &schedule, &evictions, 99).rows, expected);
         task.commit(b"");
         assert_eq!(task.operator.part_count(), groups.len());
         for entry in task.search(&Having(having), all()) {

@@ -18,7 +18,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
-use crate::random_runs::{Then, evictions, run_script, script};
+use crate::random_runs::{Then, evictions, run_schedule, schedule};
 use crate::support::{Task, all, calls, events, keyed, show_outcome};
 
 /// Obeys the letters of each record's value, and emits what it has got as `TIME:STATE:TIMER`. A migration appends its version.
@@ -57,18 +57,18 @@ proptest! {
     fn batches_of_any_size_give_each_key_the_records_of_the_model(
         model in model(), inputs in inputs(), size in 1..200_usize, events_max in select(&[1, 7, 100_000][..]),
     ) {
-        let script = vec![(size, Then::Continue); inputs.len()];
-        check_run(model, &inputs, |task, records| run_script(task, &module(1), records, &script, &[], events_max).rows);
+        let schedule = vec![(size, Then::Continue); inputs.len()];
+        check_run(model, &inputs, |task, records| run_schedule(task, &module(1), records, &schedule, &[], events_max).rows);
     }
 
     #[test]
     fn aborts_kills_evictions_and_a_failing_file_change_no_record_and_no_state(
-        model in model(), inputs in inputs(), script in script(), evictions in evictions(), evicts: bool,
+        model in model(), inputs in inputs(), schedule in schedule(), evictions in evictions(), evicts: bool,
         events_max in select(&[1, 3, 100_000][..]),
     ) {
         let evictions = if evicts { &evictions[..] } else { &[] };
         check_run(model, &inputs, |task, records| {
-            run_script(task, &module(1), records, &script, evictions, events_max).rows
+            run_schedule(task, &module(1), records, &schedule, evictions, events_max).rows
         });
     }
 }

@@ -17,7 +17,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{Editor, Helper};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::script::Runner;
+use super::runner::Runner;
 use crate::failure;
 use crate::output::note;
 

@@ -36,7 +36,7 @@ fn json_line(line: &str) -> Value {
 fn statements_come_from_a_text_a_file_or_a_shell_and_print_in_each_format() {
     let server = Server::new(&[]);
     a_table_follows_its_stream(&server);
-    a_script_runs_until_its_first_error(&server);
+    a_file_runs_until_its_first_error(&server);
     each_format_keeps_text_text(&server);
     a_push_query_continues_at_its_cursor(&server);
     shell::a_user_types_statements(&server);
@@ -91,12 +91,12 @@ fn a_table_follows_its_stream(server: &Server) {
     assert!(described.contains("\n| CREATE TABLE orders_summary AS\n|   SELECT customer_id"), "{described}");
 }
 
-fn a_script_runs_until_its_first_error(server: &Server) {
-    let script = "CREATE TABLE users (id STRING PRIMARY KEY, name STRING);\r\nINSERT INTO users VALUES ('a', 'Zoë;'), (?, ?);\r\n\
+fn a_file_runs_until_its_first_error(server: &Server) {
+    let statements = "CREATE TABLE users (id STRING PRIMARY KEY, name STRING);\r\nINSERT INTO users VALUES ('a', 'Zoë;'), (?, ?);\r\n\
         SELECT name FROM users WHERE id = 'a'; -- one; query\r\nSELECT name FROM users WHERE id = ?;\r\n\
         SELECT id FROM users LIMIT 0; SELECT nme\r\nFROM users; DROP TABLE users;\r\n";
     let file = server.dir.join("script.sql");
-    write_file(&file, format!("\u{feff}{script}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
+    write_file(&file, format!("\u{feff}{statements}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
     let file = file.to_str().expect("it is text");
     let printed = server.levada(&["sql", "--file", file, "--param", "\"5\"", "--param", "Bo b", "--param", "\"5\""]);
     assert_eq!(

@@ -3,15 +3,15 @@
 use levada_api::{ErrorCode, GroupPlace, JoinGroup, Problem, RejectRecords};
 use levada_client::{Client, GroupQuery};
 
-use crate::script::{Reply, Script};
+use crate::fake_server::{FakeServer, Reply};
 
 const JOINED: &str = r#"{"member_id":"m1","generation":0,"assignment":[],"state":"assigning","cursor":""}"#;
 const REJOINED: &str = r#"{"member_id":"m2","generation":3,"assignment":[],"state":"assigning","cursor":""}"#;
 
-async fn client(replies: Vec<Reply>) -> (Script, Client) {
-    let script = Script::new(replies, |_| Reply::HangUp).await;
-    let client = Client::new(&script.url).expect("a valid address");
-    (script, client)
+async fn client(replies: Vec<Reply>) -> (FakeServer, Client) {
+    let server = FakeServer::new(replies, |_| Reply::HangUp).await;
+    let client = Client::new(&server.url).expect("a valid address");
+    (server, client)
 }
 
 fn fetched(offset: u64, cursor: &str) -> Reply {
@@ -23,13 +23,13 @@ fn fetched(offset: u64, cursor: &str) -> Reply {
     ))
 }
 
-fn lines(script: &Script) -> Vec<String> {
-    script.requests().into_iter().map(|request| request.line.replace(" HTTP/1.1", "")).collect()
+fn lines(server: &FakeServer) -> Vec<String> {
+    server.requests().into_iter().map(|request| request.line.replace(" HTTP/1.1", "")).collect()
 }
 
 #[tokio::test]
 async fn a_consumer_joins_and_continues_from_its_cursor() {
-    let (script, client) = client(vec![
+    let (server, client) = client(vec![
         Reply::Body(201, "application/json", JOINED.into()),
         fetched(0, "c1"),
         fetched(1, "c2"),
@@ -54,14 +54,14 @@ async fn a_consumer_joins_and_continues_from_its_cursor() {
         "POST /v1/groups/g/members/m1/commit",
         "DELETE /v1/groups/g/members/m1",
     ];
-    assert_eq!(lines(&script), expected);
-    assert_eq!(script.requests()[3].body, r#"{"cursor":"c2"}"#);
+    assert_eq!(lines(&server), expected);
+    assert_eq!(server.requests()[3].body, r#"{"cursor":"c2"}"#);
 }
 
 #[tokio::test]
 async fn a_consumer_that_was_removed_joins_again_without_its_old_cursor() {
     let unknown = Reply::problem(&Problem::new(ErrorCode::UnknownMember, "join again"));
-    let (script, client) = client(vec![
+    let (server, client) = client(vec![
         Reply::Body(201, "application/json", JOINED.into()),
         fetched(0, "c1"),
         unknown.clone(),
@@ -77,12 +77,12 @@ async fn a_consumer_that_was_removed_joins_again_without_its_old_cursor() {
     let refused = consumer.commit().await.expect_err("it was removed once more");
     assert_eq!(refused.problem().map(|problem| problem.code), Some(ErrorCode::UnknownMember));
     assert_eq!(consumer.member_id(), None);
-    assert_eq!(lines(&script)[4], "GET /v1/groups/g/members/m2/records");
+    assert_eq!(lines(&server)[4], "GET /v1/groups/g/members/m2/records");
 }
 
 #[tokio::test]
 async fn a_consumer_repeats_a_fetch_after_a_lost_connection() {
-    let (script, client) = client(vec![
+    let (server, client) = client(vec![
         Reply::Body(201, "application/json", JOINED.into()),
         fetched(0, "c1"),
         Reply::HangUp,
@@ -94,7 +94,7 @@ async fn a_consumer_repeats_a_fetch_after_a_lost_connection() {
     consumer.next(&GroupQuery::default()).await.expect("a record");
     assert_eq!(consumer.next(&GroupQuery::default()).await.expect("the next").records[0].record.offset, 1);
     let again = "GET /v1/groups/g/members/m1/records?cursor=c1";
-    assert_eq!(lines(&script)[2..], [again, again, again]);
+    assert_eq!(lines(&server)[2..], [again, again, again]);
 }
 
 #[tokio::test]
@@ -108,7 +108,7 @@ async fn an_error_that_is_not_retryable_ends_a_consumer() {
 
 #[tokio::test]
 async fn records_are_rejected_in_one_call() {
-    let (script, client) =
+    let (server, client) =
         client(vec![Reply::json(r#"{"dead_letters":[{"topic":"orders.dead-letter","partition":0,"offset":0}]}"#)])
             .await;
     let record = GroupPlace { topic: "orders".to_owned(), partition: 0, offset: 7 };
@@ -116,17 +116,17 @@ async fn records_are_rejected_in_one_call() {
     let places = client.reject_records("g", "m1", &reject).await.expect("it is stored");
     assert_eq!((places[0].topic.as_str(), places[0].offset), ("orders.dead-letter", 0));
     assert_eq!(
-        script.requests()[0].body,
+        server.requests()[0].body,
         r#"{"records":[{"topic":"orders","partition":0,"offset":7}],"reason":"no","attempts":3}"#
     );
 }
 
 #[tokio::test]
 async fn groups_are_listed_over_all_pages() {
-    let (script, client) = client(vec![group_page("a", "\"b+c\""), group_page("b", "null")]).await;
+    let (server, client) = client(vec![group_page("a", "\"b+c\""), group_page("b", "null")]).await;
     let names: Vec<_> = client.groups().await.expect("two pages").into_iter().map(|group| group.group).collect();
     assert_eq!(names, ["a", "b"]);
-    assert_eq!(lines(&script)[1], "GET /v1/groups?cursor=b%2Bc");
+    assert_eq!(lines(&server)[1], "GET /v1/groups?cursor=b%2Bc");
 }
 
 fn group_page(group: &str, next: &str) -> Reply {

@@ -2,8 +2,8 @@
 //! the client with a real broker.
 
 mod calls;
+mod fake_server;
 mod follow;
 mod groups;
 mod producer;
-mod script;
 mod transactions;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use levada_api::{Effect, ErrorCode, Placed, Placement, Problem};
 use levada_client::{Client, NewRecord, Producer, ProducerOptions};
 
-use crate::script::{Reply, Request, Script};
+use crate::fake_server::{FakeServer, Reply, Request};
 
 /// Stores each record at the offset that is its value.
 fn store(request: &Request) -> Reply {
@@ -17,8 +17,8 @@ fn store(request: &Request) -> Reply {
     Reply::json(format!(r#"{{"records":[{}]}}"#, records.join(",")))
 }
 
-fn producer(script: &Script, options: ProducerOptions) -> Producer {
-    Producer::new(Client::new(&script.url).expect("a valid address"), "t", options)
+fn producer(server: &FakeServer, options: ProducerOptions) -> Producer {
+    Producer::new(Client::new(&server.url).expect("a valid address"), "t", options)
 }
 
 /// Waits until the batch is full, even on a slow machine.
@@ -32,27 +32,27 @@ fn numbered(number: u64) -> NewRecord {
 
 #[tokio::test]
 async fn without_linger_every_record_is_a_request() {
-    let script = Script::new(vec![], store).await;
-    let producer = producer(&script, ProducerOptions { linger: Duration::ZERO, ..patient(100) });
+    let server = FakeServer::new(vec![], store).await;
+    let producer = producer(&server, ProducerOptions { linger: Duration::ZERO, ..patient(100) });
     for number in 0..5 {
         producer.send(numbered(number)).await;
     }
     assert_eq!(producer.close().await.requests, 5);
-    let values: Vec<_> = script.requests().iter().map(Request::values).collect();
+    let values: Vec<_> = server.requests().iter().map(Request::values).collect();
     assert_eq!(values, [["0"], ["1"], ["2"], ["3"], ["4"]]);
 }
 
 #[tokio::test]
 async fn a_full_batch_is_sent_at_once_and_the_rest_on_close() {
-    let script = Script::new(vec![], store).await;
-    let producer = producer(&script, patient(3));
+    let server = FakeServer::new(vec![], store).await;
+    let producer = producer(&server, patient(3));
     let mut deliveries = Vec::new();
     for number in 0..7 {
         deliveries.push(producer.send(numbered(number)).await);
     }
     let totals = producer.close().await;
     assert_eq!((totals.requests, totals.records), (3, 7));
-    let sizes: Vec<_> = script.requests().iter().map(|request| request.values().len()).collect();
+    let sizes: Vec<_> = server.requests().iter().map(|request| request.values().len()).collect();
     assert_eq!(sizes, [3, 3, 1]);
     for (number, delivery) in (0..).zip(deliveries) {
         assert_eq!(delivery.result().await.expect("it was stored").offset, Some(number));
@@ -61,8 +61,8 @@ async fn a_full_batch_is_sent_at_once_and_the_rest_on_close() {
 
 #[tokio::test]
 async fn a_batch_can_be_full_by_its_bytes() {
-    let script = Script::new(vec![], store).await;
-    let producer = producer(&script, ProducerOptions { batch_bytes: 1, ..patient(100) });
+    let server = FakeServer::new(vec![], store).await;
+    let producer = producer(&server, ProducerOptions { batch_bytes: 1, ..patient(100) });
     for number in 0..3 {
         producer.send(numbered(number)).await;
     }
@@ -71,8 +71,8 @@ async fn a_batch_can_be_full_by_its_bytes() {
 
 #[tokio::test]
 async fn a_batch_is_sent_after_the_linger_time() {
-    let script = Script::new(vec![], store).await;
-    let producer = producer(&script, ProducerOptions { linger: Duration::from_millis(1), ..patient(100) });
+    let server = FakeServer::new(vec![], store).await;
+    let producer = producer(&server, ProducerOptions { linger: Duration::from_millis(1), ..patient(100) });
     let delivery = producer.send(numbered(0)).await;
     delivery.result().await.expect("it is sent without `close`");
     producer.close().await;
@@ -85,14 +85,14 @@ async fn a_retry_has_the_same_key_and_a_new_request_another() {
         r#"{{"records":[{{"problem":{}}}]}}"#,
         serde_json::to_string(&Problem::new(ErrorCode::Overloaded, "too much")).expect("JSON")
     );
-    let script =
-        Script::new(vec![overloaded, Reply::HangUp, Reply::Body(207, "application/json", partial)], store).await;
-    let producer = producer(&script, patient(1));
+    let server =
+        FakeServer::new(vec![overloaded, Reply::HangUp, Reply::Body(207, "application/json", partial)], store).await;
+    let producer = producer(&server, patient(1));
     for number in 0..2 {
         producer.send(numbered(number)).await.result().await.expect("the retry is stored");
     }
     producer.close().await;
-    let requests = script.requests();
+    let requests = server.requests();
     let keys: Vec<_> = requests.iter().map(|request| request.header("idempotency-key").expect("a key")).collect();
     assert_eq!(keys.len(), 5);
     assert!(keys[..4].iter().all(|key| *key == keys[0]), "{keys:?}");
@@ -108,8 +108,8 @@ async fn of_a_partial_failure_only_the_failed_records_fail() {
         Placement::Failed { problem: Box::new(failed.clone()) },
     ];
     let partial = failed.effect(Effect::Partial).with(|members| members.records = records);
-    let script = Script::new(vec![Reply::problem(&partial)], store).await;
-    let producer = producer(&script, ProducerOptions { retry_for: Duration::ZERO, ..patient(2) });
+    let server = FakeServer::new(vec![Reply::problem(&partial)], store).await;
+    let producer = producer(&server, ProducerOptions { retry_for: Duration::ZERO, ..patient(2) });
     let first = producer.send(numbered(0)).await;
     let second = producer.send(numbered(1)).await;
     assert_eq!(first.result().await.expect("it is stored").offset, Some(7));
@@ -122,8 +122,8 @@ async fn of_a_partial_failure_only_the_failed_records_fail() {
 async fn a_wrong_record_does_not_affect_the_others() {
     let problem =
         Problem::new(ErrorCode::InvalidRecord, "two are wrong").at("/records/1/value", "is bad").at("/records/3", "no");
-    let script = Script::new(vec![Reply::problem(&problem)], store).await;
-    let producer = producer(&script, patient(5));
+    let server = FakeServer::new(vec![Reply::problem(&problem)], store).await;
+    let producer = producer(&server, patient(5));
     let mut deliveries = Vec::new();
     for number in 0..5 {
         deliveries.push(producer.send(numbered(number)).await);
@@ -134,14 +134,14 @@ async fn a_wrong_record_does_not_affect_the_others() {
         offsets.push(delivery.result().await.ok().and_then(|placed| placed.offset));
     }
     assert_eq!(offsets, [Some(0), None, Some(2), None, Some(4)]);
-    let requests = script.requests();
+    let requests = server.requests();
     assert_eq!(requests[1].values(), ["0", "2", "4"]);
     assert_ne!(requests[0].header("idempotency-key"), requests[1].header("idempotency-key"));
 }
 
 #[tokio::test]
 async fn a_request_that_is_too_large_is_split() {
-    let script = Script::new(vec![], |request| {
+    let server = FakeServer::new(vec![], |request| {
         if request.values().len() > 2 {
             Reply::problem(&Problem::new(ErrorCode::BodyTooLarge, "at most two"))
         } else {
@@ -149,7 +149,7 @@ async fn a_request_that_is_too_large_is_split() {
         }
     })
     .await;
-    let producer = producer(&script, patient(7));
+    let producer = producer(&server, patient(7));
     let mut deliveries = Vec::new();
     for number in 0..7 {
         deliveries.push(producer.send(numbered(number)).await);
@@ -159,48 +159,49 @@ async fn a_request_that_is_too_large_is_split() {
         assert_eq!(delivery.result().await.expect("it was stored").offset, Some(number));
     }
     let stored: Vec<_> =
-        script.requests().iter().map(Request::values).filter(|values| values.len() <= 2).flatten().collect();
+        server.requests().iter().map(Request::values).filter(|values| values.len() <= 2).flatten().collect();
     assert_eq!(stored, ["0", "1", "2", "3", "4", "5", "6"], "in order");
 }
 
 #[tokio::test]
 async fn a_single_record_that_is_too_large_fails() {
-    let script = Script::new(vec![], |_| Reply::problem(&Problem::new(ErrorCode::BodyTooLarge, "nothing fits"))).await;
-    let producer = producer(&script, patient(2));
+    let server =
+        FakeServer::new(vec![], |_| Reply::problem(&Problem::new(ErrorCode::BodyTooLarge, "nothing fits"))).await;
+    let producer = producer(&server, patient(2));
     let deliveries = [producer.send(numbered(0)).await, producer.send(numbered(1)).await];
     for delivery in deliveries {
         let error = delivery.result().await.expect_err("it is refused");
         assert_eq!(error.problem().map(|problem| problem.code), Some(ErrorCode::BodyTooLarge));
     }
     producer.close().await;
-    assert_eq!(script.requests().len(), 3);
+    assert_eq!(server.requests().len(), 3);
 }
 
 #[tokio::test]
 async fn an_error_that_is_not_retryable_is_not_retried() {
     let problem = Problem::new(ErrorCode::TopicNotFound, "there is no topic t");
-    let script = Script::new(vec![Reply::problem(&problem)], store).await;
-    let producer = producer(&script, patient(1));
+    let server = FakeServer::new(vec![Reply::problem(&problem)], store).await;
+    let producer = producer(&server, patient(1));
     let error = producer.send(numbered(0)).await.result().await.expect_err("it is refused");
     assert_eq!(error.problem().map(|problem| problem.code), Some(ErrorCode::TopicNotFound));
     producer.close().await;
-    assert_eq!(script.requests().len(), 1);
+    assert_eq!(server.requests().len(), 1);
 }
 
 #[tokio::test]
 async fn retries_stop_when_their_time_is_over() {
-    let script = Script::new(vec![], |_| Reply::HangUp).await;
-    let producer = producer(&script, ProducerOptions { retry_for: Duration::from_secs(3), ..patient(1) });
+    let server = FakeServer::new(vec![], |_| Reply::HangUp).await;
+    let producer = producer(&server, ProducerOptions { retry_for: Duration::from_secs(3), ..patient(1) });
     let error = producer.send(numbered(0)).await.result().await.expect_err("the server does not respond");
     assert!(error.is_retryable(), "{error}");
     producer.close().await;
-    assert!(script.requests().len() >= 2);
+    assert!(server.requests().len() >= 2);
 }
 
 #[tokio::test]
 async fn each_record_gets_its_own_result_with_several_requests_in_flight() {
-    let script = Script::new(vec![], store).await;
-    let producer = producer(&script, ProducerOptions { in_flight_max: 4, ..patient(2) });
+    let server = FakeServer::new(vec![], store).await;
+    let producer = producer(&server, ProducerOptions { in_flight_max: 4, ..patient(2) });
     let mut deliveries = Vec::new();
     for number in 0..40 {
         deliveries.push(producer.send(numbered(number)).await);

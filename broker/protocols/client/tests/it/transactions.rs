@@ -6,15 +6,15 @@ use levada_api::{Effect, ErrorCode, Problem, TransactionOffsets};
 use levada_client::{Client, ClientError, ExecuteRecord, ExecuteTransaction, NewRecord, TransactionalProducer};
 use levada_harness::Wait;
 
-use crate::script::{Reply, Script};
+use crate::fake_server::{FakeServer, Reply};
 
-async fn producer(replies: Vec<Reply>) -> (Script, TransactionalProducer) {
+async fn producer(replies: Vec<Reply>) -> (FakeServer, TransactionalProducer) {
     let replies = [vec![ended(0)], replies].concat();
-    let script =
-        Script::new(replies, |_| Reply::problem(&Problem::new(ErrorCode::Internal, "beyond the script"))).await;
-    let client = Client::new(&script.url).expect("a valid address");
+    let server =
+        FakeServer::new(replies, |_| Reply::problem(&Problem::new(ErrorCode::Internal, "beyond the script"))).await;
+    let client = Client::new(&server.url).expect("a valid address");
     let producer = client.transactional_producer("p", Some(Duration::from_secs(5))).await.expect("it starts");
-    (script, producer)
+    (server, producer)
 }
 
 /// The response to `POST /v1/producers`, a commit or an abort.
@@ -38,9 +38,9 @@ fn one(text: &str) -> [NewRecord; 1] {
     [NewRecord { partition: Some(0), ..NewRecord::text(text) }]
 }
 
-fn lines(script: &Script) -> Vec<String> {
+fn lines(server: &FakeServer) -> Vec<String> {
     let line = |line: &str| line.replace(" HTTP/1.1", "").replace("/v1/transactions", "…");
-    script.requests().into_iter().map(|request| line(&request.line)).collect()
+    server.requests().into_iter().map(|request| line(&request.line)).collect()
 }
 
 fn code(error: &ClientError) -> Option<ErrorCode> {
@@ -50,7 +50,7 @@ fn code(error: &ClientError) -> Option<ErrorCode> {
 #[tokio::test]
 async fn a_new_transaction_has_the_next_epoch_and_its_sequences_start_at_0() {
     let replies = vec![begun("1"), placed(0, 0), placed(0, 1), ended(1), begun("2"), placed(0, 3), ended(2)];
-    let (script, mut producer) = producer(replies).await;
+    let (server, mut producer) = producer(replies).await;
     let mut open = producer.begin().await.expect("it begins");
     open.produce("t", &one("a")).await.expect("it is stored");
     open.produce("t", &one("b")).await.expect("it is stored");
@@ -58,7 +58,7 @@ async fn a_new_transaction_has_the_next_epoch_and_its_sequences_start_at_0() {
     let mut open = producer.begin().await.expect("it begins");
     open.produce("t", &one("c")).await.expect("it is stored");
     open.abort().await.expect("it ends");
-    let requests = script.requests();
+    let requests = server.requests();
     assert_eq!(requests[0].body, r#"{"transactional_id":"p","timeout_ms":5000}"#);
     assert_eq!(requests[1].body, r#"{"producer_id":7,"producer_epoch":0}"#);
     assert_eq!(requests[5].body, r#"{"producer_id":7,"producer_epoch":1}"#);
@@ -66,7 +66,7 @@ async fn a_new_transaction_has_the_next_epoch_and_its_sequences_start_at_0() {
         .map(|at: usize| (requests[at].header("transaction"), requests[at].header("producer-sequence")))
         .into();
     assert_eq!(sent, [(Some("1"), Some("0")), (Some("1"), Some("1")), (Some("2"), Some("0"))]);
-    assert_eq!((&*lines(&script)[4], &*lines(&script)[7]), ("POST …/1/commit", "POST …/2/abort"));
+    assert_eq!((&*lines(&server)[4], &*lines(&server)[7]), ("POST …/1/commit", "POST …/2/abort"));
 }
 
 #[tokio::test]
@@ -82,35 +82,35 @@ async fn a_request_with_a_sequence_number_and_a_commit_are_retried() {
         refused(ErrorCode::ConcurrentTransactions),
         begun("2"),
     ];
-    let (script, mut producer) = producer(replies).await;
+    let (server, mut producer) = producer(replies).await;
     let mut open = producer.begin().await.expect("it begins");
     open.produce("t", &one("a")).await.expect("the third try");
     open.commit().await.expect("the third try");
     producer.begin().await.expect("the second try");
-    let requests = script.requests();
+    let requests = server.requests();
     assert!(
         (2..5).all(|at| requests[at].header("producer-sequence") == Some("0") && requests[at].body == requests[2].body)
     );
-    let ends = lines(&script).iter().filter(|line| *line == "POST …/1/commit").count();
+    let ends = lines(&server).iter().filter(|line| *line == "POST …/1/commit").count();
     assert_eq!((ends, requests.len()), (3, 10));
 }
 
 #[tokio::test]
 async fn a_request_without_a_sequence_number_is_not_retried() {
-    let (script, mut producer) = producer(vec![begun("1"), Reply::HangUp]).await;
+    let (server, mut producer) = producer(vec![begun("1"), Reply::HangUp]).await;
     let mut open = producer.begin().await.expect("it begins");
     let error = open.produce("t", &[NewRecord::text("a")]).await.expect_err("the result is unknown");
     assert!(matches!(error, ClientError::Broken { .. }), "{error}");
-    assert_eq!(script.requests()[2].header("producer-sequence"), None);
+    assert_eq!(server.requests()[2].header("producer-sequence"), None);
     assert!(matches!(open.produce("t", &one("b")).await, Err(ClientError::OnlyAbort { .. })));
     assert!(matches!(open.commit().await, Err(ClientError::OnlyAbort { .. })));
-    assert_eq!(script.requests().len(), 3, "no more requests");
+    assert_eq!(server.requests().len(), 3, "no more requests");
 }
 
 /// Drops a call when the server has received `count` requests.
-async fn drop_after<T>(script: &Script, count: usize, call: impl Future<Output = T>) {
+async fn drop_after<T>(server: &FakeServer, count: usize, call: impl Future<Output = T>) {
     let mut call = std::pin::pin!(call);
-    let received = Wait::busy().until("the requests have arrived", async || script.requests().len() >= count);
+    let received = Wait::busy().until("the requests have arrived", async || server.requests().len() >= count);
     tokio::select! {
         _ = &mut call => panic!("the server does not respond"),
         () = received => {}
@@ -122,23 +122,23 @@ async fn after_a_dropped_call_a_transaction_can_only_be_aborted() {
     let offsets = TransactionOffsets { group: "g".to_owned(), member_id: None, offsets: Vec::new() };
     for is_produce in [true, false] {
         let replies = vec![begun("1"), placed(0, 0), Reply::Silence, ended(1), begun("2"), placed(0, 2)];
-        let (script, mut producer) = producer(replies).await;
+        let (server, mut producer) = producer(replies).await;
         let mut open = producer.begin().await.expect("it begins");
         open.produce("t", &one("a")).await.expect("it is stored");
         if is_produce {
-            drop_after(&script, 4, open.produce("t", &one("dropped"))).await;
+            drop_after(&server, 4, open.produce("t", &one("dropped"))).await;
         } else {
-            drop_after(&script, 4, open.add_offsets(&offsets)).await;
+            drop_after(&server, 4, open.add_offsets(&offsets)).await;
         }
         // The server may have stored the dropped records with the next sequence number.
         assert!(matches!(open.produce("t", &one("b")).await, Err(ClientError::OnlyAbort { .. })));
         assert!(matches!(open.add_offsets(&offsets).await, Err(ClientError::OnlyAbort { .. })));
         assert!(matches!(open.commit().await, Err(ClientError::OnlyAbort { .. })));
-        assert_eq!(script.requests().len(), 4, "no more requests");
+        assert_eq!(server.requests().len(), 4, "no more requests");
         let mut next = producer.begin().await.expect("the next one");
         next.produce("t", &one("b")).await.expect("it is stored");
-        assert_eq!(lines(&script)[4..], ["POST …/1/abort", "POST …", "POST /v1/topics/t/records"]);
-        assert_eq!(script.requests()[6].header("producer-sequence"), Some("0"));
+        assert_eq!(lines(&server)[4..], ["POST …/1/abort", "POST …", "POST /v1/topics/t/records"]);
+        assert_eq!(server.requests()[6].header("producer-sequence"), Some("0"));
     }
 }
 
@@ -171,12 +171,12 @@ async fn a_transaction_continues_if_no_record_of_a_request_was_stored() {
     let some = r#"{"partition":0,"offset":0,"timestamp":5}"#;
     let problem = serde_json::to_string(&Problem::new(ErrorCode::PartitionRetiring, "a test")).expect("JSON");
     let partly = Reply::Body(207, "application/json", format!("{{\"records\":[{some},{{\"problem\":{problem}}}]}}"));
-    let (script, mut producer) =
+    let (server, mut producer) =
         producer(vec![begun("1"), refused(ErrorCode::InvalidRecord), placed(0, 0), partly]).await;
     let mut open = producer.begin().await.expect("it begins");
     assert_eq!(code(&open.produce("t", &one("bad")).await.expect_err("wrong")), Some(ErrorCode::InvalidRecord));
     open.produce("t", &one("good")).await.expect("it is stored");
-    assert_eq!(script.requests()[3].header("producer-sequence"), Some("0"));
+    assert_eq!(server.requests()[3].header("producer-sequence"), Some("0"));
     let both = [NewRecord::text("a"), NewRecord::text("b")];
     assert_eq!(code(&open.produce("t", &both).await.expect_err("one of the two")), Some(ErrorCode::PartitionRetiring));
     assert!(matches!(open.commit().await, Err(ClientError::OnlyAbort { .. })));
@@ -187,47 +187,47 @@ async fn an_unconfirmed_transaction_is_ended_before_the_next_begins() {
     let replies =
         vec![begun("1"), ended(1), begun("2"), refused(ErrorCode::Internal), refused(ErrorCode::TransactionEnded)];
     let replies = [replies, vec![ended(2), begun("3")]].concat();
-    let (script, mut producer) = producer(replies).await;
+    let (server, mut producer) = producer(replies).await;
     drop(producer.begin().await.expect("it begins"));
     let open = producer.begin().await.expect("it begins");
     let error = open.commit().await.expect_err("the result is unknown");
     assert_eq!(code(&error), Some(ErrorCode::Internal));
     producer.begin().await.expect("it begins");
-    let requests = lines(&script);
+    let requests = lines(&server);
     assert_eq!(requests[2..4], ["POST …/1/abort", "POST …"], "it was dropped");
     assert_eq!(requests[4..], ["POST …/2/commit", "POST …/2/abort", "POST …/2/commit", "POST …"]);
-    assert_eq!(script.requests()[7].body, r#"{"producer_id":7,"producer_epoch":2}"#);
+    assert_eq!(server.requests()[7].body, r#"{"producer_id":7,"producer_epoch":2}"#);
 }
 
 #[tokio::test]
 async fn after_an_abort_by_the_server_the_producer_begins_the_next_transaction() {
     let replies = vec![begun("1"), refused(ErrorCode::TransactionEnded), ended(1), begun("2")];
-    let (script, mut producer) = producer(replies).await;
+    let (server, mut producer) = producer(replies).await;
     let open = producer.begin().await.expect("it begins");
     assert_eq!(code(&open.commit().await.expect_err("its time was over")), Some(ErrorCode::TransactionEnded));
     assert_eq!(producer.begin().await.expect("the next one").id(), "2");
-    assert_eq!(script.requests()[4].body, r#"{"producer_id":7,"producer_epoch":1}"#);
+    assert_eq!(server.requests()[4].body, r#"{"producer_id":7,"producer_epoch":1}"#);
 }
 
 #[tokio::test]
 async fn a_whole_transaction_is_retried_with_its_key() {
     let replies =
         vec![Reply::HangUp, Reply::json(r#"{"records":[{"topic":"t","partition":0,"offset":3,"timestamp":5}]}"#)];
-    let script = Script::new(replies, |_| Reply::HangUp).await;
-    let client = Client::new(&script.url).expect("a valid address");
+    let server = FakeServer::new(replies, |_| Reply::HangUp).await;
+    let client = Client::new(&server.url).expect("a valid address");
     let record = ExecuteRecord { topic: "t".to_owned(), record: NewRecord::text("x").with_key("k") };
     let whole = ExecuteTransaction { records: vec![record], group_offsets: None };
     let done = client.execute_with_retries(&whole, "once", Duration::from_secs(30)).await.expect("the second try");
     assert_eq!((done.records[0].offset, done.duplicate), (3, false));
-    let requests = script.requests();
+    let requests = server.requests();
     assert!(requests.iter().all(|request| request.header("idempotency-key") == Some("once")));
     assert_eq!(requests[1].body, r#"{"records":[{"topic":"t","key":"k","value_text":"x"}]}"#);
 }
 
 #[tokio::test]
 async fn a_producer_can_run_in_a_spawned_task() {
-    let (script, mut producer) = producer(vec![begun("1"), placed(0, 0), ended(1)]).await;
-    let client = Client::new(&script.url).expect("a valid address");
+    let (server, mut producer) = producer(vec![begun("1"), placed(0, 0), ended(1)]).await;
+    let client = Client::new(&server.url).expect("a valid address");
     let task = tokio::spawn(async move {
         let mut open = producer.begin().await?;
         open.produce("t", &one("a")).await?;

@@ -94,7 +94,7 @@ impl Change<'_> {
         // The index ends at an open transaction, which can be far from the end.
         if partition.last_stable_offset() < end {
             let keys = group.iter().map(|row| row.key.clone()).collect();
-            if self.wait_for_keys(partition, from..end, keys, Instant::now() + self.script.wait()).await? {
+            if self.wait_for_keys(partition, from..end, keys, Instant::now() + self.context.wait()).await? {
                 return Ok(false);
             }
             from = end;

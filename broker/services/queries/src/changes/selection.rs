@@ -37,7 +37,7 @@ impl Change<'_> {
         {
             table.keys = Some(keys.iter().cloned().collect());
         }
-        let prepared = prepare_plan(self.service, self.script, self.statement, plan, &self.image, &self.used_names);
+        let prepared = prepare_plan(self.service, self.context, self.statement, plan, &self.image, &self.used_names);
         Ok(Arc::new(prepared.await?))
     }
 

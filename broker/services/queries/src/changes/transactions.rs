@@ -28,7 +28,7 @@ impl Change<'_> {
         refresh_marks(state.partitions()).await?;
         let ends: Vec<_> =
             state.partitions().map(|partition| (partition.clone(), partition.high_watermark())).collect();
-        let deadline = Instant::now() + self.script.wait();
+        let deadline = Instant::now() + self.context.wait();
         for (partition, end) in ends {
             let stable = partition.last_stable_offset();
             if stable >= end {

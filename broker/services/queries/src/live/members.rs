@@ -27,7 +27,7 @@ impl LiveQuery {
     #[boxed]
     pub(super) async fn confirm_outer_version(&mut self, has_arrival: bool) -> Result<Option<Present>, QueryCause> {
         // The first plan has no values yet.
-        if self.script.members.len() < self.prepared.memberships.len() {
+        if self.context.members.len() < self.prepared.memberships.len() {
             self.compute_memberships().await?;
             return Ok(None);
         }
@@ -69,11 +69,11 @@ impl LiveQuery {
     }
 
     fn join_outer_run(&mut self) -> Result<(), QueryCause> {
-        let Self { service, script, prepared, statement, .. } = &*self;
-        let hash = outer_hash(service, &script.who, prepared);
-        let member = service.outer_runs.join(hash, &script.who, prepared, service.engine.now());
+        let Self { service, context, prepared, statement, .. } = &*self;
+        let hash = outer_hash(service, &context.who, prepared);
+        let member = service.outer_runs.join(hash, &context.who, prepared, service.engine.now());
         if member.is_first() {
-            Self::spawn(service, &member.run, script.again_for(script.who.clone()), statement, Audience::Members)?;
+            Self::spawn(service, &member.run, context.again_for(context.who.clone()), statement, Audience::Members)?;
         }
         self.run.follow(Some(member.run.clone()));
         self.outer = Some(Outer { member, confirmed: None });
@@ -107,7 +107,7 @@ impl LiveQuery {
         if is_known || !commits.differ(&of_outer.commits) {
             return Ok(true);
         }
-        let _permit = self.service.live_permits.take(&self.script.who).await;
+        let _permit = self.service.live_permits.take(&self.context.who).await;
         let found = match self.fix_commits(&of_outer.commits).await {
             Ok(earlier) => self.run_memberships(self.now(), &earlier).await,
             Err(cause) => Err(cause),
@@ -136,12 +136,12 @@ impl LiveQuery {
     }
 
     fn has_values(&self, lists: &[Box<RawValue>]) -> bool {
-        lists.iter().map(|list| list.get()).eq(self.script.members.iter().map(|list| list.get()))
+        lists.iter().map(|list| list.get()).eq(self.context.members.iter().map(|list| list.get()))
     }
 
     /// The version of this run with the rows of an outer version. It is the present one if nothing has changed.
     async fn pass_on(&mut self, of_outer: Arc<Version>) -> Arc<Version> {
-        let who = &self.script.who;
+        let who = &self.context.who;
         let confirmed = self.outer.as_mut().expect("it has joined").confirmed.replace(of_outer.clone());
         let known = self.version.as_ref().filter(|known| known.columns == of_outer.columns);
         let changes = match confirmed {

@@ -11,7 +11,7 @@ use crate::error::QueryCause;
 use crate::live_run::{LiveMember, LiveRuns, Present};
 use crate::prepared::PreparedQuery;
 use crate::query::{Extent, prepare, request_hash};
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::service::QueryService;
 
 /// Only the memory of a query limits its rows, and a version has only the warnings of its computation.
@@ -25,16 +25,16 @@ impl OwnedRun {
     #[boxed]
     pub(crate) async fn open(
         service: &Arc<QueryService>,
-        script: &Script,
+        context: &RequestContext,
         statement: &Arc<Statement>,
     ) -> Result<Self, QueryCause> {
         service.engine.catch_up().await?;
-        let prepared = Arc::new(PreparedQuery { is_materialized: true, ..prepare(service, script, statement).await? });
+        let prepared = Arc::new(PreparedQuery { is_materialized: true, ..prepare(service, context, statement).await? });
         // No other request finds the run, because no list of the service has it.
         let member =
-            LiveRuns::default().join(request_hash(service, script), &script.who, &prepared, service.engine.now());
-        let script = script.again_for(script.who.clone());
-        Ok(Self { query: LiveQuery::new(service, &member.run, script, statement, Audience::Topic)?, member })
+            LiveRuns::default().join(request_hash(service, context), &context.who, &prepared, service.engine.now());
+        let context = context.again_for(context.who.clone());
+        Ok(Self { query: LiveQuery::new(service, &member.run, context, statement, Audience::Topic)?, member })
     }
 
     /// The version with all writes before this call. It computes only if the result may have changed. An error ends the

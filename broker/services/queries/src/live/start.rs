@@ -9,33 +9,37 @@ use super::{Audience, LiveQuery};
 use crate::error::QueryCause;
 use crate::lines::{LiveViewer, SqlLines};
 use crate::query::{common_principal, describe, permissions, prepare_once, request_hash};
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::service::QueryService;
 
 /// Plans a `LIVE SELECT`, checks the permissions, and finds its run.
 #[boxed]
 pub(crate) async fn start(
     service: &Arc<QueryService>,
-    script: &mut Script,
+    context: &mut RequestContext,
     statement: &Arc<Statement>,
 ) -> Result<SqlLines, QueryCause> {
-    if script.request.cursor.is_some() {
+    if context.request.cursor.is_some() {
         let reason = "a LIVE query always begins with its present rows: leave it out".to_owned();
         return Err(QueryCause::Field { field: "cursor", reason });
     }
-    let permit = service.take_viewer_permit(&script.who)?;
+    let permit = service.take_viewer_permit(&context.who)?;
     service.engine.catch_up().await?;
-    let hash = request_hash(service, script);
-    let prepared = prepare_once(service, script, statement, &service.runs.plans.get(hash)).await?;
-    let permissions = permissions(service, &script.who, &prepared, script.is_partial);
+    let hash = request_hash(service, context);
+    let prepared = prepare_once(service, context, statement, &service.runs.plans.get(hash)).await?;
+    let permissions = permissions(service, &context.who, &prepared, context.is_partial);
     permissions.check().map_err(|denied| service.engine.access().reject(denied))?;
-    service.mirrors.check(&script.who, &prepared.topics, prepared.wait).await.map_err(QueryCause::for_lasting_query)?;
-    let (columns, _) = prepared.description.get_or_try_init(|| describe(service, &script.who, &prepared.plan)).await?;
-    let member = service.live_runs.join(hash, &script.who, &prepared, service.engine.now());
+    service
+        .mirrors
+        .check(&context.who, &prepared.topics, prepared.wait)
+        .await
+        .map_err(QueryCause::for_lasting_query)?;
+    let (columns, _) = prepared.description.get_or_try_init(|| describe(service, &context.who, &prepared.plan)).await?;
+    let member = service.live_runs.join(hash, &context.who, &prepared, service.engine.now());
     if member.is_first() {
-        let script = script.again_for(common_principal(&script.who));
-        LiveQuery::spawn(service, &member.run, script, statement, Audience::Viewers)?;
+        let context = context.again_for(common_principal(&context.who));
+        LiveQuery::spawn(service, &member.run, context, statement, Audience::Viewers)?;
     }
     let viewer = LiveViewer::new(permissions, member, columns.clone(), permit);
-    Ok(SqlLines::of_live_query(std::mem::take(&mut script.lines), viewer))
+    Ok(SqlLines::of_live_query(std::mem::take(&mut context.lines), viewer))
 }

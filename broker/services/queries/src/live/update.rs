@@ -17,7 +17,7 @@ use crate::live_run::{Present, Rows, RowsWriter, Version};
 use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::query::{Computation, Earlier, compute, describe, distinct_warnings, permissions, prepare};
-use crate::script::Script;
+use crate::request_context::RequestContext;
 use crate::watcher::{SourceRead, Watch};
 
 /// The run of a ticket rests after so many computations whose results it could not show.
@@ -63,9 +63,9 @@ impl LiveQuery {
     /// With these values of its memberships. The new plan may read other topics and columns.
     #[boxed]
     pub(super) async fn plan_again(&mut self, members: Vec<Box<RawValue>>) -> Result<(), QueryCause> {
-        let script = Script { members, ..self.script.again_for(self.script.who.clone()) };
-        let prepared = self.plan(&script).await?;
-        self.script = script;
+        let context = RequestContext { members, ..self.context.again_for(self.context.who.clone()) };
+        let prepared = self.plan(&context).await?;
+        self.context = context;
         self.replace_plan(prepared);
         Ok(())
     }
@@ -74,7 +74,7 @@ impl LiveQuery {
     /// has.
     #[boxed]
     async fn follow_sample(&mut self) -> Result<(), QueryCause> {
-        let prepared = self.plan(&self.script).await?;
+        let prepared = self.plan(&self.context).await?;
         if prepared.plan_text() != self.prepared.plan_text() || prepared.slips != self.prepared.slips {
             self.replace_plan(prepared);
         }
@@ -82,14 +82,14 @@ impl LiveQuery {
     }
 
     /// While a rebuild publishes, the viewers keep their version.
-    async fn plan(&self, script: &Script) -> Result<PreparedQuery, QueryCause> {
-        // The script has the values of its first member, which a new plan could use. So each member plans for itself.
+    async fn plan(&self, context: &RequestContext) -> Result<PreparedQuery, QueryCause> {
+        // The context has the values of its first member, which a new plan could use. So each member plans for itself.
         if self.audience == Audience::Members {
             return Err(QueryCause::NamesChanged);
         }
         let topics = &self.prepared.topics;
         self.service.engine.wait_for_image(|image| !topics.iter().any(|topic| image.is_publishing(topic))).await;
-        let prepared = prepare(&self.service, script, &self.statement).await?;
+        let prepared = prepare(&self.service, context, &self.statement).await?;
         Ok(PreparedQuery { is_materialized: self.audience == Audience::Topic, ..prepared })
     }
 
@@ -137,7 +137,7 @@ impl LiveQuery {
         let mirrors = &self.service.mirrors;
         let lag = mirrors.wait(&self.topics, self.prepared.wait).await.filter(|lag| !lag.is_delayed).map(Box::new);
         let is_warned = self.audience != Audience::Topic
-            && !mirrors.recent_warnings(&self.script.who, &self.topics).await.is_empty();
+            && !mirrors.recent_warnings(&self.context.who, &self.topics).await.is_empty();
         if lag != self.mirror_lag || is_warned {
             self.mirror_lag = lag;
             self.alarm.set();
@@ -160,7 +160,7 @@ impl LiveQuery {
     /// After this, the alarm is set if an earlier write concerns the last computation.
     pub(super) async fn catch_up(&self) -> Result<(), QueryCause> {
         for watch in &self.watches {
-            watch.catch_up(&self.script.who).await?;
+            watch.catch_up(&self.context.who).await?;
         }
         Ok(())
     }
@@ -177,7 +177,8 @@ impl LiveQuery {
             return;
         }
         let readings = self.clock.clone();
-        let end = self.service.processors.slices(&self.script.who).run_brief(move || valid_until(&readings, now)).await;
+        let end =
+            self.service.processors.slices(&self.context.who).run_brief(move || valid_until(&readings, now)).await;
         if end == now {
             self.alarm.set();
         }
@@ -223,7 +224,7 @@ impl LiveQuery {
             self.warn_of_mirrors(&commits).await;
             // This computation has found the holder's rows after the earlier one had read their partners.
             let is_confirmed =
-                withheld.is_some() && computation.rows.changes_from(withheld, &self.script.who).await.list.is_empty();
+                withheld.is_some() && computation.rows.changes_from(withheld, &self.context.who).await.list.is_empty();
             if is_confirmed || commits.is_one_snapshot(&self.topics) || !self.may_have_foreign_rows(&sources).await? {
                 return Ok(Some(Present { version: self.version_of(computation.rows, commits).await?, as_of }));
             }
@@ -234,9 +235,9 @@ impl LiveQuery {
 
     /// Returns when the run may compute. Each change from then on can set the alarm again.
     pub(super) async fn begin_computation(&mut self) -> Result<Permit, QueryCause> {
-        permissions(&self.service, &self.script.who, &self.prepared, false).check()?;
+        permissions(&self.service, &self.context.who, &self.prepared, false).check()?;
         self.watch_topics().await?;
-        let permit = self.service.live_permits.take(&self.script.who).await;
+        let permit = self.service.live_permits.take(&self.context.who).await;
         self.alarm.clear();
         self.watches.iter_mut().for_each(Watch::begin_computation);
         Ok(permit)
@@ -244,23 +245,23 @@ impl LiveQuery {
 
     /// Call it after [`begin_computation`](Self::begin_computation). Then each later commit can set the alarm.
     pub(super) async fn fix_commits(&self, pinned: &Commits) -> Result<Commits, QueryCause> {
-        self.service.mirrors.fix(&self.script.who, Some(&self.prepared.image), &self.topics, pinned).await
+        self.service.mirrors.fix(&self.context.who, Some(&self.prepared.image), &self.topics, pinned).await
     }
 
     /// Adds to the warnings of the last computation. The readers of a materialized view ask the mirrors by themselves.
     pub(super) async fn warn_of_mirrors(&mut self, commits: &Commits) {
         if self.audience != Audience::Topic {
-            let warnings = self.service.mirrors.warnings(&self.script.who, commits).await;
+            let warnings = self.service.mirrors.warnings(&self.context.who, commits).await;
             self.service.omission_watches.note_warned(&self.topics, &warnings);
             self.warnings.extend(warnings.into_iter().map(|warning| warning.text));
-            self.warnings.extend(self.prepared.column_warnings(&self.script.who, commits));
+            self.warnings.extend(self.prepared.column_warnings(&self.context.who, commits));
         }
     }
 
     /// Waits for the changes of what these computations have read, and returns that.
     pub(super) fn end_computation(&mut self, computations: &mut [Computation]) -> Result<Vec<SourceRead>, QueryCause> {
         let sources: Vec<_> = computations.iter_mut().flat_map(|computation| computation.sources.drain(..)).collect();
-        self.watches.iter_mut().for_each(|watch| watch.end_computation(&sources, &self.script.who));
+        self.watches.iter_mut().for_each(|watch| watch.end_computation(&sources, &self.context.who));
         self.clock = computations.iter_mut().flat_map(|computation| computation.clock.drain(..)).collect();
         self.warnings = computations.iter_mut().flat_map(|computation| computation.warnings.drain(..)).collect();
         self.counts.read += computations.iter().map(|computation| computation.read).sum::<u64>();
@@ -270,25 +271,25 @@ impl LiveQuery {
 
     /// Returns when each topic has a watch and its leaders. So the runs of a topic without a leader do not take all permits.
     async fn watch_topics(&mut self) -> Result<(), QueryCause> {
-        let Self { service, prepared, audience, topics, script, alarm, watches, .. } = self;
+        let Self { service, prepared, audience, topics, context, alarm, watches, .. } = self;
         for name in &topics[watches.len()..] {
-            let topic = service.engine.readable_topic(&script.who, name).await?;
-            let mut watch = service.watchers.watch(topic, &script.who, alarm).await?;
+            let topic = service.engine.readable_topic(&context.who, name).await?;
+            let mut watch = service.watchers.watch(topic, &context.who, alarm).await?;
             for query in computed_queries(prepared, *audience) {
                 let sources = query.specs.iter().flat_map(|spec| &spec.sources);
                 for (source, term) in sources.zip(query.terms.iter().flatten()) {
                     if let Some(term) = term
                         && source.topic == *name
                     {
-                        watch.add_column(&term.column, &script.who);
+                        watch.add_column(&term.column, &context.who);
                     }
                 }
                 let reads = query.plan.stages.iter().flat_map(|stage| &stage.reads);
                 for term in reads.filter(|read| read.topic == name.as_str()).flat_map(|read| &read.union) {
-                    watch.add_column(&term.column, &script.who);
+                    watch.add_column(&term.column, &context.who);
                 }
                 for look_up in query.plan.look_ups.iter().filter(|look_up| look_up.topic == name.as_str()) {
-                    watch.add_column(&look_up.table_key, &script.who);
+                    watch.add_column(&look_up.table_key, &context.who);
                 }
             }
             watches.push(watch);
@@ -310,18 +311,18 @@ impl LiveQuery {
         let prepared = computed_queries(&self.prepared, self.audience)[index].clone();
         let earlier = Earlier { compiled: self.compiled_stages(index), groups: self.kept.take() };
         let rows = RowsWriter::new(&prepared, &self.service.row_secret);
-        let permissions = permissions(&self.service, &self.script.who, &prepared, false);
+        let permissions = permissions(&self.service, &self.context.who, &prepared, false);
         let service = self.service.clone();
         let share = self.new_share();
         let moment = (as_of, commits.clone());
         let work = async move { compute(&service, &permissions, &prepared, moment, earlier, rows, share).await };
-        self.service.processors.slices(&self.script.who).drive(work).await
+        self.service.processors.slices(&self.context.who).drive(work).await
     }
 
     /// For sources that share no snapshot. A row that has moved to another customer during a computation may have got
     /// that customer's new partners, which the holder of a ticket must not see.
     async fn may_have_foreign_rows(&self, sources: &[SourceRead]) -> Result<bool, QueryCause> {
-        if !self.script.who.acts_for_ticket() || sources.len() < 2 {
+        if !self.context.who.acts_for_ticket() || sources.len() < 2 {
             return Ok(false);
         }
         // A selector such as `LIKE` has no term. Then any table may be the one with the holder's rows.
@@ -330,7 +331,7 @@ impl LiveQuery {
             sources.iter().filter(|source| source.is_current_rows && (!source.selector.is_empty() || !has_terms))
         {
             for watch in &self.watches {
-                if watch.may_have_lost_row(source, &self.script.who).await? {
+                if watch.may_have_lost_row(source, &self.context.who).await? {
                     return Ok(true);
                 }
             }
@@ -340,7 +341,7 @@ impl LiveQuery {
 
     /// The present version if the computation has given the same, and otherwise the next one.
     async fn version_of(&self, rows: Arc<Rows>, commits: Commits) -> Result<Arc<Version>, QueryCause> {
-        let who = &self.script.who;
+        let who = &self.context.who;
         let (columns, warnings) = if self.audience == Audience::Topic {
             (Vec::new(), self.warnings.clone())
         } else {
@@ -374,7 +375,7 @@ impl LiveQuery {
 
     /// All warnings of a version: about the text, these, about the writers, and those of the last computation.
     pub(super) fn warnings_after(&self, earlier: &[String]) -> Vec<String> {
-        let who = &self.script.who;
+        let who = &self.context.who;
         let of_writer = self
             .writer_lag
             .as_ref()

@@ -18,15 +18,15 @@ use super::costs::{Costs, specs_of};
 use crate::error::QueryCause;
 use crate::key_index::KeyHash;
 use crate::prepared::PreparedQuery;
+use crate::request_context::RequestContext;
 use crate::run::Sharing;
 use crate::runs::Slot;
-use crate::script::Script;
 use crate::service::QueryService;
 
 /// Equal requests that come together wait for one plan.
 pub(crate) async fn prepare_once(
     service: &QueryService,
-    script: &Script,
+    context: &RequestContext,
     statement: &Arc<Statement>,
     slot: &Slot<Option<Arc<PreparedQuery>>>,
 ) -> Result<Arc<PreparedQuery>, QueryCause> {
@@ -34,19 +34,19 @@ pub(crate) async fn prepare_once(
     if let Some(prepared) = known.as_ref().filter(|prepared| prepared.is_current(&service.engine.image())) {
         return Ok(prepared.clone());
     }
-    Ok(known.insert(Arc::new(prepare(service, script, statement).await?)).clone())
+    Ok(known.insert(Arc::new(prepare(service, context, statement).await?)).clone())
 }
 
 /// A rebuild can change the columns, so a query that has waited for one is planned again. A live query waits in its run.
 pub(crate) async fn prepare(
     service: &QueryService,
-    script: &Script,
+    context: &RequestContext,
     statement: &Arc<Statement>,
 ) -> Result<PreparedQuery, QueryCause> {
-    let mut wait = script.wait();
+    let mut wait = context.wait();
     loop {
         let image = service.engine.image();
-        let prepared = match prepare_now(service, script, statement).await {
+        let prepared = match prepare_now(service, context, statement).await {
             Err(QueryCause::Sql(_)) if service.mirrors.wait_for_declarations(&image, take(&mut wait)).await => continue,
             prepared => prepared?,
         };
@@ -59,21 +59,21 @@ pub(crate) async fn prepare(
 
 async fn prepare_now(
     service: &QueryService,
-    script: &Script,
+    context: &RequestContext,
     statement: &Arc<Statement>,
 ) -> Result<PreparedQuery, QueryCause> {
-    let (planned, mut slips) = service.plan_with_own_image(script, statement).await?;
+    let (planned, mut slips) = service.plan_with_own_image(context, statement).await?;
     let Plan::Query(mut plan) = planned.plan else { unreachable!("the statement is a SELECT") };
     let memberships = take(&mut plan.memberships);
-    let mut prepared = prepare_plan(service, script, statement, *plan, &planned.image, &planned.used_names).await?;
+    let mut prepared = prepare_plan(service, context, statement, *plan, &planned.image, &planned.used_names).await?;
     for plan in memberships {
-        let inner = prepare_plan(service, script, statement, plan, &planned.image, &planned.used_names).await?;
+        let inner = prepare_plan(service, context, statement, plan, &planned.image, &planned.used_names).await?;
         let further = inner.topics.iter().filter(|topic| !prepared.topics.contains(topic));
         prepared.topics = prepared.topics.iter().chain(further).cloned().collect();
         prepared.modules.extend_from_slice(&inner.modules);
         prepared.memberships.push(Arc::new(inner));
     }
-    if !script.who.acts_for_ticket() {
+    if !context.who.acts_for_ticket() {
         slips.extend(
             prepared.specs.iter().find_map(|spec| old_rows_warning(&planned.image, spec, &[])).map(str::to_owned),
         );
@@ -83,25 +83,25 @@ async fn prepare_now(
 
 pub(crate) async fn prepare_plan(
     service: &QueryService,
-    script: &Script,
+    context: &RequestContext,
     statement: &Statement,
     plan: QueryPlan,
     image: &Arc<Image>,
     used_names: &BTreeSet<String>,
 ) -> Result<PreparedQuery, QueryCause> {
     let specs = specs_of(&plan)?;
-    let request = &script.request;
-    let costs = Costs::new(&plan, &specs, image, &service.feeds, &script.who);
+    let request = &context.request;
+    let costs = Costs::new(&plan, &specs, image, &service.feeds, &context.who);
     let mut properties = costs.properties(request.interval_ms);
     properties.is_routed |= statement.is_live && costs.wakes_only_for_own_rows();
     let keeps_groups = costs.keeps_groups();
     let Costs { documents, terms, .. } = costs;
     let mut prepared = PreparedQuery {
-        sql: script.text_of(statement).chars().take(SQL_LISTED_TEXT_CHARS_MAX).collect::<String>().into(),
+        sql: context.text_of(statement).chars().take(SQL_LISTED_TEXT_CHARS_MAX).collect::<String>().into(),
         topics: stored_topics(&plan, &specs).into(),
         modules: specs.iter().flat_map(ProcessorSpec::modules).map(|module| module.name.clone()).collect(),
         properties,
-        wait: script.wait(),
+        wait: context.wait(),
         interval_ms: request.interval_ms,
         run_hash: None,
         slips: Vec::new(),
@@ -121,7 +121,7 @@ pub(crate) async fn prepare_plan(
         terms,
     };
     if properties.sharing != Sharing::None && request.cursor.is_none() {
-        prepared.run_hash = Some(run_hash(service, &script.who, &prepared, &documents).await);
+        prepared.run_hash = Some(run_hash(service, &context.who, &prepared, &documents).await);
     }
     Ok(prepared)
 }
@@ -136,9 +136,9 @@ fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {
     topics
 }
 
-pub(crate) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
-    let request = serde_json::to_string(&*script.request).expect("plain data has a JSON form");
-    service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&script.who), script.page_params).as_bytes())
+pub(crate) fn request_hash(service: &QueryService, context: &RequestContext) -> KeyHash {
+    let request = serde_json::to_string(&*context.request).expect("plain data has a JSON form");
+    service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&context.who), context.page_params).as_bytes())
 }
 
 /// Equal for the holders of tickets whose plans differ only in their memberships, and not in the values that these have

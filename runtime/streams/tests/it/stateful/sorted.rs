@@ -11,7 +11,7 @@ proptest! {
 
     #[test]
     fn batches_aborts_kills_and_evictions_give_each_key_the_events_of_a_sorted_list(
-        model in model(), inputs in inputs(), script in script(), evictions in evictions(), evicts: bool,
+        model in model(), inputs in inputs(), schedule in schedule(), evictions in evictions(), evicts: bool,
         events_max in select(&[1, 3, 100_000][..]),
     ) {
         let events = Vec::from_iter(inputs.iter().map(|(event, ..)| event.clone()));
@@ -22,7 +22,7 @@ proptest! {
         }
         let mut task = sorted_task(model.grace_ms, model.ttl_ms);
         let evictions = if evicts { &evictions[..] } else { &[] };
-        let done = run_script(&mut task, &module(1), &records, &script, evictions, events_max);
+        let done = run_schedule(&mut task, &module(1), &records, &schedule, evictions, events_max);
 
         let mut sorter = Sorter::new(model);
         records.iter().enumerate().for_each(|(index, record)| sorter.add(index, *record));

@@ -355,7 +355,7 @@ const ORDERS: &[Order] = &[
             "versions",
             "dry_run",
             "statements",
-            "script",
+            "request_context",
             "planning",
             "stored_params",
             "lines",

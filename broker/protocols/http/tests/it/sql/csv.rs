@@ -35,8 +35,8 @@ async fn a_query_that_runs_once_gives_a_header_and_rows_in_which_text_stays_text
     }
     get(&harness, &path("SELECT n FROM t EMIT CHANGES")).await.expect(406);
     harness.get(&format!("{}&allow_incomplete=true", path("SELECT 1"))).await.expect(400);
-    let script = json!({ "sql": "CREATE STREAM made (n INT); SELECT 1" });
-    harness.send(request(&harness, Method::POST, "/v1/sql").json(&script)).await.expect(422);
+    let two_statements = json!({ "sql": "CREATE STREAM made (n INT); SELECT 1" });
+    harness.send(request(&harness, Method::POST, "/v1/sql").json(&two_statements)).await.expect(422);
     harness.get("/v1/topics/made").await.expect(404);
 }
 

@@ -61,7 +61,7 @@ fn parsed(json: Option<&[u8]>) -> Value {
 }
 
 /// The value of a record is its result, and the state is that of a timer. The text `trap` as a result fails.
-fn script(_: &Value, event: &Event<'_>) -> Result<Value, &'static str> {
+fn follow_instructions(_: &Value, event: &Event<'_>) -> Result<Value, &'static str> {
     match parsed(event.record.map_or(event.state, |record| record.value)) {
         result if result == "trap" => Err("it trapped"),
         Value::Null if event.record.is_some() => Ok(json!({ "state": null, "timer": null, "emit": [{}] })),
@@ -86,9 +86,9 @@ fn seed_emitter() -> Bytes {
     json_module(json!({"us_a_record": 10_000}), |config, _| Ok(json!({ "emit": [{ "value": config["seed"] }] })))
 }
 
-/// Uploads the modules `script` and `counter`.
+/// Uploads the modules `scripted` and `counter`.
 pub(super) async fn put_modules(engine: &Node) {
-    modules::put(engine, "script", json_module(json!({}), script)).await;
+    modules::put(engine, "scripted", json_module(json!({}), follow_instructions)).await;
     modules::put(engine, "counter", json_module(json!({}), counter)).await;
 }
 
@@ -98,11 +98,11 @@ pub(super) fn counting(after_ms: Option<i64>) -> StatefulSpec {
     StatefulSpec { module: of("counter"), config, outputs: Vec::new(), ..scripted() }
 }
 
-/// The module `script`, whose output `side` is the topic `late`.
+/// The module `scripted`, whose output `side` is the topic `late`.
 fn scripted() -> StatefulSpec {
     StatefulSpec {
         rules_topic: None,
-        module: of("script"),
+        module: of("scripted"),
         config: "{}".to_owned(),
         clock: Clock::Event,
         grace_ms: 0,
@@ -130,7 +130,7 @@ async fn start(partitions: u32) -> Broker {
     broker
 }
 
-/// A record for the module `script`.
+/// A record for the module `scripted`.
 fn step(key: &str, time: i64, result: Value) -> ProduceRecord {
     ProduceRecord { timestamp: Some(Timestamp(time)), ..record(key, &result.to_string()) }
 }

@@ -17,12 +17,12 @@ const LEFT_WITH_GRACE: &str = "STREAM out AS SELECT l.v AS a, r.v AS b
 
 /// Runs `CREATE query`, and compares the columns `a` and `b` of its records with `key:a,b@time`, or `key:@time` for a tombstone.
 ///
-/// In the script, `topic:key=v@time` stores a record, `GO` creates the query, `|` waits until it has no lag, and `+N` lets N
+/// In the steps, `topic:key=v@time` stores a record, `GO` creates the query, `|` waits until it has no lag, and `+N` lets N
 /// milliseconds pass.
-fn check(query: &str, script: &str, wanted: &str) {
+fn check(query: &str, steps: &str, wanted: &str) {
     on_one_node(async |node| {
         node.sql(SOURCES).await;
-        for word in script.split(' ') {
+        for word in steps.split(' ') {
             let parts: Vec<_> = word.split([':', '=', '@']).collect();
             match parts[..] {
                 ["GO"] => drop(node.sql(&format!("CREATE {query}")).await),
@@ -35,7 +35,7 @@ fn check(query: &str, script: &str, wanted: &str) {
             }
         }
         let written: Vec<_> = results(&node, "out").await.iter().map(describe).collect();
-        assert_eq!(written.join(" "), wanted, "{query} after {script}");
+        assert_eq!(written.join(" "), wanted, "{query} after {steps}");
     });
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support::{Node, on_one_node, warnings_of};
 
-/// Checks that a script has one warning with these words; none for no words.
+/// Checks that a request has one warning with these words; none for no words.
 async fn assert_warns(node: &Node, sql: &str, words: &str) {
     let lines = node.sql(sql).await;
     let warnings = warnings_of(&lines);

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::cases::{JSON, Setting, ask, create};
 use super::security::print_cpu_time;
-use crate::measuring::load::{self, Script, request};
+use crate::measuring::load::{self, RequestSource, request};
 use crate::measuring::process::Server;
 
 const CONNECTIONS: usize = 16;
@@ -34,8 +34,8 @@ pub(crate) fn signed(setting: &Setting<'_>) {
         ask(&server, &request("PUT", &format!("/v1/inlets/{preset}"), &[JSON], document.as_bytes()));
         let turns = (0..setting.turns).map(|_| {
             [sender, Sender::Values].map(|sender| {
-                let scripts = (0..CONNECTIONS).map(|_| Box::new(sender) as Box<dyn Script>);
-                load::run_scripts(&server, scripts.collect(), setting.duration)
+                let sources = (0..CONNECTIONS).map(|_| Box::new(sender) as Box<dyn RequestSource>);
+                load::run_sources(&server, sources.collect(), setting.duration)
             })
         });
         let what = format!("a signed delivery of 1 KiB, preset {preset}");
@@ -43,7 +43,7 @@ pub(crate) fn signed(setting: &Setting<'_>) {
     }
 }
 
-impl Script for Sender {
+impl RequestSource for Sender {
     fn next(&mut self) -> Cow<'_, [u8]> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let id = format!("evt_{:024}", COUNT.fetch_add(1, Ordering::Relaxed));

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::cases::{JSON, Setting, ask, by_turns, create};
 use super::disk;
-use crate::measuring::load::{self, Measurement, Script, request};
+use crate::measuring::load::{self, Measurement, RequestSource, request};
 use crate::measuring::process::Server;
 use crate::measuring::table;
 use crate::measuring::turns::Turns;
@@ -17,8 +17,8 @@ const PARTITIONS: u32 = 4;
 /// Longer than any load.
 const TIMEOUT_MS: u64 = 600_000;
 
-/// Makes the script of the producer with a number, which sends so many records in a request.
-type NewScript = fn(&Server, usize, usize) -> Box<dyn Script>;
+/// Makes the requests of the producer with a number, which sends so many records in a request.
+type NewSource = fn(&Server, usize, usize) -> Box<dyn RequestSource>;
 
 /// One record of a request, with its partition and whatever else it has.
 fn record(more: &str, partition: u32) -> String {
@@ -56,7 +56,7 @@ struct Transactional {
 }
 
 impl Transactional {
-    fn script(server: &Server, number: usize, records_count: usize) -> Box<dyn Script> {
+    fn source(server: &Server, number: usize, records_count: usize) -> Box<dyn RequestSource> {
         let wanted = json!({ "transactional_id": format!("bench-{number}"), "timeout_ms": TIMEOUT_MS });
         let started = post(server, "/v1/producers", &wanted);
         let producer = json!({ "producer_id": started["producer_id"], "producer_epoch": started["producer_epoch"] });
@@ -69,7 +69,7 @@ impl Transactional {
     }
 }
 
-impl Script for Transactional {
+impl RequestSource for Transactional {
     fn next(&mut self) -> Cow<'_, [u8]> {
         let transaction = &self.transaction;
         Cow::Owned(match self.step {
@@ -109,14 +109,14 @@ struct Idempotent {
 }
 
 impl Idempotent {
-    fn script(server: &Server, number: usize, records_count: usize) -> Box<dyn Script> {
+    fn source(server: &Server, number: usize, records_count: usize) -> Box<dyn RequestSource> {
         let started = post(server, "/v1/producers", &json!({ "transactional_id": null }));
         let id = started["producer_id"].to_string();
         Box::new(Self { body: records(records_count, partition_of(number)), id, records_count, sequence: 0 })
     }
 }
 
-impl Script for Idempotent {
+impl RequestSource for Idempotent {
     fn next(&mut self) -> Cow<'_, [u8]> {
         let sequence = self.sequence.to_string();
         let headers = [JSON, ("Producer-Id", &*self.id), ("Producer-Epoch", "0"), ("Producer-Sequence", &*sequence)];
@@ -136,7 +136,7 @@ struct WithoutCoordinator {
 }
 
 impl WithoutCoordinator {
-    fn script(_: &Server, number: usize, records_count: usize) -> Box<dyn Script> {
+    fn source(_: &Server, number: usize, records_count: usize) -> Box<dyn RequestSource> {
         let partition = partition_of(number);
         let marker = format!(r#"{{"records":[{{"value":0,"partition":{partition}}}]}}"#).into_bytes();
         let [records, marker] = [records(records_count, partition), marker]
@@ -145,7 +145,7 @@ impl WithoutCoordinator {
     }
 }
 
-impl Script for WithoutCoordinator {
+impl RequestSource for WithoutCoordinator {
     fn next(&mut self) -> Cow<'_, [u8]> {
         Cow::Borrowed(&self.requests[self.sent % 3])
     }
@@ -160,21 +160,21 @@ impl Script for WithoutCoordinator {
 pub(crate) fn produce(setting: &Setting<'_>) {
     const PRODUCERS: usize = 16;
     const RECORDS: usize = 100;
-    for (name, script, durability) in [
-        ("transactions", Transactional::script as NewScript, "fsync"),
-        ("without a coordinator, the requests and the marker of transactions", WithoutCoordinator::script, "fsync"),
-        ("transactions", Transactional::script, "page-cache"),
+    for (name, source, durability) in [
+        ("transactions", Transactional::source as NewSource, "fsync"),
+        ("without a coordinator, the requests and the marker of transactions", WithoutCoordinator::source, "fsync"),
+        ("transactions", Transactional::source, "page-cache"),
     ] {
         let levada = Server::levada(&setting.fresh("levada"));
         create(&levada, "t", PARTITIONS, durability);
-        let each = |new: NewScript| {
-            let scripts = (0..PRODUCERS).map(|number| new(&levada, number, RECORDS)).collect();
-            load::run_scripts(&levada, scripts, setting.duration)
+        let each = |new: NewSource| {
+            let sources = (0..PRODUCERS).map(|number| new(&levada, number, RECORDS)).collect();
+            load::run_sources(&levada, sources, setting.duration)
         };
         let (a, b, ratio, cpu) = by_turns(
             setting,
-            || each(script),
-            || each(Idempotent::script),
+            || each(source),
+            || each(Idempotent::source),
             |measured| measured.rate() * RECORDS as f64,
         );
         table::row(
@@ -192,8 +192,8 @@ pub(crate) fn commit(setting: &Setting<'_>) {
     create(&levada, "t", PARTITIONS, "fsync");
     let turns: Vec<_> = (0..setting.turns)
         .map(|_| {
-            let one = vec![Transactional::script(&levada, 0, 1)];
-            let measured = load::run_scripts(&levada, one, setting.duration);
+            let one = vec![Transactional::source(&levada, 0, 1)];
+            let measured = load::run_sources(&levada, one, setting.duration);
             (measured, disk::syncs_of_zeros_us(setting.dir, 1100, 2000))
         })
         .collect();

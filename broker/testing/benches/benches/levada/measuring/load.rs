@@ -63,7 +63,7 @@ pub(crate) fn request(method: &str, path: &str, headers: &[(&str, &str)], body: 
 }
 
 /// The requests of one connection.
-pub(crate) trait Script: Send {
+pub(crate) trait RequestSource: Send {
     /// The next request.
     fn next(&mut self) -> Cow<'_, [u8]>;
 
@@ -74,7 +74,7 @@ pub(crate) trait Script: Send {
 /// The same request repeatedly.
 struct RepeatedRequest(Vec<u8>);
 
-impl Script for RepeatedRequest {
+impl RequestSource for RepeatedRequest {
     fn next(&mut self) -> Cow<'_, [u8]> {
         Cow::Borrowed(&self.0)
     }
@@ -86,14 +86,14 @@ impl Script for RepeatedRequest {
 
 /// Sends `requests[i % len]` on connection `i`, repeatedly, for `duration` after a warm-up of a fifth of it.
 pub(crate) fn run(server: &Server, requests: &[Vec<u8>], connections: usize, duration: Duration) -> Measurement {
-    let scripts = (0..connections)
-        .map(|i: usize| Box::new(RepeatedRequest(requests[i % requests.len()].clone())) as Box<dyn Script>);
-    run_scripts(server, scripts.collect(), duration)
+    let sources = (0..connections)
+        .map(|i: usize| Box::new(RepeatedRequest(requests[i % requests.len()].clone())) as Box<dyn RequestSource>);
+    run_sources(server, sources.collect(), duration)
 }
 
-/// Lets each script have a connection, for `duration` after a warm-up of a fifth of it.
-pub(crate) fn run_scripts(server: &Server, scripts: Vec<Box<dyn Script>>, duration: Duration) -> Measurement {
-    measure(server, None, scripts, duration)
+/// Lets each source of requests have a connection, for `duration` after a warm-up of a fifth of it.
+pub(crate) fn run_sources(server: &Server, sources: Vec<Box<dyn RequestSource>>, duration: Duration) -> Measurement {
+    measure(server, None, sources, duration)
 }
 
 /// As [`run`], with one request, over TLS.
@@ -104,8 +104,8 @@ pub(crate) fn run_over_tls(
     connections: usize,
     duration: Duration,
 ) -> Measurement {
-    let scripts = (0..connections).map(|_| Box::new(RepeatedRequest(request.to_vec())) as Box<dyn Script>);
-    measure(server, Some(authority), scripts.collect(), duration)
+    let sources = (0..connections).map(|_| Box::new(RepeatedRequest(request.to_vec())) as Box<dyn RequestSource>);
+    measure(server, Some(authority), sources.collect(), duration)
 }
 
 /// Gives two servers the same load, in turns of one request for each connection. So the machine disturbs both alike, which shows
@@ -147,37 +147,37 @@ pub(crate) fn alternate(loads: [(&Server, &[u8]); 2], connections: usize, durati
 fn measure(
     server: &Server,
     tls: Option<&Arc<TestAuthority>>,
-    scripts: Vec<Box<dyn Script>>,
+    sources: Vec<Box<dyn RequestSource>>,
     duration: Duration,
 ) -> Measurement {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let go = |scripts: Vec<Box<dyn Script>>, until: Instant| async move {
-            let tasks: Vec<_> = scripts
+        let go = |sources: Vec<Box<dyn RequestSource>>, until: Instant| async move {
+            let tasks: Vec<_> = sources
                 .into_iter()
-                .map(|script| tokio::spawn(one_connection(server.port, tls.cloned(), script, until)))
+                .map(|source| tokio::spawn(one_connection(server.port, tls.cloned(), source, until)))
                 .collect();
-            let mut scripts = Vec::new();
+            let mut sources = Vec::new();
             let mut all = Vec::new();
             for task in tasks {
-                let (script, latencies) = task.await.expect("the task lives").expect("all is answered with 2xx");
-                scripts.push(script);
+                let (source, latencies) = task.await.expect("the task lives").expect("all is answered with 2xx");
+                sources.push(source);
                 all.extend(latencies);
             }
-            (scripts, all)
+            (sources, all)
         };
-        let (scripts, _) = go(scripts, Instant::now() + duration / 5).await;
+        let (sources, _) = go(sources, Instant::now() + duration / 5).await;
         let start = (Instant::now(), server.cpu_seconds());
-        Measurement::since(start, server, go(scripts, start.0 + duration).await.1)
+        Measurement::since(start, server, go(sources, start.0 + duration).await.1)
     })
 }
 
 async fn one_connection(
     port: u16,
     tls: Option<Arc<TestAuthority>>,
-    mut script: Box<dyn Script>,
+    mut source: Box<dyn RequestSource>,
     until: Instant,
-) -> io::Result<(Box<dyn Script>, Vec<f64>)> {
+) -> io::Result<(Box<dyn RequestSource>, Vec<f64>)> {
     let mut stream = match tls {
         Some(authority) => authority.connect(([127, 0, 0, 1], port).into(), None).await?,
         None => Stream::Plain(TcpStream::connect(("127.0.0.1", port)).await?),
@@ -186,18 +186,18 @@ async fn one_connection(
     let mut buffer = vec![0; 256 << 10];
     let mut latencies = Vec::new();
     while Instant::now() < until {
-        let request = script.next();
+        let request = source.next();
         let sent = Instant::now();
         stream.write_all(&request).await?;
         stream.flush().await?;
         let body = answer(&mut stream, &mut buffer).await?;
         let latency = sent.elapsed().as_secs_f64() * 1e6;
         drop(request);
-        if script.answered(buffer.get(body).unwrap_or_default()) {
+        if source.answered(buffer.get(body).unwrap_or_default()) {
             latencies.push(latency);
         }
     }
-    Ok((script, latencies))
+    Ok((source, latencies))
 }
 
 /// Reads one response with a Content-Length. Returns the range of its body in the buffer, if it fits.

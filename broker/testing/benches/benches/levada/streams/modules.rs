@@ -23,7 +23,7 @@ pub(super) const SILENCE_MS: u64 = 30_000;
 const SHORT_GRACE_MS: u64 = 1_000;
 const LONG_GRACE_MS: u64 = 30_000;
 
-pub(crate) const JAVASCRIPT: Scripts = Scripts {
+pub(crate) const JAVASCRIPT: LanguageSamples = LanguageSamples {
     language: Language { name: "js", file: "module.js" },
     sum: "import { aggregator as made } from './levada/levada.js';
 export const { module, aggregator } = made({
@@ -45,7 +45,7 @@ export const { module, stateful } = made({
 });",
 };
 
-const PYTHON: Scripts = Scripts {
+const PYTHON: LanguageSamples = LanguageSamples {
     language: Language { name: "python", file: "app.py" },
     sum: "from levada import aggregator
 def add(total, record, group, config):
@@ -72,7 +72,7 @@ pub(crate) struct Language {
 }
 
 /// The code of two modules in a language that has an interpreter.
-pub(crate) struct Scripts {
+pub(crate) struct LanguageSamples {
     pub(crate) language: Language,
     sum: &'static str,
     silence_alert: &'static str,
@@ -166,7 +166,7 @@ pub(super) fn sorted(setting: &Setting<'_>) {
 /// Modules in the languages that have an interpreter, against the template of a transform in the same language.
 pub(super) fn scripts(setting: &Setting<'_>) {
     let loaded = Loaded::new(&Setting { dir: &setting.dir.join("data"), records: setting.records / 4, ..*setting });
-    for Scripts { language, sum, silence_alert } in [JAVASCRIPT, PYTHON] {
+    for LanguageSamples { language, sum, silence_alert } in [JAVASCRIPT, PYTHON] {
         let modules = [
             ("transform", "transform", None),
             ("sum", "aggregator", Some(sum)),

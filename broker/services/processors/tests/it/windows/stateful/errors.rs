@@ -65,7 +65,7 @@ fn each_timer_that_fails_has_a_dead_letter_with_its_key_and_state_and_is_gone() 
         let mut letters = Vec::new();
         for (_, letter) in broker.read("in.dead-letter").await {
             let headers = ["original_topic", "module", "attempts"].map(|name| header(&letter, name));
-            assert_eq!(headers, [STATE, "script", "2"], "a redrive does not send it to the source");
+            assert_eq!(headers, [STATE, "scripted", "2"], "a redrive does not send it to the source");
             let key = String::from_utf8_lossy(letter.key.as_deref().expect("a key"));
             let error = header(&letter, "error");
             let what = error.split(" failed: ").next().expect("a text");

@@ -17,7 +17,7 @@ fn shared(stateful: StatefulSpec) -> StatefulSpec {
     StatefulSpec { shared_time: true, ..stateful }
 }
 
-/// A record for the module `script`, which emits its time.
+/// A record for the module `scripted`, which emits its time.
 fn echo(time: i64) -> ProduceRecord {
     step("a", time, json!({ "emit": [{ "value": time }] }))
 }

@@ -1,4 +1,4 @@
-//! A server that sends scripted responses, in the order of the requests, and records the requests.
+//! A server that sends prepared responses, in the order of the requests, and records the requests.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -58,12 +58,12 @@ impl Request {
 }
 
 /// The server. When it has sent all responses, `otherwise` chooses the next ones.
-pub(crate) struct Script {
+pub(crate) struct FakeServer {
     pub(crate) url: String,
     requests: Arc<Mutex<Vec<Request>>>,
 }
 
-impl Script {
+impl FakeServer {
     pub(crate) async fn new(replies: Vec<Reply>, otherwise: fn(&Request) -> Reply) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));

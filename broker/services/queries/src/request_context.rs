@@ -16,7 +16,7 @@ use crate::error::QueryCause;
 use crate::statements::Answer;
 
 /// A request while its statements run.
-pub(crate) struct Script {
+pub(crate) struct RequestContext {
     pub(crate) who: Principal,
     pub(crate) request: Arc<SqlRequest>,
     /// Its `Idempotency-Key`, which only an `UPDATE` uses.
@@ -33,7 +33,7 @@ pub(crate) struct Script {
     pub(crate) members: Vec<Box<RawValue>>,
 }
 
-impl Script {
+impl RequestContext {
     pub(crate) fn new(who: &Principal, request: SqlRequest) -> Self {
         Self {
             who: who.clone(),
