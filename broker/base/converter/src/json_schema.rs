@@ -27,7 +27,7 @@ pub use self::config::ConfigSchema;
 use self::graph::Graph;
 use self::parser::Purpose;
 use self::pattern::{Pattern, Uncheckable};
-use self::rules::Rules;
+use self::rules::SchemaRules;
 pub(crate) use self::shapes::text_for;
 use self::validation::Surplus;
 use crate::error::{InvalidSchema, Mismatch};
@@ -41,7 +41,7 @@ const STEPS_PER_BYTE: usize = 16;
 pub(crate) struct JsonSchema {
     pub(crate) normal_form: Vec<u8>,
     graph: Graph,
-    rules: Rules,
+    rules: SchemaRules,
     /// False for a version from below feature level 15 whose rules were never applied.
     pub(crate) applies_rules: bool,
 }
@@ -51,7 +51,7 @@ impl JsonSchema {
         let graph = parser::parse(text, references, Purpose::Record(strictness))?;
         let mut normal_form = Vec::new();
         value::write_normal_form(text.trim(), false, &mut normal_form);
-        let rules = Rules::compile(&graph, Pattern::compile);
+        let rules = SchemaRules::compile(&graph, Pattern::compile);
         Ok(Self { normal_form, graph, rules, applies_rules: true })
     }
 
@@ -70,7 +70,7 @@ impl JsonSchema {
 
     pub(crate) fn ignore_unevaluated(&mut self) {
         if self.graph.ignore_unevaluated() {
-            self.rules = Rules::compile(&self.graph, Pattern::compile);
+            self.rules = SchemaRules::compile(&self.graph, Pattern::compile);
         }
     }
 
@@ -83,7 +83,7 @@ impl JsonSchema {
                  to turn its rules on, register a changed version, for example with a new description"
             )];
         } else {
-            self.rules = Rules::compile(&self.graph, |text, bytes_max| {
+            self.rules = SchemaRules::compile(&self.graph, |text, bytes_max| {
                 Pattern::linear(text, bytes_max).ok_or(Uncheckable::TooLarge)
             });
         }

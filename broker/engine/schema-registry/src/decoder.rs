@@ -75,7 +75,7 @@ pub(crate) struct Framed<'a> {
 
 /// How carefully a payload is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rules {
+pub(crate) enum SchemaRules {
     Ignored,
     Applied,
 }
@@ -230,7 +230,7 @@ impl Decoder {
         out: &mut Vec<u8>,
     ) -> Result<Option<Decoded<'_>>, SchemaFault> {
         let Some(framed) = Framed::of(bytes, header).filter(|_| self.decodes(part)) else { return Ok(None) };
-        match self.read(part, framed, Rules::Ignored, out) {
+        match self.read(part, framed, SchemaRules::Ignored, out) {
             Ok((index, message)) => {
                 let Found { id, schema, .. } = &self.found[part as usize][index];
                 Ok(Some(Decoded { id: *id, message: schema.message_name(message) }))
@@ -264,7 +264,7 @@ impl Decoder {
         &mut self,
         part: RecordPart,
         framed: Framed<'_>,
-        rules: Rules,
+        rules: SchemaRules,
         out: &mut Vec<u8>,
     ) -> Result<(usize, Message), SchemaCause> {
         cancellation_point();
@@ -278,8 +278,8 @@ impl Decoder {
                 if self.wire_format == WireFormat::Confluent { schema.with_length(payload) } else { None };
             let payload = with_length.as_deref().unwrap_or(payload);
             match rules {
-                Rules::Ignored => schema.decode(message, payload, out)?,
-                Rules::Applied => schema.check(message, payload, out)?,
+                SchemaRules::Ignored => schema.decode(message, payload, out)?,
+                SchemaRules::Applied => schema.check(message, payload, out)?,
             }
             if let (Some(wanted), RecordPart::Value) = (&self.wanted, part) {
                 schema.convert(message, wanted, start, out);

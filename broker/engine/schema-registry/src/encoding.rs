@@ -14,7 +14,7 @@ use levada_model::{
 };
 use levada_threads::run_schema_work;
 
-use crate::decoder::{Decoder, Found, Framed, Rules};
+use crate::decoder::{Decoder, Found, Framed, SchemaRules};
 use crate::fault::{SchemaCause, SchemaFault};
 use crate::schemas::Schemas;
 
@@ -243,7 +243,7 @@ impl Encoder {
 
     fn check(&mut self, part: RecordPart, framed: Framed<'_>) -> Result<(), SchemaCause> {
         self.buffer.clear();
-        self.decoder.read(part, framed, Rules::Applied, &mut self.buffer).map(drop)
+        self.decoder.read(part, framed, SchemaRules::Applied, &mut self.buffer).map(drop)
     }
 
     fn check_stored(&mut self, part: RecordPart, record: &Record, text: &[u8]) -> Result<(), SchemaCause> {
@@ -251,7 +251,7 @@ impl Encoder {
         let framed = framed.ok_or(SchemaCause::FormsDiffer)?;
         self.buffer.clear();
         // The producer may not be allowed to see this schema, so the error says nothing about it.
-        self.any.read(part, framed, Rules::Ignored, &mut self.buffer).map_err(|cause| match cause {
+        self.any.read(part, framed, SchemaRules::Ignored, &mut self.buffer).map_err(|cause| match cause {
             SchemaCause::Unknown(_) => cause,
             _ => SchemaCause::FormsDiffer,
         })?;

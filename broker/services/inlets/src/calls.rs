@@ -14,8 +14,8 @@ use levada_threads::boxed;
 use crate::decoder::Decoder;
 use crate::error::InletError;
 use crate::presets::KEEP_MEMBERS;
-use crate::rules::Rules;
 use crate::service::{InletService, document_of, permissions};
+use crate::settings::InletSettings;
 
 /// The `url` of each returned inlet is only its path.
 impl InletService {
@@ -174,7 +174,7 @@ fn to_image(
         ));
     }
     let login = next_login(document, old, now)?;
-    Rules::new(document, &login)?;
+    InletSettings::new(document, &login)?;
     Ok(InletImage {
         owner: who.without_login(),
         created_at: old.map_or(now, |old| old.created_at),

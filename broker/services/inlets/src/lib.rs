@@ -11,12 +11,12 @@ mod error;
 mod presets;
 mod recent;
 mod request;
-mod rules;
 mod service;
+mod settings;
 mod signature;
 
 pub use decoder::{Decoded, Decoder, InletResponse};
 pub use error::{DecodeError, InletError, VerifyError};
 pub use request::{InletRequest, Place};
-pub use rules::{Rules, options_to_check};
 pub use service::{InletService, OpenInlet};
+pub use settings::{InletSettings, options_to_check};

@@ -15,7 +15,7 @@ const LIST_OPTIONS: [&str; 2] = ["keep_headers", KEEP_MEMBERS];
 
 /// What only a preset can say about its sender.
 #[derive(Default)]
-pub(crate) struct SenderRules {
+pub(crate) struct SenderSettings {
     /// The fields of a body in which the sender has other credentials.
     pub(crate) credential_fields: Vec<CredentialField>,
     /// A form with this `NAME=VALUE` is a challenge, and gets an empty response.
@@ -23,8 +23,8 @@ pub(crate) struct SenderRules {
 }
 
 /// The document with those fields and options of its preset that it lacks.
-pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderRules), InletError> {
-    let Some(name) = &document.preset else { return Ok((document.clone(), SenderRules::default())) };
+pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderSettings), InletError> {
+    let Some(name) = &document.preset else { return Ok((document.clone(), SenderSettings::default())) };
     let mut presets: BTreeMap<String, Map<String, Value>> =
         serde_json::from_str(include_str!("presets.json")).expect("the file has an object for each name");
     let Some(mut fields) = presets.remove(name) else {
@@ -33,7 +33,7 @@ pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderRules)
     };
     let pointers = fields.remove("credential_fields").unwrap_or_default();
     let pointers = pointers.as_array().into_iter().flatten().filter_map(Value::as_str);
-    let of_sender = SenderRules {
+    let of_sender = SenderSettings {
         credential_fields: pointers.map(CredentialField::new).collect(),
         challenge_pair: fields.remove("challenge_pair").as_ref().and_then(Value::as_str).map(str::to_owned),
     };

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::decoder::Decoder;
 use crate::error::InletError;
 use crate::recent::RecentDeliveries;
-use crate::rules::Rules;
+use crate::settings::InletSettings;
 
 /// The inlets of a node. It runs no task: each request compares its inlet with the metadata.
 pub struct InletService {
@@ -24,7 +24,7 @@ pub struct InletService {
 /// One version of an inlet, ready for requests.
 pub struct OpenInlet {
     /// What it does with a request.
-    pub rules: Rules,
+    pub settings: InletSettings,
     /// Its decoder.
     pub decoder: Option<Decoder>,
     name: InletName,
@@ -52,12 +52,12 @@ impl InletService {
         if let Some(inlet) = self.open.read().get(name).filter(|inlet| Arc::ptr_eq(&inlet.image, image)) {
             return Ok(inlet.clone());
         }
-        let rules = Rules::new(&document_of(image)?, &image.login)?;
+        let settings = InletSettings::new(&document_of(image)?, &image.login)?;
         let decoder = Decoder::of(&self.engine, name, image);
         let mut open = self.open.write();
         open.retain(|name, inlet| all.inlets.get(name).is_some_and(|image| inlet.shares_deliveries_with(image)));
         let recent = open.get(name).map(|old| old.recent.clone()).unwrap_or_default();
-        let inlet = Arc::new(OpenInlet { rules, decoder, name: name.clone(), image: image.clone(), recent });
+        let inlet = Arc::new(OpenInlet { settings, decoder, name: name.clone(), image: image.clone(), recent });
         open.insert(name.clone(), inlet.clone());
         Ok(inlet)
     }

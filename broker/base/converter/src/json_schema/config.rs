@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::graph::Graph;
 use super::parser::{self, Purpose};
 use super::pattern::Pattern;
-use super::rules::Rules;
+use super::rules::SchemaRules;
 use super::validation::{self, Surplus};
 use super::value;
 use crate::error::{InvalidSchema, Mismatch, shorten};
@@ -16,7 +16,7 @@ const STEPS_MAX: usize = 1_000_000_000;
 /// A compiled JSON Schema of draft 2020-12, whatever its `$schema` says. A check can take minutes.
 pub struct ConfigSchema {
     graph: Graph,
-    rules: Rules,
+    rules: SchemaRules,
 }
 
 impl ConfigSchema {
@@ -30,7 +30,7 @@ impl ConfigSchema {
             Ok(pattern) => Ok((text, pattern.into())),
             Err(cause) => Err(InvalidSchema(format!("the pattern {:?} {cause}", shorten(text)))),
         });
-        let rules = Rules::new(&graph, &patterns.collect::<Result<_, _>>()?);
+        let rules = SchemaRules::new(&graph, &patterns.collect::<Result<_, _>>()?);
         Ok(Self { graph, rules })
     }
 

@@ -22,7 +22,7 @@ const UNEVALUATED_REMEDY: &str = "; to turn this rule on, register a changed ver
 /// Compiles a pattern within so many bytes of memory.
 type Compiler = fn(&str, usize) -> Result<Pattern, Uncheckable>;
 
-pub(super) struct Rules {
+pub(super) struct SchemaRules {
     /// By node.
     pub(super) nodes: Vec<Prepared>,
     /// A sentence for each rule that is not checked.
@@ -50,7 +50,7 @@ pub(super) struct Branches {
     pub(super) others: Vec<NodeId>,
 }
 
-impl Rules {
+impl SchemaRules {
     /// The patterns share a limit of memory. Each one that cannot be checked is a gap.
     pub(super) fn compile(graph: &Graph, compiler: Compiler) -> Self {
         let texts = graph.patterns(&graph.used());

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::assertions;
 use super::graph::{Child, Graph, INTEGER, NULL, Node, NodeId, ROOT, type_of};
 use super::pattern::Pattern;
-use super::rules::Rules;
+use super::rules::SchemaRules;
 use super::steps::{Exhausted, Steps};
 use super::value::{names_in, weight_of};
 use crate::error::Mismatch;
@@ -28,7 +28,7 @@ pub(super) enum Surplus {
 
 pub(super) struct Validation<'a> {
     graph: &'a Graph,
-    rules: &'a Rules,
+    rules: &'a SchemaRules,
     steps: &'a mut Steps,
     /// The nodes that are being checked, each with the address of its value.
     path: Vec<(NodeId, *const Value)>,
@@ -70,7 +70,7 @@ struct Tally {
 
 pub(super) fn apply(
     graph: &Graph,
-    rules: &Rules,
+    rules: &SchemaRules,
     value: &Value,
     surplus: Surplus,
     steps_max: usize,
@@ -87,7 +87,7 @@ pub(super) fn apply(
 }
 
 impl<'a> Validation<'a> {
-    pub(super) fn new(graph: &'a Graph, rules: &'a Rules, steps: &'a mut Steps) -> Self {
+    pub(super) fn new(graph: &'a Graph, rules: &'a SchemaRules, steps: &'a mut Steps) -> Self {
         Self { graph, rules, steps, path: Vec::new(), evaluated: Vec::new() }
     }
 

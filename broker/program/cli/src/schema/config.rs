@@ -32,7 +32,7 @@ pub(crate) struct Config {
 
 /// The values that apply.
 #[derive(Serialize)]
-struct Rules {
+struct EffectiveConfig {
     compatibility: Compatibility,
     policy: CompatibilityPolicy,
     mode: String,
@@ -62,9 +62,13 @@ pub(super) async fn run(command: Config, client: &Client, printer: &mut Printer)
     if command.reset && client.registry_config::<RegistryConfig>(subject).await?.is_some() {
         client.set_registry_config(subject, None).await?;
     }
-    let rules = read_rules(client, subject).await?;
-    let rows = [["compatibility", rules.compatibility.name()], ["policy", rules.policy.name()], ["mode", &rules.mode]];
-    Ok(printer.result(&rules, table(["SETTING", "VALUE"], rows.map(|row| row.map(str::to_owned))))?)
+    let effective = read_effective(client, subject).await?;
+    let rows = [
+        ["compatibility", effective.compatibility.name()],
+        ["policy", effective.policy.name()],
+        ["mode", &effective.mode],
+    ];
+    Ok(printer.result(&effective, table(["SETTING", "VALUE"], rows.map(|row| row.map(str::to_owned))))?)
 }
 
 /// The change that sets the values which a config has.
@@ -78,14 +82,14 @@ pub(super) fn change_to(config: &RegistryConfig) -> AlterRegistryConfig {
     }
 }
 
-async fn read_rules(client: &Client, subject: Option<&str>) -> anyhow::Result<Rules> {
+async fn read_effective(client: &Client, subject: Option<&str>) -> anyhow::Result<EffectiveConfig> {
     let global: RegistryConfig = client.registry_config(None).await?.unwrap_or_default();
     let global_mode = client.registry_mode(None).await?;
     let (config, mode) = match subject {
         Some(_) => (client.registry_config(subject).await?.unwrap_or_default(), client.registry_mode(subject).await?),
         None => (RegistryConfig::default(), None),
     };
-    Ok(Rules {
+    Ok(EffectiveConfig {
         compatibility: config.compatibility_level.or(global.compatibility_level).unwrap_or_default(),
         policy: config.compatibility_policy.or(global.compatibility_policy).unwrap_or_default(),
         mode: mode.or(global_mode).unwrap_or_default(),

@@ -291,7 +291,7 @@ const ORDERS: &[Order] = &[
             "presets",
             "signature",
             "credentials",
-            "rules",
+            "settings",
             "decoder",
             "recent",
             "service",

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use levada_api::{ErrorCode, InletDelivery, Problem, echo};
 use levada_engine::Idempotence;
-use levada_inlets::{Decoded, InletRequest, InletResponse, OpenInlet, Place, Rules};
+use levada_inlets::{Decoded, InletRequest, InletResponse, InletSettings, OpenInlet, Place};
 use levada_model::{Header, HeldBytes, Record, Unmarked};
 use levada_threads::{CpuWork, run_for};
 
@@ -41,7 +41,7 @@ pub(super) struct Contents {
     pub(super) response: Option<InletResponse>,
 }
 
-/// A request without its credentials, and what the rules find in it before its values are read.
+/// A request without its credentials, and what the inlet's settings find in it before its values are read.
 struct Envelope {
     request: InletRequest,
     id: Option<String>,
@@ -66,7 +66,7 @@ impl Contents {
     ) -> Result<Self, Problem> {
         let shared = inlet.clone();
         let mut envelope =
-            run_for(&target.who, CpuWork::Parse, request.body.len(), move || Envelope::open(&shared.rules, request))
+            run_for(&target.who, CpuWork::Parse, request.body.len(), move || Envelope::open(&shared.settings, request))
                 .await;
         if let Some(text) = envelope.challenge.take() {
             delivery.event_type = Some("challenge".to_owned());
@@ -90,7 +90,7 @@ impl Contents {
             }
             Ok(None) => match reader.check_type() {
                 // The inlet has removed its secret only from JSON.
-                Err(problem) if inlet.rules.has_secret_in_body() && !begins_like_json(&envelope.request.body) => {
+                Err(problem) if inlet.settings.has_secret_in_body() && !begins_like_json(&envelope.request.body) => {
                     let problem = omit_body(&mut envelope.request, problem);
                     (envelope.as_letter((reader, on_error), problem, held)?, None)
                 }
@@ -101,7 +101,7 @@ impl Contents {
         let mut contents = envelope.into_contents(found, on_error);
         let notes = &contents.values.notes;
         delivery.reason = (!notes.is_empty()).then(|| notes.join("; "));
-        if places_in_values(&inlet.rules).next().is_some() {
+        if places_in_values(&inlet.settings).next().is_some() {
             contents.add_own_labels(target, inlet).await;
             if let Some(first) = contents.values.request.records.first() {
                 delivery.id = label(&first.record, EVENT_ID).as_deref().map(shortened);
@@ -116,7 +116,7 @@ impl Contents {
         let mut records = take(&mut self.values.request.records);
         let inlet = inlet.clone();
         let labeled = run_for(&target.who, CpuWork::Parse, self.values.held.bytes(), move || {
-            for (name, place) in places_in_values(&inlet.rules) {
+            for (name, place) in places_in_values(&inlet.settings) {
                 for sent in &mut records {
                     let text = sent.record.value.as_deref().and_then(|value| place.in_value(value));
                     set_label(&mut sent.record.headers, name, text.as_deref());
@@ -129,13 +129,13 @@ impl Contents {
 }
 
 impl Envelope {
-    fn open(rules: &Rules, mut request: InletRequest) -> Self {
-        rules.remove_credentials(&mut request);
+    fn open(settings: &InletSettings, mut request: InletRequest) -> Self {
+        settings.remove_credentials(&mut request);
         Self {
-            id: rules.id.in_request(&request).map(String::from),
-            event_type: rules.event_type.as_ref().and_then(|place| place.in_request(&request)).map(String::from),
-            challenge: rules.answer_challenge(&request),
-            options: rules.options_for(&request),
+            id: settings.id.in_request(&request).map(String::from),
+            event_type: settings.event_type.as_ref().and_then(|place| place.in_request(&request)).map(String::from),
+            challenge: settings.answer_challenge(&request),
+            options: settings.options_for(&request),
             request,
         }
     }
@@ -248,9 +248,9 @@ fn set_label(headers: &mut Vec<Header>, name: &str, text: Option<&str>) {
     }
 }
 
-fn places_in_values(rules: &Rules) -> impl Iterator<Item = (&'static str, &Place)> {
-    let event_type = rules.event_type.iter().map(|place| (EVENT_TYPE, place));
-    [(EVENT_ID, &rules.id)].into_iter().chain(event_type).filter(|(_, place)| matches!(place, Place::Value(_)))
+fn places_in_values(settings: &InletSettings) -> impl Iterator<Item = (&'static str, &Place)> {
+    let event_type = settings.event_type.iter().map(|place| (EVENT_TYPE, place));
+    [(EVENT_ID, &settings.id)].into_iter().chain(event_type).filter(|(_, place)| matches!(place, Place::Value(_)))
 }
 
 fn read_options(

@@ -38,7 +38,7 @@ pub(super) async fn read(
         request.headers.remove(header::CONTENT_ENCODING);
     }
     request.body = body;
-    if inlet.rules.has_secret_in_body() {
+    if inlet.settings.has_secret_in_body() {
         if fault.is_none()
             && let Some(text) = searchable(request.body.clone(), &target.who).await
         {
@@ -68,8 +68,8 @@ pub(super) async fn store(
     let result = Storing { node, target, inlet, redriven: None }.store(&mut contents, &mut stored).await;
     delivery.counts.stored = stored.new as u64;
     delivery.counts.repeated = stored.repeated as u64;
-    if delivery.id.is_none() && delivery.counts.stored > 0 && inlet.rules.expects_id {
-        let hint = match inlet.rules.id {
+    if delivery.id.is_none() && delivery.counts.stored > 0 && inlet.settings.expects_id {
+        let hint = match inlet.settings.id {
             Place::Body(_) => "; an id in a form or in each of several values needs the place value:, not body:",
             _ => "",
         };

@@ -88,7 +88,7 @@ async fn respond(state: &AppState, visitor: Visitor, request: Request) -> Result
                 }
                 let counts = delivery.counts;
                 inlet.note(delivery);
-                Ok(to_response(response.or_else(|| inlet.rules.response.clone().map(InletResponse::text)), counts))
+                Ok(to_response(response.or_else(|| inlet.settings.response.clone().map(InletResponse::text)), counts))
             }
             Err(problem) => {
                 state.note_rejections(inlet.topic(), Causes::from_iter([&problem]));
@@ -130,9 +130,9 @@ async fn authenticate(
     let inlet = inlet.clone();
     let now = backend.processors.engine().now();
     let admission =
-        run_for(&sender, CpuWork::Parse, request.body.len(), move || match inlet.rules.verify(&request, now) {
+        run_for(&sender, CpuWork::Parse, request.body.len(), move || match inlet.settings.verify(&request, now) {
             Ok(()) => Ok(Admission::Delivery(request, body)),
-            Err(error) => inlet.rules.answer_unsigned_challenge(*request).map(Admission::Challenge).ok_or(error),
+            Err(error) => inlet.settings.answer_unsigned_challenge(*request).map(Admission::Challenge).ok_or(error),
         });
     admission.await.map_err(|error| Problem::new(ErrorCode::Unauthenticated, error.to_string()).into())
 }
@@ -168,7 +168,7 @@ async fn deliver(
         let reading = pin!(delivery::read(state, &target, inlet, request, body, delivery));
         sender.finish_work(&memory, reading).await?
     };
-    let has_id = delivery.id.is_some() || matches!(inlet.rules.id, Place::Value(_));
+    let has_id = delivery.id.is_some() || matches!(inlet.settings.id, Place::Value(_));
     let storing = pin!(delivery::store(state, &target, inlet, contents, delivery));
     let stored =
         if has_id { sender.finish_work(&memory, storing).await } else { sender.work_until_hang_up(storing).await };

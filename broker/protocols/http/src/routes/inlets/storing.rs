@@ -122,7 +122,7 @@ impl Storing<'_> {
     }
 
     fn has_value_ids(&self) -> bool {
-        matches!(self.inlet.rules.id, Place::Value(_))
+        matches!(self.inlet.settings.id, Place::Value(_))
     }
 
     fn has_origins(&self) -> bool {

@@ -20,7 +20,7 @@ const CLOCK_STEP: Duration = Duration::from_millis(1);
 
 /// The settings of the queue.
 #[derive(Clone, Copy)]
-pub(super) struct Rules {
+pub(super) struct QueueRules {
     pub(super) lock: Duration,
     pub(super) deliveries_max: u32,
     pub(super) is_ordered: bool,
@@ -37,7 +37,7 @@ pub(super) enum End {
 }
 
 pub(super) struct Deliveries {
-    rules: Rules,
+    rules: QueueRules,
     /// By partition and offset, and then by delivery count.
     records: BTreeMap<(u32, u64), BTreeMap<u32, Delivery>>,
     /// The number of ends that have no final response yet.
@@ -57,7 +57,7 @@ struct Delivery {
 }
 
 impl Deliveries {
-    pub(super) fn new(rules: Rules) -> Self {
+    pub(super) fn new(rules: QueueRules) -> Self {
         Self { rules, records: BTreeMap::new(), unanswered: 0 }
     }
 

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::clients::RandomNodes;
 use super::consumers::KEYED;
-use super::deliveries::{Deliveries, End, Rules};
+use super::deliveries::{Deliveries, End, QueueRules};
 use super::faults::Faults;
 use super::{Invariants, check_seeds, configure};
 use crate::history::client::{Engines, of_group, of_transaction, offsets};
@@ -45,7 +45,7 @@ fn a_queue_keeps_all_guarantees_under_faults_and_a_seed_replays() {
 /// Returns all messages, and a summary as the last line.
 async fn run(seed: u64) -> Vec<String> {
     let cluster = Arc::new(Cluster::start_with(3, |_, options| configure(options, 3)).await);
-    let rules = Rules { lock: LOCK, deliveries_max: DELIVERIES_MAX, is_ordered: seed.is_multiple_of(2) };
+    let rules = QueueRules { lock: LOCK, deliveries_max: DELIVERIES_MAX, is_ordered: seed.is_multiple_of(2) };
     let load = Load::prepare(&cluster, rules).await;
     let invariants = Invariants::default();
     let faults = async {
@@ -62,7 +62,7 @@ async fn run(seed: u64) -> Vec<String> {
 }
 
 impl Load {
-    async fn prepare(cluster: &Arc<Cluster>, rules: Rules) -> Self {
+    async fn prepare(cluster: &Arc<Cluster>, rules: QueueRules) -> Self {
         let engine = cluster.node(1);
         create(&engine, KEYED, PARTITIONS, &[]).await;
         for topic in ["out", "keyed.dead-letter"] {

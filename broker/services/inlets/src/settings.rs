@@ -10,13 +10,13 @@ use levada_model::limits::INCOMING_BYTES_FREE;
 
 use crate::credentials::Credentials;
 use crate::error::{InletError, VerifyError};
-use crate::presets::{KEEP_MEMBERS, SenderRules, with_preset};
+use crate::presets::{KEEP_MEMBERS, SenderSettings, with_preset};
 use crate::request::{InletRequest, Place};
 
 const VALUES_POINTER: &str = "values_pointer";
 
 /// What an inlet does with a request.
-pub struct Rules {
+pub struct InletSettings {
     /// Where the id is.
     pub id: Place,
     /// Whether the document or its preset names that place.
@@ -26,7 +26,7 @@ pub struct Rules {
     /// The text of each successful response.
     pub response: Option<String>,
     credentials: Credentials,
-    of_sender: SenderRules,
+    of_sender: SenderSettings,
     challenge: Option<Challenge>,
     batch_pointer: Option<JsonPointer>,
     options: Vec<(String, String)>,
@@ -38,7 +38,7 @@ struct Challenge {
     echo: Place,
 }
 
-impl Rules {
+impl InletSettings {
     pub(crate) fn new(document: &PutInlet, login: &InletLogin) -> Result<Self, InletError> {
         let (document, of_sender) = with_preset(document)?;
         let batch_pointer = document.batch_pointer.as_deref().map(str::parse::<JsonPointer>).transpose();
@@ -48,7 +48,7 @@ impl Rules {
                 "batch_pointer or the preset finds the values; remove values_pointer",
             ));
         }
-        let rules = Self {
+        let settings = Self {
             id: Place::parse_joined("/id", document.id.as_deref().unwrap_or("header:idempotency-key"))?,
             expects_id: document.id.is_some(),
             event_type: document
@@ -63,9 +63,9 @@ impl Rules {
             response: document.response,
             options: document.options.into_iter().collect(),
         };
-        for (field, place) in [("/id", Some(&rules.id)), ("/event_type", rules.event_type.as_ref())] {
+        for (field, place) in [("/id", Some(&settings.id)), ("/event_type", settings.event_type.as_ref())] {
             if let Some(Place::Header(name)) = place
-                && rules.credentials.is_credential(name)
+                && settings.credentials.is_credential(name)
             {
                 return Err(InletError::field(
                     field,
@@ -73,7 +73,7 @@ impl Rules {
                 ));
             }
         }
-        Ok(rules)
+        Ok(settings)
     }
 
     /// Checks the signature or the secret of a request whose body is as it was sent.
