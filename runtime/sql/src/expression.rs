@@ -20,7 +20,7 @@ use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::mixed_kinds::ValueUse;
 use crate::syntax::Operator;
 use crate::types::Type;
-use crate::unchanged_values::check_for_mark;
+use crate::unchanged_values::check_for_placeholder;
 use crate::value::{Failure, Members, Value};
 
 /// What one operation in a lambda adds to the work for a record, beside the size of its value.
@@ -305,7 +305,7 @@ impl<'a, 'r> Context<'a, 'r> {
 
     #[inline]
     fn read_part(&mut self, value: Value<'a>) -> Value<'a> {
-        check_for_mark(&value, self.faults);
+        check_for_placeholder(&value, self.faults);
         value
     }
 

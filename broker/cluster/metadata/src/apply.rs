@@ -122,7 +122,7 @@ impl Image {
             Command::DeclareFunction { name, declaration } => {
                 Ok(declare(&mut self.functions, name, declaration.as_ref()))
             }
-            Command::MarkResult { topic, mark } => Ok(self.mark_result(topic, mark)),
+            Command::MarkResult { topic, update } => Ok(self.mark_result(topic, update)),
             Command::Rebuild { id, change } => self.change_rebuild(id, change),
             Command::All(commands) => self.apply_all(commands),
             Command::AddNode { directory, details } => self.add_node(*directory, details),

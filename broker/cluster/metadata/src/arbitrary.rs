@@ -19,7 +19,7 @@ use levada_model::{
     DefinitionKind, FEATURE_LEVEL, FeatureLevel, Incarnation, ProjectMember, ProjectName, TopicId, TopicName,
 };
 
-use crate::{Command, Flaw, Image, ModuleUse, ResetImage, ResultMark, Rollback, TrialImage};
+use crate::{Command, Flaw, Image, ModuleUse, ResetImage, ResultUpdate, Rollback, TrialImage};
 use draw::{Draw, one_of};
 
 /// A random command, with the choices that made it.
@@ -151,15 +151,15 @@ impl Draw<'_> {
                     1 => Declare { name: self.topic_name(), declaration: self.maybe(Self::declaration) },
                     1 => DeclareFunction { name: self.module(), declaration: self.maybe(Self::declaration) },
                     2 => MarkResult {
-                        mark: self.pick(&[
-                            ResultMark::Add(Flaw::MixedTexts),
-                            ResultMark::Remove(Flaw::LacksRecords),
-                            ResultMark::AcceptMixed,
-                            ResultMark::Add(Flaw::CountedTwice),
-                            ResultMark::Redriven,
-                            ResultMark::Repeated(vec![(levada_model::PartitionIndex(0), levada_model::Offset(3))]),
-                            ResultMark::QueryEnded(vec![topic.id]),
-                            ResultMark::Rebuilt { lacks_records: true },
+                        update: self.pick(&[
+                            ResultUpdate::Add(Flaw::MixedTexts),
+                            ResultUpdate::Remove(Flaw::LacksRecords),
+                            ResultUpdate::AcceptMixed,
+                            ResultUpdate::Add(Flaw::CountedTwice),
+                            ResultUpdate::Redriven,
+                            ResultUpdate::Repeated(vec![(levada_model::PartitionIndex(0), levada_model::Offset(3))]),
+                            ResultUpdate::QueryEnded(vec![topic.id]),
+                            ResultUpdate::Rebuilt { lacks_records: true },
                         ]),
                         topic: topic.name,
                     },

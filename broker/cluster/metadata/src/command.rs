@@ -18,7 +18,7 @@ use thiserror::Error;
 use crate::{
     Cycle, InletImage, MirrorChange, MirroredTable, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec,
     RebalanceChange, RebuildChange, Registration, RegistryChange, RegistryRefusal, ResetImage, RestoredTopicSpec,
-    ResultMark, Rollback, StateLayout, StoreChange, TableCommit, TierEntry, TrialImage, WebhookImage,
+    ResultUpdate, Rollback, StateLayout, StoreChange, TableCommit, TierEntry, TrialImage, WebhookImage,
 };
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
@@ -230,7 +230,8 @@ pub enum Command {
         /// The topic.
         topic: TopicName,
         /// What has happened.
-        mark: ResultMark,
+        #[serde(rename = "mark")]
+        update: ResultUpdate,
     },
     /// Takes a step of a rebuild of persistent queries.
     Rebuild {

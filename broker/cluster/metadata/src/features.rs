@@ -65,7 +65,7 @@ impl Command {
                 (Feature::Schemas, declaration.as_ref().is_some_and(|text| has_schemas(text))),
             ]),
             Self::DeclareFunction { .. } => vec![Feature::Sql],
-            Self::MarkResult { mark, .. } => vec![mark.feature()],
+            Self::MarkResult { update, .. } => vec![update.feature()],
             Self::PutWebhook { webhook, .. } => used(&[
                 (Feature::Webhooks, true),
                 (Feature::WebhookReplies, webhook.replies.is_some()),

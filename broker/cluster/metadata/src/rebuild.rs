@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::results::offset_in;
 use crate::{
-    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultImage, ResultMark, SourcePosition,
+    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultImage, ResultUpdate, SourcePosition,
     StateLayout,
 };
 
@@ -29,7 +29,7 @@ pub struct Rebuild {
     pub results: Vec<RebuiltResult>,
     /// The old processors that have no successor.
     pub deleted: Vec<ProcessorName>,
-    /// The commands that store its declarations at the end, and the marks of results that it does not compute.
+    /// The commands that store its declarations at the end, and the updates of results that it does not compute.
     pub declarations: Vec<Command>,
     /// Its step.
     pub phase: RebuildPhase,
@@ -422,10 +422,10 @@ impl Image {
             let Some(rows) = published.get(&result.topic) else { continue };
             let earlier = self.results.get(&result.topic).cloned().unwrap_or_default();
             let lacks_records = result.loses_rows || rows.has_foreign_records;
-            self.mark_result(&result.topic, &ResultMark::Rebuilt { lacks_records });
-            let Some(marks) = self.results.get_mut(&result.topic).map(Arc::make_mut) else { continue };
-            marks.old_ends.clone_from(if rows.old_ends.is_empty() { &earlier.old_ends } else { &rows.old_ends });
-            marks.row_starts.clone_from(if rows.row_starts.is_empty() {
+            self.mark_result(&result.topic, &ResultUpdate::Rebuilt { lacks_records });
+            let Some(history) = self.results.get_mut(&result.topic).map(Arc::make_mut) else { continue };
+            history.old_ends.clone_from(if rows.old_ends.is_empty() { &earlier.old_ends } else { &rows.old_ends });
+            history.row_starts.clone_from(if rows.row_starts.is_empty() {
                 &earlier.row_starts
             } else {
                 &rows.row_starts

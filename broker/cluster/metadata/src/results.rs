@@ -1,4 +1,4 @@
-//! What changes of persistent queries, and redrives, have left wrong in results. A mark belongs to the topic, because
+//! What changes of persistent queries, and redrives, have left wrong in results. A flaw belongs to the topic, because
 //! the rows outlive their query. Not here: which change leaves which flaw, and who is warned (`levada_processors`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ pub enum Flaw {
     OldKeys,
     /// A query was replaced, and its earlier rows have stayed.
     MixedTexts,
-    /// These earlier rows lack a column. It names only one, so that the mark stays small.
+    /// These earlier rows lack a column. It names only one, so that the flaw stays small.
     MissingColumn(String),
     /// It was computed without some records of its sources.
     LacksRecords,
@@ -73,7 +73,7 @@ pub enum Flaw {
 /// A change of a [`ResultImage`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum ResultMark {
+pub enum ResultUpdate {
     /// The result has this flaw from now on.
     Add(Flaw),
     /// It no longer has it.
@@ -99,26 +99,26 @@ pub enum ResultMark {
     },
 }
 
-impl ResultMark {
+impl ResultUpdate {
     /// What a node must know to read it.
     #[must_use]
     pub fn feature(&self) -> Feature {
         match self {
             Self::Began(_) | Self::Add(Flaw::NewTopic) | Self::Remove(Flaw::NewTopic) => Feature::SourceStarts,
             Self::Add(Flaw::CountedTwice) | Self::Remove(Flaw::CountedTwice) | Self::Redriven | Self::Repeated(_) => {
-                Feature::RedriveMarks
+                Feature::RedriveFlaws
             }
-            _ => Feature::ResultMarks,
+            _ => Feature::ResultFlaws,
         }
     }
 }
 
 impl Command {
-    /// This command and its marks, as one change.
+    /// This command and its updates of results, as one change.
     #[must_use]
-    pub fn with_marks(self, marks: impl IntoIterator<Item = Self>) -> Self {
-        let mut marks = marks.into_iter().peekable();
-        if marks.peek().is_none() { self } else { Self::All(std::iter::once(self).chain(marks).collect()) }
+    pub fn with_result_updates(self, updates: impl IntoIterator<Item = Self>) -> Self {
+        let mut updates = updates.into_iter().peekable();
+        if updates.peek().is_none() { self } else { Self::All(std::iter::once(self).chain(updates).collect()) }
     }
 }
 
@@ -205,26 +205,26 @@ impl Image {
 
     /// The command that follows the creation of a topic, if a query has written an earlier topic of this name.
     #[must_use]
-    pub fn mark_of_new_topic(&self, topic: &TopicName) -> Option<Command> {
-        let mark = ResultMark::Add(Flaw::NewTopic);
+    pub fn update_for_new_topic(&self, topic: &TopicName) -> Option<Command> {
+        let update = ResultUpdate::Add(Flaw::NewTopic);
         let has_query = self.writers_of(topic).any(|writer| self.query_of(writer).is_some());
-        (has_query && self.nodes.has(mark.feature())).then(|| Command::MarkResult { topic: topic.clone(), mark })
+        (has_query && self.nodes.has(update.feature())).then(|| Command::MarkResult { topic: topic.clone(), update })
     }
 
     /// The commands that go with the deletion of a topic. A query from before feature level 17 has not noted which
     /// topic it reads, so its rebuild could not tell a later topic of this name from it.
     #[must_use]
-    pub fn marks_of_deleted_topic(&self, name: &TopicName) -> Vec<Command> {
+    pub fn updates_for_deleted_topic(&self, name: &TopicName) -> Vec<Command> {
         let Some(topic) = self.topics.get(name) else { return Vec::new() };
         if !self.nodes.has(Feature::SourceStarts) {
             return Vec::new();
         }
         let start = SourceStart { topic: topic.id, offsets: Vec::new() };
-        let mark = ResultMark::Began(BTreeMap::from([(name.clone(), start)]));
+        let update = ResultUpdate::Began(BTreeMap::from([(name.clone(), start)]));
         let readers = self.processors.iter().filter(|(stage, _)| {
             self.query_of(stage).is_some_and(|query| query.name() == *stage && query.topics.contains(name))
         });
-        readers.map(|(_, last)| Command::MarkResult { topic: last.spec.sink.clone(), mark: mark.clone() }).collect()
+        readers.map(|(_, last)| Command::MarkResult { topic: last.spec.sink.clone(), update: update.clone() }).collect()
     }
 
     /// The [`ResultImage::repeated_ends`] of a topic.
@@ -246,35 +246,35 @@ impl Image {
         self.results.get(topic).map_or(0, |result| result.rebuilds)
     }
 
-    pub(crate) fn mark_result(&mut self, topic: &TopicName, mark: &ResultMark) -> Applied {
+    pub(crate) fn mark_result(&mut self, topic: &TopicName, update: &ResultUpdate) -> Applied {
         if !self.topics.contains_key(topic) {
             return Applied::Done;
         }
         let mut result = self.results.get(topic).map(|result| ResultImage::clone(result)).unwrap_or_default();
-        match mark {
-            ResultMark::Add(flaw) => {
+        match update {
+            ResultUpdate::Add(flaw) => {
                 result.flaws.retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(flaw));
                 result.flaws.insert(flaw.clone());
             }
-            ResultMark::Remove(flaw) => result.flaws.retain(|earlier| earlier != flaw),
-            ResultMark::AcceptMixed => result.flaws.retain(|flaw| !flaw.is_mixture()),
-            ResultMark::Began(starts) => {
+            ResultUpdate::Remove(flaw) => result.flaws.retain(|earlier| earlier != flaw),
+            ResultUpdate::AcceptMixed => result.flaws.retain(|flaw| !flaw.is_mixture()),
+            ResultUpdate::Began(starts) => {
                 for (source, start) in starts {
                     result.source_starts.entry(source.clone()).or_insert_with(|| start.clone());
                 }
             }
-            ResultMark::QueryEnded(sources) => {
+            ResultUpdate::QueryEnded(sources) => {
                 result.ended_sources.extend(sources);
                 result.ended_sources.retain(|source| self.topics.by_id(*source).is_some());
             }
-            ResultMark::Outdated(query) => {
+            ResultUpdate::Outdated(query) => {
                 result.outdated.insert(query.clone());
                 result.outdated.retain(|query| self.processors.contains_key(query));
             }
-            ResultMark::Current(query) => result.outdated.retain(|other| other != query),
-            ResultMark::Redriven => result.has_redriven = true,
-            ResultMark::Repeated(ends) => result.repeated_ends.clone_from(ends),
-            ResultMark::Rebuilt { lacks_records } => {
+            ResultUpdate::Current(query) => result.outdated.retain(|other| other != query),
+            ResultUpdate::Redriven => result.has_redriven = true,
+            ResultUpdate::Repeated(ends) => result.repeated_ends.clone_from(ends),
+            ResultUpdate::Rebuilt { lacks_records } => {
                 let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
                 result = ResultImage { rebuilds: result.rebuilds + 1, ..ResultImage::default() };
                 if counts_twice {

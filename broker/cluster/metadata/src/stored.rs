@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, TableConfig, TierConfig, TopicId, TopicName};
-use levada_replication::{StoredRange, TierMarks};
+use levada_replication::{StoredRange, TierFacts};
 use serde::{Deserialize, Serialize};
 
 use crate::{Applied, Image, Stage, TopicImage};
@@ -201,13 +201,13 @@ impl Image {
 
     /// What the replicas of a partition must know of its tier. `topic` is one of this image.
     #[must_use]
-    pub fn tier_marks(&self, topic: &TopicImage, partition: PartitionIndex) -> TierMarks {
+    pub fn tier_facts(&self, topic: &TopicImage, partition: PartitionIndex) -> TierFacts {
         let index = partition.0 as usize;
         let stored = self.stored.get(&topic.id);
-        let Some(row) = stored.and_then(|stored| stored.tiers.get(index)) else { return TierMarks::default() };
+        let Some(row) = stored.and_then(|stored| stored.tiers.get(index)) else { return TierFacts::default() };
         let is_tiered = stored.is_some_and(|stored| stored.has_tier) && !topic.is_compacted();
         let range = row.start.map(|start| StoredRange { start, end: row.end, last_epoch: row.last_epoch });
-        TierMarks {
+        TierFacts {
             version: row.version,
             leader_epoch: topic.partitions[index].leader_epoch,
             is_tiered,

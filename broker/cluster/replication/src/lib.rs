@@ -30,7 +30,7 @@ pub use nodes::{FIRST_NODE, Membership, NodeDetails, NodeImage, Nodes};
 pub use placement::Placement;
 pub use row::{EpochStart, PartitionImage, RowView, Stage, TopicRules};
 pub use sessions::{DeathCause, Sessions};
-pub use tier::{StoredRange, TierMarks};
+pub use tier::{StoredRange, TierFacts};
 pub use timing::ClusterTiming;
 pub use transitions::{Departure, IsrProposal, ReplicaChange, RowChange};
 pub use vote::{EntryKind, VoterLog};

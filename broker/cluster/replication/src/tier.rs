@@ -9,7 +9,7 @@ use crate::faults::PlantedFault;
 
 /// What one image of the metadata says about the tier of a partition. The default is a partition that never had one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TierMarks {
+pub struct TierFacts {
     /// The version of the tier's row, which also rises when the tier is turned off.
     pub version: u64,
     /// The leader's epoch in the same image.
@@ -33,8 +33,8 @@ pub struct StoredRange {
     pub last_epoch: Option<LeaderEpoch>,
 }
 
-impl TierMarks {
-    /// Whether these marks are from an earlier image than `other`.
+impl TierFacts {
+    /// Whether these facts are from an earlier image than `other`.
     #[must_use]
     pub fn is_older_than(&self, other: &Self) -> bool {
         (self.version, self.leader_epoch) < (other.version, other.leader_epoch)

@@ -15,7 +15,7 @@ pub(crate) struct Producers {
     idle: BTreeSet<(u64, ProducerId)>,
     next_write: u64,
     /// The number of a write, and a time before which all earlier writes were.
-    mark: Option<(u64, Timestamp)>,
+    dated_write: Option<(u64, Timestamp)>,
 }
 
 #[derive(Clone, Debug)]
@@ -97,7 +97,7 @@ impl Producers {
 
     /// Forgets idle producers, at the earliest `expiration_ms` after their last write.
     pub(crate) fn expire(&mut self, now: TimeRange, expiration_ms: u64) {
-        if let Some((write, time)) = self.mark {
+        if let Some((write, time)) = self.dated_write {
             if now.earliest.0 <= time.0.saturating_add_unsigned(expiration_ms) {
                 return;
             }
@@ -108,7 +108,7 @@ impl Producers {
                 self.known.remove(&id);
             }
         }
-        self.mark = Some((self.next_write, now.latest));
+        self.dated_write = Some((self.next_write, now.latest));
     }
 
     fn open(&self) -> usize {

@@ -218,7 +218,7 @@ impl TopicChanges {
         let follows_confluent = !name.is_internal() && self.context.metadata.image().new_topics_follow_confluent();
         let create =
             Command::CreateTopic { name: name.clone(), id, partitions, config: set, follows_confluent, assignments };
-        let create = create.with_marks(self.context.metadata.image().mark_of_new_topic(&name));
+        let create = create.with_result_updates(self.context.metadata.image().update_for_new_topic(&name));
         let opened = loop {
             let checked = self.context.modules.check_topic_settings(&who, &config).await?;
             let _change = self.begin_change().await?;

@@ -76,9 +76,9 @@ impl Watermarks {
         let [warn, min] = [DEFAULT_WARN, DEFAULT_MIN].map(|(bytes, part)| bytes.min(total_bytes / part));
         let min_free_bytes = self.min_free_bytes.unwrap_or(min);
         let warn_free_bytes = self.warn_free_bytes.unwrap_or(warn.max(min_free_bytes.saturating_mul(2)));
-        let mut marks = [(DiskState::Critical, min_free_bytes), (DiskState::Low, warn_free_bytes)].into_iter();
-        let below = marks.find(|(state, mark)| {
-            free_bytes < mark.saturating_add(if before >= *state { MARGIN.0.min(mark / MARGIN.1) } else { 0 })
+        let mut watermarks = [(DiskState::Critical, min_free_bytes), (DiskState::Low, warn_free_bytes)].into_iter();
+        let below = watermarks.find(|(state, watermark)| {
+            free_bytes < watermark.saturating_add(if before >= *state { MARGIN.0.min(watermark / MARGIN.1) } else { 0 })
         });
         let state = below.map_or(DiskState::Ok, |(state, _)| state);
         DiskReport { free_bytes, total_bytes, warn_free_bytes, min_free_bytes, state }
@@ -212,7 +212,7 @@ mod tests {
         let high = Watermarks { warn_free_bytes: None, min_free_bytes: Some(1_000) };
         let large = Watermarks { warn_free_bytes: None, min_free_bytes: Some(500 * GIB) };
         let highest = Watermarks { warn_free_bytes: None, min_free_bytes: Some(u64::MAX) };
-        for (marks, before, free_bytes, state) in [
+        for (watermarks, before, free_bytes, state) in [
             (high, Low, 1_000, Low),
             (high, Critical, 1_099, Critical),
             (high, Critical, 1_100, Low),
@@ -223,7 +223,7 @@ mod tests {
             (highest, Critical, 3_000, Critical),
             (Watermarks::OFF, Critical, 0, Ok),
         ] {
-            let report = marks.report(DiskSpace { free_bytes, total_bytes: 3_000 }, before);
+            let report = watermarks.report(DiskSpace { free_bytes, total_bytes: 3_000 }, before);
             assert_eq!(report.state, state, "{report:?} after {before:?}");
         }
     }

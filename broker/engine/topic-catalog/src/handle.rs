@@ -11,7 +11,7 @@ use levada_engine_errors::{ClusterCause, ClusterError, ColdReadError};
 use levada_metadata::PartitionImage;
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicConfig, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
-use levada_replication::{TierMarks, TopicRules};
+use levada_replication::{TierFacts, TopicRules};
 use levada_threads::Opaque;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
@@ -301,7 +301,7 @@ impl PartitionHandle {
     /// Whether a follower's start may be only the local one: its copy can begin again before its image has the first upload.
     fn may_lack_first_row(&self, replica: &Partition) -> bool {
         self.is_tiered.load(Ordering::Relaxed)
-            && matches!(replica.tier(), TierMarks { is_tiered: true, stored: None, .. })
+            && matches!(replica.tier(), TierFacts { is_tiered: true, stored: None, .. })
     }
 
     /// The first offset that a read gets from a disk, as far as this node knows. Only the store has the records before it.

@@ -15,12 +15,12 @@ use crate::handle::PartitionHandle;
 use crate::messages::Answer;
 
 impl Catalog {
-    /// Gives the replicas of a topic on this node the marks of their tiers.
+    /// Gives the replicas of a topic on this node the facts of their tiers.
     pub fn follow_tiers(&self, image: &Image, name: &TopicName) {
         if let Some(current) = image.topics.get(name).filter(|topic| image.stored.contains_key(&topic.id))
             && let Some(topic) = self.topics().by_id(current.id)
         {
-            topic.state().replicas().for_each(|replica| replica.set_tier(image.tier_marks(current, replica.index())));
+            topic.state().replicas().for_each(|replica| replica.set_tier(image.tier_facts(current, replica.index())));
         }
     }
 }
@@ -60,7 +60,7 @@ impl PartitionHandle {
         })
     }
 
-    /// Proposes the new start if the partition has a tier, and gives the replica the marks that result.
+    /// Proposes the new start if the partition has a tier, and gives the replica the facts that result.
     async fn raise_stored_start(&self, replica: &Partition, before: Offset) -> Result<(), PartitionError> {
         let image = self.routes.metadata.image();
         let (topic, partition) = replica.key();
@@ -85,7 +85,7 @@ impl PartitionHandle {
         if image.stored.contains_key(&self.topic_id())
             && let Some((_, topic)) = image.topics.by_id(self.topic_id())
         {
-            replica.set_tier(image.tier_marks(topic, self.index()));
+            replica.set_tier(image.tier_facts(topic, self.index()));
         }
     }
 }

@@ -33,15 +33,15 @@ impl ParseMemory {
         Self { free: Arc::new(Semaphore::new(bytes_max)), bytes_max }
     }
 
-    /// Waits for the memory of a body in which each record has one of the `marks`, such as `{`.
+    /// Waits for the memory of a body in which each record has one of the `signs`, such as `{`.
     ///
     /// # Errors
     /// As [`reserve`](Self::reserve).
-    pub(crate) async fn reserve_for(&self, body: &[u8], marks: &[u8]) -> Result<ParseShare, Problem> {
+    pub(crate) async fn reserve_for(&self, body: &[u8], signs: &[u8]) -> Result<ParseShare, Problem> {
         if needed_bytes(body.len(), body.len()) <= FREE_BYTES {
             return Ok(ParseShare::default());
         }
-        let records = marks.iter().map(|mark| memchr::memchr_iter(*mark, body).count()).sum();
+        let records = signs.iter().map(|sign| memchr::memchr_iter(*sign, body).count()).sum();
         self.reserve(body.len(), records).await
     }
 

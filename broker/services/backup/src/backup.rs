@@ -1,4 +1,4 @@
-//! Makes a backup: the offsets of groups, then the marks of partitions, then an image whose rows have reached the marks.
+//! Makes a backup: the offsets of groups, then the ranges of offsets of partitions, then an image whose rows reach the ends of these ranges.
 //!
 //! In this order no group is ahead of the records. Any node may make one: the metadata put all backups in one order.
 //! Not here: when backups are made (`schedule`), the moment at which processors agree (`cut`), and their object (`format`).
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_engine::{EngineHandle, UploadMark};
+use levada_engine::{EngineHandle, UploadTarget};
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
 use levada_model::{BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicName};
@@ -18,7 +18,7 @@ use crate::check::Depth;
 use crate::cut::OpenCut;
 use crate::error::BackupError;
 use crate::fit::Fit;
-use crate::format::{Backup, Mark, Positions};
+use crate::format::{Backup, Positions, SavedRange};
 use crate::health::Health;
 use crate::owner::{check_owner, new_id};
 
@@ -76,7 +76,7 @@ pub(crate) async fn back_up(
     let groups = engine.saved_groups().await?;
     let time = engine.latest_time();
     engine.catch_up().await?;
-    let mut positions = Positions { marks: Vec::new(), behind: Vec::new(), groups, cut: None };
+    let mut positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups, cut: None };
     let (cut, unreached) = upload(engine, &mut positions, wait).await;
     let added = add_backup(engine, who, &store).await;
     if let (Err(_), Some(cut)) = (&added, &cut) {
@@ -103,19 +103,19 @@ pub(crate) async fn back_up(
     Ok((BackupMade { id, time, behind, behind_processors, bad: Vec::new() }, store))
 }
 
-/// Takes the cut and the marks, and waits for the uploads. Returns the marks that these have not reached.
+/// Takes the cut and the saved ranges, and waits for the uploads. Returns the targets that these have not reached.
 async fn upload(
     engine: &EngineHandle,
     positions: &mut Positions,
     mut wait: Duration,
-) -> (Option<OpenCut>, Vec<UploadMark>) {
+) -> (Option<OpenCut>, Vec<UploadTarget>) {
     let mut cuts = 0;
     loop {
         let cut = if needs_cut(&engine.image()) { Some(OpenCut::take(engine, wait).await) } else { None };
         // After the cut, so that the sources reach the positions.
-        positions.marks = read_marks(engine).await;
+        positions.saved_ranges = read_saved_ranges(engine).await;
         cut.iter().for_each(|cut| cut.replace_in(positions));
-        let unreached = engine.upload_to(positions.marks.iter().filter_map(upload_mark).collect(), wait).await;
+        let unreached = engine.upload_to(positions.saved_ranges.iter().filter_map(upload_target).collect(), wait).await;
         cuts += 1;
         let image = engine.image();
         if cuts == CUTS_MAX || cut.as_ref().map_or(!needs_cut(&image), |cut| cut.is_current(&image)) {
@@ -134,12 +134,16 @@ fn needs_cut(image: &Image) -> bool {
 }
 
 /// Lists the partitions that are behind, by their ids in the positions, and by their names in the result.
-fn note_behind(image: &Image, positions: &mut Positions, unreached: &[UploadMark]) -> Vec<(TopicName, PartitionIndex)> {
+fn note_behind(
+    image: &Image,
+    positions: &mut Positions,
+    unreached: &[UploadTarget],
+) -> Vec<(TopicName, PartitionIndex)> {
     let mut behind = Vec::new();
     for (name, topic) in &image.topics {
         for (partition, _) in topic.rows() {
             let mut tails = positions.cut.iter().flat_map(|cut| &cut.tails);
-            if positions.mark(topic.id, partition).is_some_and(|mark| is_behind(image, mark, unreached))
+            if positions.saved_range(topic.id, partition).is_some_and(|range| is_behind(image, range, unreached))
                 && !tails.any(|(id, index, _)| (*id, *index) == (topic.id, partition))
             {
                 positions.behind.push((topic.id, partition));
@@ -169,29 +173,29 @@ async fn open_store(engine: &EngineHandle) -> Result<Store, BackupError> {
     }
 }
 
-/// The marks of all partitions, by topic id and partition.
-async fn read_marks(engine: &EngineHandle) -> Vec<Mark> {
+/// The saved ranges of all partitions, by topic id and partition.
+async fn read_saved_ranges(engine: &EngineHandle) -> Vec<SavedRange> {
     let image = engine.image();
     let mut reads = Vec::new();
     for topic in image.topics.values() {
-        reads.extend(topic.rows().map(|(partition, _)| Mark::read(engine, topic.id, partition)));
+        reads.extend(topic.rows().map(|(partition, _)| SavedRange::read(engine, topic.id, partition)));
     }
-    let mut marks = join_all(reads).await;
-    marks.sort_unstable_by_key(|mark| (mark.topic, mark.partition));
-    marks
+    let mut saved_ranges = join_all(reads).await;
+    saved_ranges.sort_unstable_by_key(|range| (range.topic, range.partition));
+    saved_ranges
 }
 
-/// None for an empty partition, whose row may never reach its mark.
-fn upload_mark(&Mark { topic, partition, log_start, high_watermark, .. }: &Mark) -> Option<UploadMark> {
-    (log_start < high_watermark).then_some(UploadMark { topic, partition, offset: high_watermark })
+/// None for an empty partition, whose row may never reach the end of its range.
+fn upload_target(&SavedRange { topic, partition, log_start, high_watermark, .. }: &SavedRange) -> Option<UploadTarget> {
+    (log_start < high_watermark).then_some(UploadTarget { topic, partition, offset: high_watermark })
 }
 
-/// `unreached` is sorted as the marks are. The row of a compacted topic can be among them although it ends beyond its mark.
-fn is_behind(image: &Image, mark: Mark, unreached: &[UploadMark]) -> bool {
+/// `unreached` is sorted as the saved ranges are. The row of a compacted topic can be among them although it ends beyond its saved range.
+fn is_behind(image: &Image, range: SavedRange, unreached: &[UploadTarget]) -> bool {
     let is_unreached =
-        unreached.binary_search_by_key(&(mark.topic, mark.partition), |it| (it.topic, it.partition)).is_ok();
-    let row = image.tier(mark.topic, mark.partition);
-    row.is_some_and(|row| !mark.is_confirmed || is_unreached || row.end.max(mark.log_start) < mark.high_watermark)
+        unreached.binary_search_by_key(&(range.topic, range.partition), |it| (it.topic, it.partition)).is_ok();
+    let row = image.tier(range.topic, range.partition);
+    row.is_some_and(|row| !range.is_confirmed || is_unreached || row.end.max(range.log_start) < range.high_watermark)
 }
 
 /// Adds a backup to the metadata, and returns an image in which it is the newest one. So a later backup has a later image, and

@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use levada_coordinator::SavedGroup;
-use levada_engine::{ANSWER_WAIT_MAX, BackupStep, EngineHandle, HeldProcessors, UploadMark};
+use levada_engine::{ANSWER_WAIT_MAX, BackupStep, EngineHandle, HeldProcessors, UploadTarget};
 use levada_metadata::{Command, Image, StateLayout, TopicImage};
 use levada_model::{GroupName, NodeId, Principal, ProcessorName, TierConfig};
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::format::{Cut, Mark, Positions};
+use crate::format::{Cut, Positions, SavedRange};
 
-/// How long the tasks wait for the positions, and then for the marks.
+/// How long the tasks wait for the positions, and then for the saved ranges.
 const READ_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long a backup waits for the records after an open transaction.
 const TAIL_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -30,12 +30,12 @@ pub(crate) struct OpenCut {
     id: Uuid,
     /// From before the hold.
     image: Arc<Image>,
-    /// From the time of the hold, before the marks.
+    /// From the time of the hold, before the saved ranges.
     held_image: Arc<Image>,
     /// Processors, and states that were kept.
     held: BTreeSet<ProcessorName>,
     groups: Vec<SavedGroup>,
-    marks: Vec<Mark>,
+    saved_ranges: Vec<SavedRange>,
 }
 
 impl OpenCut {
@@ -55,8 +55,8 @@ impl OpenCut {
         let (groups, caught_up) = join(groups, timeout(READ_WAIT_MAX, engine.catch_up())).await;
         let held_image = engine.image();
         let reads = written_topics(&held_image).flat_map(|topic| topic.rows().map(|(index, _)| (topic.id, index)));
-        let marks =
-            join_all(reads.map(|(topic, index)| timeout(READ_WAIT_MAX, Mark::read(engine, topic, index)))).await;
+        let saved_ranges =
+            join_all(reads.map(|(topic, index)| timeout(READ_WAIT_MAX, SavedRange::read(engine, topic, index)))).await;
 
         let mut answers = engine.take_backup_step(BackupStep::Release { id }, ANSWER_WAIT_MAX).await;
         answers.retain(|node, _| holding.contains_key(node) && matches!(caught_up, Ok(Ok(()))));
@@ -64,13 +64,13 @@ impl OpenCut {
             group.is_some() && (!image.processors.contains_key(*name) || was_held(name, &answers))
         });
         let held = held.map(|(name, _)| name.clone()).collect();
-        let marks = marks.into_iter().flatten().filter(|mark| mark.is_confirmed).collect();
-        Self { id, image, held_image, held, groups: groups.into_iter().flatten().collect(), marks }
+        let saved_ranges = saved_ranges.into_iter().flatten().filter(|range| range.is_confirmed).collect();
+        Self { id, image, held_image, held, groups: groups.into_iter().flatten().collect(), saved_ranges }
     }
 
-    /// Replaces the marks of its partitions, and the earlier offsets of the groups of processors.
+    /// Replaces the saved ranges of its partitions, and the earlier offsets of the groups of processors.
     pub(crate) fn replace_in(&self, positions: &mut Positions) {
-        self.marks.iter().for_each(|mark| positions.set_mark(*mark));
+        self.saved_ranges.iter().for_each(|range| positions.set_saved_range(*range));
         let names: BTreeSet<_> = self.groups.iter().map(|group| &group.name).collect();
         positions.groups.retain(|group| !names.contains(&group.name));
         positions.groups.extend(self.groups.iter().filter(|group| !group.offsets.is_empty()).cloned());
@@ -89,15 +89,21 @@ impl OpenCut {
     /// Ends the cut, and adds it to the positions of the backup with this image.
     #[boxed]
     pub(crate) async fn finish(self, engine: &EngineHandle, image: &mut Image, positions: &mut Positions) {
-        let short = self.marks.iter().filter(|mark| {
-            image.tier(mark.topic, mark.partition).is_some_and(|row| row.end.max(mark.log_start) < mark.high_watermark)
+        let short = self.saved_ranges.iter().filter(|range| {
+            image
+                .tier(range.topic, range.partition)
+                .is_some_and(|row| row.end.max(range.log_start) < range.high_watermark)
         });
-        let tails = join_all(short.map(|&Mark { topic, partition, high_watermark: offset, .. }| async move {
-            Some((topic, partition, engine.upload_tail(UploadMark { topic, partition, offset }, TAIL_WAIT_MAX).await?))
+        let tails = join_all(short.map(|&SavedRange { topic, partition, high_watermark: offset, .. }| async move {
+            Some((
+                topic,
+                partition,
+                engine.upload_tail(UploadTarget { topic, partition, offset }, TAIL_WAIT_MAX).await?,
+            ))
         }));
         let tails = tails.await.into_iter().flatten().collect();
         let keepers = self.end(engine).await;
-        let exact: BTreeSet<_> = self.marks.iter().map(|mark| (mark.topic, mark.partition)).collect();
+        let exact: BTreeSet<_> = self.saved_ranges.iter().map(|range| (range.topic, range.partition)).collect();
         let mut ends = BTreeSet::new();
         for topic in written_topics(image) {
             let earlier = self.held_image.topics.by_id(topic.id).map(|(_, earlier)| earlier);
@@ -106,7 +112,7 @@ impl OpenCut {
                     // It is new, so all its records are from after the cut.
                     let topic = topic.id;
                     let start = row.start_at;
-                    positions.set_mark(Mark {
+                    positions.set_saved_range(SavedRange {
                         topic,
                         partition,
                         log_start: start,
@@ -116,7 +122,7 @@ impl OpenCut {
                     ends.insert((topic, partition));
                     continue;
                 };
-                // Otherwise compaction may have replaced a record before the mark with one after it.
+                // Otherwise compaction may have replaced a record of the saved range with a later one.
                 let is_kept = !topic.is_compacted()
                     || (row.leader_epoch == before.leader_epoch
                         && row.leader.is_some_and(|leader| keepers.contains(&leader))

@@ -17,27 +17,27 @@ pub(crate) struct Fit<'a> {
 }
 
 impl Fit<'_> {
-    /// The log start and the end of a partition, as its mark has them.
-    pub(crate) fn marked(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
-        let mark = self.backup.positions.mark(topic.id, partition);
+    /// The log start and the end of a partition, as its saved range has them.
+    pub(crate) fn saved_offsets(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
+        let range = self.backup.positions.saved_range(topic.id, partition);
         let first = topic.partitions[partition.0 as usize].start_at;
-        let log_start = mark.map_or(first, |mark| mark.log_start.max(first));
-        log_start..mark.map_or(log_start, |mark| mark.high_watermark.max(log_start))
+        let log_start = range.map_or(first, |range| range.log_start.max(first));
+        log_start..range.map_or(log_start, |range| range.high_watermark.max(log_start))
     }
 
     /// The offsets that a restore takes from the store; none if the partition has no objects yet, or no tier.
     pub(crate) fn stored(self, topic: &TopicImage, partition: PartitionIndex) -> Option<Range<Offset>> {
         let row = self.backup.image.tier(topic.id, partition)?;
-        let marked = self.marked(topic, partition);
+        let saved_offsets = self.saved_offsets(topic, partition);
         // The row of a compacted topic does not follow its log start.
-        let start = row.start?.max(marked.start);
-        let end = if self.is_cut(topic.id, partition) { row.end.min(marked.end) } else { row.end };
+        let start = row.start?.max(saved_offsets.start);
+        let end = if self.is_cut(topic.id, partition) { row.end.min(saved_offsets.end) } else { row.end };
         Some(start..end.max(start))
     }
 
     /// The offsets of a restored partition. One whose records are all lost begins after them, so that no offset gets a second record.
     pub(crate) fn offsets(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
-        let end = self.marked(topic, partition).end;
+        let end = self.saved_offsets(topic, partition).end;
         self.stored(topic, partition).unwrap_or(end..end)
     }
 
@@ -50,9 +50,9 @@ impl Fit<'_> {
         stages.iter().all(|stage| self.is_held(stage))
             && !self.bad.iter().any(|bad| bad.topic.as_ref().is_some_and(|topic| names.contains(topic)))
             && topics.all(|topic| {
-                topic
-                    .rows()
-                    .all(|(at, _)| self.is_cut(topic.id, at) && self.offsets(topic, at) == self.marked(topic, at))
+                topic.rows().all(|(at, _)| {
+                    self.is_cut(topic.id, at) && self.offsets(topic, at) == self.saved_offsets(topic, at)
+                })
             })
     }
 
@@ -75,7 +75,7 @@ impl Fit<'_> {
             let Some(topic) = image.topics.get(source) else { continue };
             for (partition, _) in topic.rows() {
                 let offsets = self.offsets(topic, partition);
-                let first = self.marked(topic, partition).start;
+                let first = self.saved_offsets(topic, partition).start;
                 let position = self.position(name, topic.id, partition).map_or(first, |next| next.max(first));
                 may_write |= position < offsets.end;
                 if position < offsets.start {
@@ -88,7 +88,7 @@ impl Fit<'_> {
         for rules in spec.rules_topics() {
             if let Some(topic) = image.topics.get(rules)
                 && !image.has_tier(topic.id)
-                && topic.rows().any(|(partition, _)| !self.marked(topic, partition).is_empty())
+                && topic.rows().any(|(partition, _)| !self.saved_offsets(topic, partition).is_empty())
             {
                 misfits.insert(Misfit::EmptyRules(rules.clone()));
             }
@@ -97,7 +97,7 @@ impl Fit<'_> {
             let Some(topic) = image.topics.get(&output) else { continue };
             for (partition, _) in topic.rows() {
                 if !image.has_tier(topic.id) {
-                    if spec.has_sink(&output) && !self.marked(topic, partition).is_empty() {
+                    if spec.has_sink(&output) && !self.saved_offsets(topic, partition).is_empty() {
                         misfits.insert(Misfit::EmptySink(output.clone()));
                     }
                 } else if self.backup.positions.behind.contains(&(topic.id, partition)) {
@@ -131,10 +131,10 @@ impl Fit<'_> {
         self.backup.positions.cut.as_ref().is_some_and(|cut| cut.held.contains(name))
     }
 
-    /// Whether a partition ends at its mark. A restore must read the manifest and the last object for that.
+    /// Whether a partition ends with its saved range. A restore must read the manifest and the last object for that.
     fn is_cut(self, topic: TopicId, partition: PartitionIndex) -> bool {
         let Backup { positions, image, .. } = self.backup;
-        let end = positions.mark(topic, partition).map_or(Offset(0), |mark| mark.high_watermark);
+        let end = positions.saved_range(topic, partition).map_or(Offset(0), |range| range.high_watermark);
         let name = image.topics.by_id(topic).map(|(name, _)| name);
         let mut bad = self.bad.iter().filter(|bad| bad.topic.as_ref() == name && bad.partition == Some(partition));
         let is_in_the_way = |bad: &BadObject| {

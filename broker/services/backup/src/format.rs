@@ -42,7 +42,8 @@ pub(crate) struct Backup {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Positions {
     /// By topic id and partition.
-    pub(crate) marks: Vec<Mark>,
+    #[serde(rename = "marks")]
+    pub(crate) saved_ranges: Vec<SavedRange>,
     /// The tiered partitions whose rows may lack records from before the backup's time.
     pub(crate) behind: Vec<(TopicId, PartitionIndex)>,
     pub(crate) groups: Vec<SavedGroup>,
@@ -51,20 +52,20 @@ pub(crate) struct Positions {
     pub(crate) cut: Option<Cut>,
 }
 
-/// The processors and partitions whose positions and marks are of one moment.
+/// The processors and partitions whose positions and saved ranges are of one moment.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Cut {
     /// The processors that had no uncommitted work, and have not changed since.
     pub(crate) held: BTreeSet<ProcessorName>,
-    /// The partitions that a restore ends at their marks.
+    /// The partitions that a restore ends with their saved ranges.
     pub(crate) ends: BTreeSet<(TopicId, PartitionIndex)>,
-    /// Rows that only this backup has. They reach their marks beyond an open transaction.
+    /// Rows that only this backup has. They reach the ends of their saved ranges, beyond an open transaction.
     pub(crate) tails: Vec<(TopicId, PartitionIndex, TierRow)>,
 }
 
 /// The offsets of a partition just after the backup's time.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub(crate) struct SavedRange {
     pub(crate) topic: TopicId,
     pub(crate) partition: PartitionIndex,
     pub(crate) log_start: Offset,
@@ -153,34 +154,34 @@ impl Backup {
 
 impl Positions {
     /// None for a partition that was added after the backup's time.
-    pub(crate) fn mark(&self, topic: TopicId, partition: PartitionIndex) -> Option<Mark> {
-        let found = self.marks.binary_search_by_key(&(topic, partition), |mark| (mark.topic, mark.partition));
-        found.ok().map(|index| self.marks[index])
+    pub(crate) fn saved_range(&self, topic: TopicId, partition: PartitionIndex) -> Option<SavedRange> {
+        let found = self.saved_ranges.binary_search_by_key(&(topic, partition), |range| (range.topic, range.partition));
+        found.ok().map(|index| self.saved_ranges[index])
     }
 
-    pub(crate) fn set_mark(&mut self, mark: Mark) {
-        match self.marks.binary_search_by_key(&(mark.topic, mark.partition), |it| (it.topic, it.partition)) {
-            Ok(index) => self.marks[index] = mark,
-            Err(index) => self.marks.insert(index, mark),
+    pub(crate) fn set_saved_range(&mut self, range: SavedRange) {
+        match self.saved_ranges.binary_search_by_key(&(range.topic, range.partition), |it| (it.topic, it.partition)) {
+            Ok(index) => self.saved_ranges[index] = range,
+            Err(index) => self.saved_ranges.insert(index, range),
         }
     }
 }
 
-impl Mark {
+impl SavedRange {
     /// Asks the leader of a partition.
     pub(crate) async fn read(engine: &EngineHandle, topic: TopicId, partition: PartitionIndex) -> Self {
         let handle = engine.topic_by_id(topic).and_then(|topic| topic.state().partition(partition).cloned());
-        let mut mark = Self { topic, partition, log_start: Offset(0), high_watermark: Offset(0), is_confirmed: false };
+        let mut range = Self { topic, partition, log_start: Offset(0), high_watermark: Offset(0), is_confirmed: false };
         if let Some(handle) = handle {
-            mark.is_confirmed = handle.refresh().await.is_ok() && handle.is_available();
-            (mark.log_start, mark.high_watermark) = (handle.log_start(), handle.high_watermark());
+            range.is_confirmed = handle.refresh().await.is_ok() && handle.is_available();
+            (range.log_start, range.high_watermark) = (handle.log_start(), handle.high_watermark());
             // The transaction of a copy can be open for hours, and the mirror copies again after a restore.
             let image = engine.image();
             if image.topics.by_id(topic).is_some_and(|(name, _)| image.mirror_of(name).is_some()) {
-                mark.high_watermark = handle.last_stable_offset();
+                range.high_watermark = handle.last_stable_offset();
             }
         }
-        mark
+        range
     }
 }
 
@@ -269,7 +270,7 @@ mod tests {
     const ID: BackupId = BackupId { generation: 1, number: 2, random: 3 };
 
     fn encoded() -> Vec<u8> {
-        let positions = Positions { marks: Vec::new(), behind: Vec::new(), groups: Vec::new(), cut: None };
+        let positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups: Vec::new(), cut: None };
         Backup { id: ID, time: Timestamp(7), positions, image: Image::new(ClusterId(Uuid::nil())) }
             .encode()
             .expect("small")

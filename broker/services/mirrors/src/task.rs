@@ -183,7 +183,7 @@ async fn copy_and_follow(
         let copy = copy::Copier { context, progress, catalog, tables: &mut tables, writer };
         let copied = copy.run(cause, new_slot.is_some()).await?;
         // No table needs the changes before the snapshot.
-        if tables.live.iter().all(|table| table.mark.is_some()) {
+        if tables.live.iter().all(|table| table.copy_cause.is_some()) {
             source.position = copied.position;
         }
         snapshot = Some(copied);

@@ -51,7 +51,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub use changes::flaws::{flaw_warnings, statement_marks};
+pub use changes::flaws::{flaw_warnings, statement_updates};
 pub use changes::plans::{gives_same_rows, is_same_plan};
 pub use changes::sources::{has_had_records, shortened_warnings};
 pub use changes::statements::StatementChange;

@@ -21,7 +21,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new(topic: &Arc<Topic>, partition: &Arc<PartitionHandle>, next: Offset) -> Self {
-        let seen = marks(partition);
+        let seen = epoch_and_dropped_end(partition);
         let topic = topic.clone();
         let partition = partition.clone();
         Self { topic, partition, next, seen, has_read: false, may_lack_tombstone: false }
@@ -37,7 +37,7 @@ impl Reader {
     ) -> Result<StoredRecords, FetchError> {
         let records = processors.read_stored(who, &self.topic, &self.partition, self.next..end, size).await?;
         // A new leader may have compacted more than the replica that had the earlier records.
-        let (epoch, dropped_end) = marks(&self.partition);
+        let (epoch, dropped_end) = epoch_and_dropped_end(&self.partition);
         self.may_lack_tombstone |= self.has_read && (epoch, dropped_end) != self.seen && self.next < dropped_end;
         if !self.is_unclean() {
             self.seen = (epoch, dropped_end);
@@ -88,6 +88,6 @@ pub(crate) fn retain_records(batch: &mut CallBatch, is_kept: &mut dyn FnMut(Offs
     batch.sections.retain(|section| section.record_count > 0);
 }
 
-fn marks(partition: &PartitionHandle) -> (LeaderEpoch, Offset) {
+fn epoch_and_dropped_end(partition: &PartitionHandle) -> (LeaderEpoch, Offset) {
     (partition.leader_epoch(), partition.dropped_end())
 }

@@ -136,10 +136,10 @@ pub(crate) fn check_fields(request: &SqlRequest, statements: &[Statement]) -> Re
             "params have more than {SQL_TEXT_BYTES_MAX} bytes together: send fewer or smaller values"
         )));
     }
-    let marks = statements.iter().map(|statement| statement.parameters).sum::<usize>();
+    let placeholders = statements.iter().map(|statement| statement.parameters).sum::<usize>();
     let values = request.params.len();
-    let (field, reason) = if marks != values {
-        ("params", format!("it has {values} values, and the text has {marks} `?`: give one value for each"))
+    let (field, reason) = if placeholders != values {
+        ("params", format!("it has {values} values, and the text has {placeholders} `?`: give one value for each"))
     } else if request.from.as_deref().is_some_and(|from| named_start(from).is_none()) {
         ("from", START_RULE.to_owned())
     } else if request.interval_ms > Some(SQL_INTERVAL_MS_MAX) {

@@ -182,7 +182,7 @@ impl Attempt<'_> {
     async fn apply(&self, mut change: StatementChange, done: SqlDone) -> Attempted {
         change.used_names.extend(self.used_names.iter().cloned());
         let done = SqlDone { change: self.kind_of(&change), ..done };
-        let warnings = self.add_marks(&mut change).await;
+        let warnings = self.add_result_updates(&mut change).await;
         let query = change.stages.last().map(|(name, _)| name.clone());
         match self.service.processors.apply_statement(self.who, self.image.clone(), change).await {
             Ok(is_applied) => Ok(is_applied.then_some(Answer::Warned(done, warnings))),

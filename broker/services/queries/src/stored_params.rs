@@ -15,9 +15,9 @@ use crate::request_context::RequestContext;
 use crate::service::QueryService;
 use crate::statements::{self, Answer, query_of};
 
-const KEEPS_MARKS: &str = "a value of ? would have another meaning in the text, so the query cannot be rebuilt or exported: \
+const KEEPS_PLACEHOLDERS: &str = "a value of ? would have another meaning in the text, so the query cannot be rebuilt or exported: \
                            write the values in place of ?";
-const VIEW_KEEPS_MARKS: &str =
+const VIEW_KEEPS_PLACEHOLDERS: &str =
     "a value of ? would have another meaning in the stored text of the view: write the values in place of ?";
 
 /// What the list of an `IN (?)` is to the value before it. Only the planner knows that value's type.
@@ -47,8 +47,10 @@ pub(crate) async fn run_in_request(
         match written {
             Some(written) => text = written,
             // A view runs from its text.
-            None if query.view.is_some() => return Err(SqlError::invalid(statement.span, VIEW_KEEPS_MARKS).into()),
-            None => warning = Some(KEEPS_MARKS.to_owned()),
+            None if query.view.is_some() => {
+                return Err(SqlError::invalid(statement.span, VIEW_KEEPS_PLACEHOLDERS).into());
+            }
+            None => warning = Some(KEEPS_PLACEHOLDERS.to_owned()),
         }
     }
     let mut answer = statements::run(service, &context.who, planned, &text, statement.span).await?;

@@ -42,7 +42,7 @@ pub(crate) enum JoinResult {
     Pairs(PairRules),
     /// A column that says whether there is one. With `values`, it says whether the left values are `IN` the right ones.
     /// With `is_required`, a later condition drops each row for which it is not true.
-    Mark { column: String, values: Vec<[Expr; 2]>, is_required: bool },
+    Exists { column: String, values: Vec<[Expr; 2]>, is_required: bool },
     /// A column for each aggregate. With `single`, a second partner is an error at that place.
     Aggregates { calls: Vec<(String, Expr)>, single: Option<Span> },
 }
@@ -76,7 +76,7 @@ pub(crate) enum JoinKey {
 pub(super) fn start(plan: &OnceJoin) -> Result<Box<dyn Operator>, SqlError> {
     Ok(match &plan.result {
         JoinResult::Pairs(rules) => Box::new(pairs::Pairs::new(plan, *rules)?),
-        JoinResult::Mark { column, values, .. } => Box::new(subquery::Subquery::mark(plan, column, values)?),
+        JoinResult::Exists { column, values, .. } => Box::new(subquery::Subquery::exists(plan, column, values)?),
         JoinResult::Aggregates { calls, single } => Box::new(subquery::Subquery::aggregates(plan, calls, *single)?),
     })
 }

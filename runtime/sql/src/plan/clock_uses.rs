@@ -166,7 +166,7 @@ fn expressions_of(operation: &Operation) -> (Vec<&Expr>, Vec<&String>) {
         Operation::OnceJoin(join) => {
             let of_result = match &join.result {
                 JoinResult::Pairs(_) => Vec::new(),
-                JoinResult::Mark { values, .. } => values.iter().flatten().collect(),
+                JoinResult::Exists { values, .. } => values.iter().flatten().collect(),
                 JoinResult::Aggregates { calls, .. } => calls.iter().map(|(_, call)| call).collect(),
             };
             join.keys.iter().flatten().chain(&join.conditions).chain(of_result).collect()

@@ -107,7 +107,7 @@ fn describe_join(join: &Join) -> String {
 fn describe_once_join(join: &OnceJoin) -> String {
     let (result, values) = match &join.result {
         JoinResult::Pairs(rules) => (kind_text(rules.kind).to_owned(), &[][..]),
-        JoinResult::Mark { column, values, .. } => (format!("for {}", Name::exact(column)), &values[..]),
+        JoinResult::Exists { column, values, .. } => (format!("for {}", Name::exact(column)), &values[..]),
         JoinResult::Aggregates { calls, .. } => {
             (format!("for {}", List(&calls.iter().map(|it| &it.1).collect::<Vec<_>>())), &[][..])
         }

@@ -81,10 +81,10 @@ pub(super) fn add_unions(Stage { document, reads, .. }: &mut Stage, settings: &S
 pub(super) fn deciding_equalities(join: &OnceJoin, side: usize) -> Vec<&[Expr; 2]> {
     match &join.result {
         JoinResult::Pairs(rules) if !keeps_unmatched(rules.kind, side) => join.keys.iter().collect(),
-        JoinResult::Mark { values, is_required: true, .. } => join.keys.iter().chain(values).collect(),
+        JoinResult::Exists { values, is_required: true, .. } => join.keys.iter().chain(values).collect(),
         // Any value of the inner query can decide between FALSE and NULL.
-        JoinResult::Mark { .. } | JoinResult::Aggregates { .. } if side == 1 => join.keys.iter().collect(),
-        JoinResult::Pairs(_) | JoinResult::Mark { .. } | JoinResult::Aggregates { .. } => Vec::new(),
+        JoinResult::Exists { .. } | JoinResult::Aggregates { .. } if side == 1 => join.keys.iter().collect(),
+        JoinResult::Pairs(_) | JoinResult::Exists { .. } | JoinResult::Aggregates { .. } => Vec::new(),
     }
 }
 

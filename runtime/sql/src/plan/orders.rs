@@ -206,7 +206,7 @@ fn side_of(join: &OnceJoin, value: &Expr) -> Option<usize> {
     let side = join.columns.iter().position(|columns| columns.iter().any(|(own, _)| *own == name.text))?;
     let may_exclude = match &join.result {
         JoinResult::Pairs(rules) => !keeps_unmatched(rules.kind, 1 - side),
-        JoinResult::Mark { .. } | JoinResult::Aggregates { .. } => side == 0,
+        JoinResult::Exists { .. } | JoinResult::Aggregates { .. } => side == 0,
     };
     may_exclude.then_some(side)
 }

@@ -190,12 +190,12 @@ impl<'a> Stages<'a> {
     fn join(&mut self, drafts: Vec<Draft>, relation: &Relation, join: &Join) -> Result<Draft, SqlError> {
         let mut joined = Draft::default();
         let mut sides = Vec::new();
-        let mut key_mark = "";
+        let mut key_suffix = "";
         for (index, (draft, input)) in drafts.into_iter().zip(&relation.inputs).enumerate() {
             let row =
-                if join.reads_table[index] { keyed_row(input, key_mark) } else { stage_row(&input.columns, false) };
+                if join.reads_table[index] { keyed_row(input, key_suffix) } else { stage_row(&input.columns, false) };
             if draft.has_state() {
-                key_mark = "b";
+                key_suffix = "b";
             }
             let mut draft = self.without_state(draft, Some(row))?;
             let ProcessorDocument { sources, inputs, row, steps, .. } = &mut draft.document;
@@ -368,12 +368,12 @@ pub(super) fn stage_row(columns: &[Column], is_table: bool) -> ProcessorRow {
     ProcessorRow { kind: row_kind(is_table), columns: Some(columns_text(columns, is_table)), ..ProcessorRow::default() }
 }
 
-/// The same for a table whose key is needed. A tombstone has only its key, so that has columns of its own. `mark` tells those of
+/// The same for a table whose key is needed. A tombstone has only its key, so that has columns of its own. `suffix` tells those of
 /// two sides apart. The other columns of a join have `_` in their names.
-fn keyed_row(Relation { columns, shape, .. }: &Relation, mark: &str) -> ProcessorRow {
+fn keyed_row(Relation { columns, shape, .. }: &Relation, suffix: &str) -> ProcessorRow {
     let mut all = columns.clone();
     for (index, part) in shape.key.iter().enumerate() {
-        let mut name = format!("key{index}{mark}");
+        let mut name = format!("key{index}{suffix}");
         while columns.iter().any(|column| column.name == name) {
             name.push('_');
         }

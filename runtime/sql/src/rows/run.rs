@@ -25,7 +25,7 @@ use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::time_pattern::TimePattern;
 use crate::time_units::{Doubts, Role};
 use crate::types::Type;
-use crate::unchanged_values::{check_for_mark, contains_mark, warn_of_mark};
+use crate::unchanged_values::{check_for_placeholder, contains_placeholder, warn_of_placeholder};
 use crate::value::{Failure, Value};
 
 const JOIN_KEY: &str = "the key of the join";
@@ -54,8 +54,8 @@ pub(super) struct Run<'a> {
     cells: Vec<Cell<'a>>,
     key_values: Vec<Value<'a>>,
     slots: Vec<Value<'a>>,
-    /// Whether an object that it returns whole can have Debezium's mark.
-    may_return_mark: bool,
+    /// Whether an object that it returns whole can have Debezium's placeholder.
+    may_return_placeholder: bool,
     pub(super) faults: Faults,
     pub(super) outputs: Outputs,
     pub(super) outcome: RowOutcome,
@@ -69,8 +69,8 @@ impl RowProgram {
     pub fn run(&self, batch: &CallBatch) -> Result<RowOutcome, MalformedRecord> {
         let mut run = Run::new(self, batch.moment.time);
         // The rows of a group or a join are checked after their operator, which may not use the marked value.
-        run.may_return_mark = matches!(self.group, GroupEnd::None)
-            && batch.sections.iter().any(|section| contains_mark(&section.records));
+        run.may_return_placeholder = matches!(self.group, GroupEnd::None)
+            && batch.sections.iter().any(|section| contains_placeholder(&section.records));
         run.outputs.bytes.reserve(batch.sections.iter().map(|section| section.records.len()).sum());
         match self.group_rows.is_some() {
             true => run.outputs.group_rows.reserve(batch.record_count()),
@@ -107,7 +107,7 @@ impl<'a> Run<'a> {
             cells: Vec::new(),
             key_values: Vec::new(),
             slots: vec![Value::Null; program.slots],
-            may_return_mark: false,
+            may_return_placeholder: false,
             faults: Faults::new(now),
             outputs: Outputs::default(),
             outcome: RowOutcome { passed, ..RowOutcome::default() },
@@ -229,7 +229,7 @@ impl<'a> Run<'a> {
                 Operation::Load(slot, load) => {
                     self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| self.load_rest(load, failure));
                     self.warn_of_cut_times(load);
-                    check_for_mark(&self.slots[*slot], &mut self.faults);
+                    check_for_placeholder(&self.slots[*slot], &mut self.faults);
                 }
                 Operation::AddExcess { slot, from, load } => {
                     self.slots[*slot] = match self.example(load) {
@@ -423,8 +423,10 @@ impl<'a> Run<'a> {
             ValueEnd::Unchanged => self.outputs.copy(self.input.value),
             end => self.outputs.part(|out| write_value(end, slots, out)),
         };
-        if self.may_return_mark && value.clone().is_some_and(|value| contains_mark(&self.outputs.bytes[value])) {
-            warn_of_mark(&mut self.faults);
+        if self.may_return_placeholder
+            && value.clone().is_some_and(|value| contains_placeholder(&self.outputs.bytes[value]))
+        {
+            warn_of_placeholder(&mut self.faults);
         }
         if let GroupEnd::Key(types, bounds) = &program.group {
             self.add_bounds(types.len() - bounds.len(), bounds);

@@ -7,7 +7,7 @@ use super::tree::{Expr, ExprKind, Operator};
 const JOIN_KEY: &str = "join key";
 
 impl Expr {
-    /// The same constant with a mark that the text of a document keeps. `IN` compares a list of these as a join does.
+    /// The same constant with a tag that the text of a document keeps. `IN` compares a list of these as a join does.
     pub(crate) fn into_join_key(self) -> Self {
         let span = self.span;
         let name = Name::exact(JOIN_KEY);

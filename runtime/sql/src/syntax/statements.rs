@@ -456,8 +456,8 @@ impl<'a> Parser<'a> {
     fn view(&mut self, name: Name, if_exists: IfExists) -> Result<CreateView, SqlError> {
         let columns = if self.is_at("(") { self.names_in_parentheses()? } else { Vec::new() };
         self.expect("AS")?;
-        if let Some(mark) = self.tokens_of_statement().iter().find(|token| token.is("?")) {
-            return Err(SqlError::invalid(mark.span, "a view has no parameters: write the value in place of ?"));
+        if let Some(placeholder) = self.tokens_of_statement().iter().find(|token| token.is("?")) {
+            return Err(SqlError::invalid(placeholder.span, "a view has no parameters: write the value in place of ?"));
         }
         let query = self.query()?;
         let span = query.span;

@@ -117,7 +117,7 @@ features! {
     SqlStandardForms = 16, "`[]` after a type, NOT ENFORCED, or `FLOOR(time TO unit)`";
     LooseDefinitions = 16, "a member of `$defs` that is no schema";
     ConnectSinks = 16, "the property `CONNECT_TYPES`";
-    ResultMarks = 16, "marks of results that a change has left wrong";
+    ResultFlaws = 16, "the flaws that a change has left in results";
     ReplyStatuses = 16, "replies with another status than 2xx";
     ModuleRecords = 16, "modules for version 0.2.0 of the contract";
     TransformOutputs = 16, "`outputs` and `records_max` of a transform";
@@ -142,7 +142,7 @@ features! {
     RebuiltProcessors = 17, "rebuilds of processors without a query";
     SqlQualifiedTimes = 17, "a qualified column in the function of a window";
     ProjectNames = 17, "projects with a name";
-    RedriveMarks = 17, "marks of results that count a redriven record twice";
+    RedriveFlaws = 17, "the flaw of results that count a redriven record twice";
     QueueRedrives = 17, "the return of a dead letter to its queue alone";
     InletLetters = 17, "dead letters that name their inlet";
     ClockComparisons = 17, "the comparison of clocks";

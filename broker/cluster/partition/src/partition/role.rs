@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use levada_log::{PartitionLog, StorageError};
 use levada_model::{ClusterError, Feature, Incarnation, LeaderEpoch, NodeId, Offset, TopicName};
-use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierMarks};
+use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierFacts};
 use tokio::time::timeout;
 
 use super::following::Following;
@@ -30,7 +30,7 @@ pub struct Assignment<'a> {
     /// The partition.
     pub view: RowView<'a>,
     /// Its tier.
-    pub tier: TierMarks,
+    pub tier: TierFacts,
 }
 
 /// The state of a partition as a replica.

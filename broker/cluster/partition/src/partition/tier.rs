@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use levada_log::{LogSnapshot, OpenTransaction, PartitionLog, RetentionLimits, StorageError};
 use levada_model::{Offset, TopicConfig};
-use levada_replication::{PlantedFault, TierMarks};
+use levada_replication::{PlantedFault, TierFacts};
 use parking_lot::Mutex;
 
 use super::role::Assignment;
@@ -17,7 +17,7 @@ use crate::Partition;
 pub(super) struct Tier {
     /// The start of the stored range, or the highest offset without one. Each read needs it.
     start: AtomicU64,
-    marks: Mutex<TierMarks>,
+    facts: Mutex<TierFacts>,
     /// None if the topic has no local retention.
     limits: Mutex<Option<RetentionLimits>>,
     pub(super) wanted_end: AtomicU64,
@@ -39,7 +39,7 @@ impl Tier {
     pub(super) fn new(config: &TopicConfig) -> Self {
         Self {
             start: AtomicU64::new(u64::MAX),
-            marks: Mutex::default(),
+            facts: Mutex::default(),
             limits: Mutex::new(local_retention(config)),
             wanted_end: AtomicU64::new(0),
             uploaded_end: AtomicU64::new(0),
@@ -74,16 +74,16 @@ impl Partition {
         self.reader.active_base()
     }
 
-    /// The newest marks of its tier that it was given.
-    pub fn tier(&self) -> TierMarks {
-        *self.tier.marks.lock()
+    /// The newest facts of its tier that it was given.
+    pub fn tier(&self) -> TierFacts {
+        *self.tier.facts.lock()
     }
 
-    /// Takes the marks of its tier, unless it has newer ones. It changes no file.
-    pub fn set_tier(&self, tier: TierMarks) {
-        let mut marks = self.tier.marks.lock();
-        if !tier.is_older_than(&marks) {
-            *marks = tier;
+    /// Takes the facts of its tier, unless it has newer ones. It changes no file.
+    pub fn set_tier(&self, tier: TierFacts) {
+        let mut facts = self.tier.facts.lock();
+        if !tier.is_older_than(&facts) {
+            *facts = tier;
             self.tier.start.store(tier.stored.map_or(u64::MAX, |stored| stored.start.0), Ordering::Release);
         }
     }
@@ -98,18 +98,18 @@ impl Partition {
         Offset(self.tier.uploaded_end.load(Ordering::Acquire))
     }
 
-    /// Syncs the log, and returns what may be uploaded for the row that has these marks. From now on the log start moves only with
-    /// that row, unless the topic is compacted. None if the marks are old, or this replica is not their settled leader. Blocks.
+    /// Syncs the log, and returns what may be uploaded for the row that has these facts. From now on the log start moves only with
+    /// that row, unless the topic is compacted. None if the facts are old, or this replica is not their settled leader. Blocks.
     ///
     /// # Errors
     /// When the log cannot be synced. The directory is fenced then.
-    pub fn begin_upload(&self, tier: TierMarks) -> Result<Option<UploadRange>, Arc<StorageError>> {
+    pub fn begin_upload(&self, tier: TierFacts) -> Result<Option<UploadRange>, Arc<StorageError>> {
         self.set_tier(tier);
         // On a full disk, uploads let local retention make space.
         if self.directory.fenced().is_some() && !self.directory.is_full() {
             return Ok(None);
         }
-        // With the log held, so that a removal which began with older marks has ended.
+        // With the log held, so that a removal which began with older facts has ended.
         let range = self.with_synced(|log| {
             let is_current = self.tier() == tier && self.settled_in() == Some(tier.leader_epoch);
             let log_start = self.log_start();

@@ -18,7 +18,7 @@ use levada_partition::{
     LogThreads, NewAppend, Partition, PartitionSpec, PendingAppend,
 };
 use levada_replication::{
-    ClusterTiming, FetchVerdict, Membership, NodeDetails, NodeImage, Nodes, PartitionImage, RowView, TierMarks,
+    ClusterTiming, FetchVerdict, Membership, NodeDetails, NodeImage, Nodes, PartitionImage, RowView, TierFacts,
     TopicRules,
 };
 use serde_json::{Value, json};
@@ -93,7 +93,7 @@ pub(crate) fn row(epoch: i32, isr: &[u32]) -> PartitionImage {
     }
 }
 
-fn assignment(node: NodeId, row: &PartitionImage, tier: TierMarks) -> Assignment<'_> {
+fn assignment(node: NodeId, row: &PartitionImage, tier: TierFacts) -> Assignment<'_> {
     let view = RowView { row, rules: TopicRules::default(), nodes: &NODES };
     static NAME: LazyLock<TopicName> = LazyLock::new(|| TopicName::new("t").expect("a valid name"));
     Assignment {
@@ -101,7 +101,7 @@ fn assignment(node: NodeId, row: &PartitionImage, tier: TierMarks) -> Assignment
         incarnation: INCARNATION,
         topic: &NAME,
         view,
-        tier: TierMarks { leader_epoch: row.leader_epoch, ..tier },
+        tier: TierFacts { leader_epoch: row.leader_epoch, ..tier },
     }
 }
 
@@ -206,7 +206,7 @@ impl Node {
             topic,
             index,
             config: &config,
-            assignment: assignment(id, row, TierMarks::default()),
+            assignment: assignment(id, row, TierFacts::default()),
             waiters: Arc::default(),
             clean: false,
             was_missing: false,

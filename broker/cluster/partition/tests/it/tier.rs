@@ -4,7 +4,7 @@ use levada_log::{CrashPlan, TransactionEnd};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 use levada_partition::Isolation::{ReadCommitted, ReadUncommitted};
 use levada_partition::{Acks, NewAppend, UploadRange};
-use levada_replication::{PartitionImage, StoredRange, TierMarks};
+use levada_replication::{PartitionImage, StoredRange, TierFacts};
 use levada_threads::Simulation;
 use serde_json::{Value, json};
 
@@ -17,16 +17,16 @@ fn settings() -> Value {
     json!({"remote.storage.enable": true, "local.retention.ms": 1_000, "retention.ms": 2_000})
 }
 
-/// The store has these offsets, which end in epoch 0. Marks with a higher start or end are newer.
-fn marks(leader_epoch: i32, start: u64, end: u64) -> TierMarks {
+/// The store has these offsets, which end in epoch 0. Facts with a higher start or end are newer.
+fn facts(leader_epoch: i32, start: u64, end: u64) -> TierFacts {
     let stored = Some(StoredRange { start: Offset(start), end: Offset(end), last_epoch: Some(LeaderEpoch(0)) });
     let version = 1 + start + end;
     let leader_epoch = LeaderEpoch(leader_epoch);
-    TierMarks { version, leader_epoch, is_tiered: true, stored, is_taken_over: false }
+    TierFacts { version, leader_epoch, is_tiered: true, stored, is_taken_over: false }
 }
 
-fn publish(nodes: &[Node], marks: TierMarks) {
-    nodes.iter().for_each(|node| node.partition.set_tier(marks));
+fn publish(nodes: &[Node], facts: TierFacts) {
+    nodes.iter().for_each(|node| node.partition.set_tier(facts));
 }
 
 /// Runs the maintenance when all records are old. Returns the log start and the local start.
@@ -51,24 +51,24 @@ async fn commit_segment(leader: &Node, follower: &Node, sequences: std::ops::Ran
 async fn local_retention_removes_only_what_the_store_has_and_a_follower_only_what_its_own_image_has() {
     let _simulation = Simulation::begin(1);
     let nodes @ [leader, follower, _] = &replicas(&settings());
-    publish(nodes, TierMarks { is_tiered: true, ..TierMarks::default() });
+    publish(nodes, TierFacts { is_tiered: true, ..TierFacts::default() });
     commit_segment(leader, follower, 0..2).await;
     commit_segment(leader, follower, 2..4).await;
     assert_eq!((starts(leader), leader.partition.wanted_end()), ((0, 0), Offset(4)));
     assert_eq!(leader.partition.truncate_front(Offset(3)).expect("the disk works"), Offset(0), "it needs a command");
-    leader.partition.set_tier(TierMarks { is_taken_over: true, ..marks(0, 0, 2) });
+    leader.partition.set_tier(TierFacts { is_taken_over: true, ..facts(0, 0, 2) });
     assert_eq!((maintain(leader), leader.partition.wanted_end()), ((0, 0), Offset(0)));
-    leader.partition.set_tier(marks(0, 0, 3));
+    leader.partition.set_tier(facts(0, 0, 3));
     assert_eq!(maintain(leader), (0, 2));
     follower.catch_up(leader).await;
     assert_eq!(starts(follower), (0, 0));
-    follower.partition.set_tier(marks(0, 0, 4));
+    follower.partition.set_tier(facts(0, 0, 4));
     assert_eq!(maintain(follower), (0, 0), "only the leader decides");
     follower.catch_up(leader).await;
     assert_eq!(starts(follower), (0, 2));
-    leader.partition.set_tier(marks(0, 0, 1));
-    assert_eq!(leader.partition.tier(), marks(0, 0, 3), "older marks are ignored");
-    leader.partition.set_tier(marks(1, 3, 4));
+    leader.partition.set_tier(facts(0, 0, 1));
+    assert_eq!(leader.partition.tier(), facts(0, 0, 3), "older facts are ignored");
+    leader.partition.set_tier(facts(1, 3, 4));
     assert_eq!(maintain(leader), (2, 2), "the row of a later leader removes nothing");
 }
 
@@ -85,19 +85,19 @@ async fn retention_keeps_what_a_table_lacks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_settled_leader_of_the_marks_uploads_what_is_stable_and_synced() {
+async fn only_the_settled_leader_of_the_epoch_uploads_what_is_stable_and_synced() {
     let _simulation = Simulation::begin(1);
     let [leader, follower, _] = &replicas(&json!({"remote.storage.enable": true, "durability": "page-cache"}));
     drop([record(1, 0), record(1, 1), transactional(7, 0)].map(|append| leader.append(append)));
     follower.catch_up(leader).await;
     let range = UploadRange { log_start: Offset(0), local_start: Offset(0), to: Offset(2) };
-    for (node, marks, expected) in [
-        (leader, marks(0, 0, 1), Some(range)),
-        (leader, marks(0, 0, 0), None),
-        (leader, marks(1, 0, 1), None),
-        (follower, marks(0, 0, 1), None),
+    for (node, facts, expected) in [
+        (leader, facts(0, 0, 1), Some(range)),
+        (leader, facts(0, 0, 0), None),
+        (leader, facts(1, 0, 1), None),
+        (follower, facts(0, 0, 1), None),
     ] {
-        assert_eq!(node.partition.begin_upload(marks).expect("the disk works"), expected, "{marks:?}");
+        assert_eq!(node.partition.begin_upload(facts).expect("the disk works"), expected, "{facts:?}");
     }
     let restarted = leader.reopen(leader.disk.crash(&CrashPlan::all_lost()), &row(2, &[2, 1]));
     assert_eq!(restarted.partition.log_end(), Offset(3));
@@ -111,7 +111,7 @@ async fn a_new_replica_begins_where_the_store_ends_and_as_the_leader_shortens_th
         [record(1, 0), transactional(7, 0), transactional(7, 1), marker(7, TransactionEnd::Abort), record(2, 0)];
     drop(appends.map(|append| leader.append(append)));
     follower.catch_up(leader).await;
-    publish(nodes, marks(0, 0, 2));
+    publish(nodes, facts(0, 0, 2));
     assert_eq!((late.catch_up(leader).await, starts(late)), (1, (0, 2)));
     let chunk = late.partition.read(Offset(2), usize::MAX, Offset(5), ReadCommitted).await.expect("the disk works");
     assert!(chunk.aborted[0].holds(chunk.batches[0].header()), "the transaction began before the local start");
@@ -125,13 +125,13 @@ async fn a_new_replica_begins_where_the_store_ends_and_as_the_leader_shortens_th
 async fn a_new_replica_copies_all_without_local_retention_and_whole_batches_with_it() {
     let _simulation = Simulation::begin(1);
     let backup = json!({"remote.storage.enable": true});
-    for (settings, marks, expected) in
-        [(backup, marks(0, 0, 1), (0, (0, 0))), (settings(), marks(0, 2, 2), (1, (1, 1)))]
+    for (settings, facts, expected) in
+        [(backup, facts(0, 0, 1), (0, (0, 0))), (settings(), facts(0, 2, 2), (1, (1, 1)))]
     {
         let nodes @ [leader, follower, late] = &replicas(&settings);
         drop([record(1, 0), keyed(&[("a", None), ("b", None)])].map(|append| leader.append(append)));
         follower.catch_up(leader).await;
-        publish(nodes, marks);
+        publish(nodes, facts);
         assert_eq!((late.catch_up(leader).await, starts(late)), expected);
     }
 }
@@ -142,7 +142,7 @@ async fn a_new_leader_removes_what_a_command_has_removed() {
     let nodes @ [leader, follower, _] = &replicas(&settings());
     drop([0, 1, 2].map(|sequence| leader.append(record(1, sequence))));
     follower.catch_up(leader).await;
-    publish(nodes, marks(0, 1, 2));
+    publish(nodes, facts(0, 1, 2));
     assign_all(nodes, &row(1, &[2, 1]));
     assert_eq!((starts(follower), follower.partition.log_end()), ((1, 1), Offset(3)));
 }
@@ -161,7 +161,7 @@ async fn diverged(own_records: i32) -> [Node; 3] {
     drop([0, 1].map(|sequence| leader.append(record(1, sequence))));
     follower.catch_up(leader).await;
     let stored = Some(StoredRange { start: Offset(0), end: Offset(2), last_epoch: Some(LeaderEpoch(2)) });
-    publish(&nodes, TierMarks { stored, ..marks(2, 0, 2) });
+    publish(&nodes, TierFacts { stored, ..facts(2, 0, 2) });
     nodes
 }
 
@@ -191,7 +191,7 @@ async fn appends_that_wait_in_a_log_that_is_dropped_are_not_acknowledged() {
     let [stray, ..] = &replicas(&settings());
     let waiting = stray.append(record(1, 0));
     idle().await;
-    stray.partition.set_tier(marks(1, 0, 5));
+    stray.partition.set_tier(facts(1, 0, 5));
     stray.assign(&PartitionImage { isr: row(2, &[1, 2]).isr, ..unclean(2, 1) });
     assert_eq!(stray.partition.high_watermark(), Offset(5));
     assert!(failure(waiting).await.1);

@@ -7,8 +7,8 @@
 //!
 //! Offsets of a group without members expire, except those of processors. The time of `offsets_retention_ms` starts when the last
 //! member leaves, or at the last commit to a group without members. It is measured in ticks; after a restart the part before it
-//! comes from the time of day. Then each offset becomes a mark that it has expired: a member that joins later learns why it starts
-//! again. A group that has only such marks is not listed, and is deleted after the same time again.
+//! comes from the time of day. Then each offset becomes a note that it has expired: a member that joins later learns why it starts
+//! again. A group that has only such notes is not listed, and is deleted after the same time again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Group {
-    /// Whether the group is listed. One that has only marks of expired offsets is not.
+    /// Whether the group is listed. One that has only notes of expired offsets is not.
     pub(crate) fn is_listed(&self) -> bool {
         self.has_members() || self.offsets.is_empty() || !self.pending.is_empty() || self.has_committed()
     }

@@ -1,4 +1,4 @@
-//! A committed offset of a group, or the mark that it has expired.
+//! A committed offset of a group, or the note that it has expired.
 
 use bytes::{BufMut, Bytes};
 use levada_extension::TopicPartition;

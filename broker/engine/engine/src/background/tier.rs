@@ -7,13 +7,13 @@ mod objects;
 mod repair;
 mod tails;
 mod upload;
-mod upload_marks;
+mod upload_targets;
 mod uploader;
 
 pub(crate) use local_retention::LocalRetention;
 pub(crate) use repair::RepairTier;
 pub use repair::{Repair, RepairError};
 pub(crate) use tails::UploadTail;
-pub use upload_marks::UploadMark;
-pub(crate) use upload_marks::UploadTo;
+pub use upload_targets::UploadTarget;
+pub(crate) use upload_targets::UploadTo;
 pub(crate) use uploader::{ReadFailedUploads, Uploader};

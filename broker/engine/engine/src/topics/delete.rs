@@ -52,10 +52,11 @@ impl TopicChanges {
             run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id())))
                 .await?;
         }
-        let marks = self.context.metadata.image().marks_of_deleted_topic(name);
-        let deleted = self.propose(who, Command::DeleteTopic { name: name.clone() }.with_marks(marks), |image| {
-            if_version.zip(image.topics.get(name)).is_none_or(|(wanted, topic)| wanted == (topic.id, topic.version))
-        });
+        let updates = self.context.metadata.image().updates_for_deleted_topic(name);
+        let deleted =
+            self.propose(who, Command::DeleteTopic { name: name.clone() }.with_result_updates(updates), |image| {
+                if_version.zip(image.topics.get(name)).is_none_or(|(wanted, topic)| wanted == (topic.id, topic.version))
+            });
         if !deleted.await? {
             let version = self.context.metadata.image().topics.get(name).map_or(0, |topic| topic.version);
             return Err(TopicError::VersionMismatch { name: name.clone(), version });

@@ -115,7 +115,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// The names of all topics that do not match the image. The others get the marks of their tiers.
+    /// The names of all topics that do not match the image. The others get the facts of their tiers.
     pub(super) fn differences(&self) -> BTreeSet<TopicName> {
         let mut checked = self.checked.lock();
         let image = self.metadata.image();
@@ -418,7 +418,7 @@ impl Difference<'_> {
 
     fn assignment(&self, index: PartitionIndex) -> Assignment<'_> {
         let view = RowView { row: self.row(index), rules: self.rules, nodes: self.nodes };
-        let tier = self.whole.tier_marks(self.image, index);
+        let tier = self.whole.tier_facts(self.image, index);
         Assignment { node: self.node, incarnation: self.incarnation, topic: self.name, view, tier }
     }
 

@@ -94,9 +94,9 @@ async fn raise_starts(topics: &Arc<TopicChanges>, raised: &[(&TieredLog, Offset)
         let image = context.metadata.image();
         for replica in replicas {
             if let Some((_, topic)) = image.topics.by_id(replica.key().0) {
-                replica.set_tier(image.tier_marks(topic, replica.index()));
+                replica.set_tier(image.tier_facts(topic, replica.index()));
             }
-            // An entry that was refused has changed no marks, and so removes nothing.
+            // An entry that was refused has changed no facts, and so removes nothing.
             if let Err(error) = replica.retain(context.directory.deletion_range(), Offset(0))
                 && !error.is_out_of_files()
             {

@@ -22,9 +22,9 @@ pub(super) struct QueuedBatch {
 }
 
 /// Which batches of one loaded coordinator are durable.
-pub(super) struct Progress(WatchedValue<Marks>);
+pub(super) struct Progress(WatchedValue<ProgressState>);
 
-struct Marks {
+struct ProgressState {
     /// Everything before this offset is durable.
     durable: Offset,
     /// Why the first batch failed; none after it is stored.
@@ -41,7 +41,7 @@ pub(crate) struct Receipt {
 
 impl Progress {
     pub(super) fn new(durable: Offset) -> Self {
-        Self(WatchedValue::new(Marks { durable, failed: None, has_ended: false }))
+        Self(WatchedValue::new(ProgressState { durable, failed: None, has_ended: false }))
     }
 
     /// Waits for the results of all batches, in order. Calls `on_result` with whether a batch was stored, up to the
@@ -64,11 +64,11 @@ impl Progress {
                 Ok(appended) => {
                     debug_assert!(appended.base_offset < end, "it was stored at the expected offset");
                     on_result(true);
-                    self.0.modify(|marks| marks.durable = end);
+                    self.0.modify(|state| state.durable = end);
                 }
-                Err(error) if self.0.read(|marks| marks.failed.is_none()) => {
+                Err(error) if self.0.read(|state| state.failed.is_none()) => {
                     on_result(false);
-                    self.0.modify(|marks| marks.failed = Some(error));
+                    self.0.modify(|state| state.failed = Some(error));
                 }
                 Err(_) => (),
             }
@@ -81,7 +81,7 @@ impl Progress {
 
     /// Returns when the results of all batches are known, so that the end of the log does not move.
     pub(super) async fn until_ended(&self) {
-        self.0.wait_for(|marks| marks.has_ended.then_some(())).await;
+        self.0.wait_for(|state| state.has_ended.then_some(())).await;
     }
 }
 
@@ -91,10 +91,10 @@ impl Receipt {
     /// # Errors
     /// The error of the first batch that failed.
     pub(crate) async fn durable(self) -> Result<(), ShardError> {
-        let decided = self.progress.0.wait_for(|marks| match &marks.failed {
-            _ if marks.durable >= self.end => Some(Ok(())),
+        let decided = self.progress.0.wait_for(|state| match &state.failed {
+            _ if state.durable >= self.end => Some(Ok(())),
             Some(error) => Some(Err(ShardError::from(error))),
-            None => marks.has_ended.then_some(Err(ShardError::Loading)),
+            None => state.has_ended.then_some(Err(ShardError::Loading)),
         });
         decided.await
     }
@@ -105,7 +105,7 @@ struct EndGuard<'a>(&'a Progress);
 
 impl Drop for EndGuard<'_> {
     fn drop(&mut self) {
-        self.0.0.modify(|marks| marks.has_ended = true);
+        self.0.0.modify(|state| state.has_ended = true);
     }
 }
 

@@ -63,7 +63,7 @@ impl<'a> Statements<'a> {
         let has_cause = !assume.modules.is_empty() || sql.changes.iter().any(|change| change.kind == "schema");
         let has_change =
             sql.changes.iter().any(|change| matches!(change.action, ChangeAction::Rebuild | ChangeAction::Replace));
-        // The notes of a processor say that its sink gets or loses a mark.
+        // The notes of a processor say that its sink gets or loses a flaw.
         let marks_sink = sql.changes.iter().any(|change| change.kind == "processor" && !change.notes.is_empty());
         if (has_cause && has_change) || marks_sink {
             let request = ApplySql { announce: true, assume: assume.clone(), ..self.request.clone() };

@@ -113,9 +113,14 @@ fn place_partitions(image: &mut Image, fit: Fit<'_>, report: &mut RestoreReport)
             let range = fit.offsets(before, partition);
             // The report names the processor of an internal topic instead.
             if fit.backup.positions.behind.contains(&(before.id, partition)) && !name.is_internal() {
-                let marked = fit.marked(before, partition);
-                let end = stored.as_ref().map_or(marked.start, |stored| stored.end);
-                report.behind.push(BehindPartition { topic: name.clone(), partition, end, high_watermark: marked.end });
+                let saved_offsets = fit.saved_offsets(before, partition);
+                let end = stored.as_ref().map_or(saved_offsets.start, |stored| stored.end);
+                report.behind.push(BehindPartition {
+                    topic: name.clone(),
+                    partition,
+                    end,
+                    high_watermark: saved_offsets.end,
+                });
             }
             // Otherwise the replica finds its row, and begins at that end by itself.
             if stored.is_none_or(|stored| before.is_compacted() && stored.is_empty()) {

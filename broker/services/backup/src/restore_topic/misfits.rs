@@ -10,7 +10,7 @@ use levada_model::{GroupName, ProcessorName, TopicName};
 
 use super::RestoreTopic;
 use super::source::Source;
-use crate::format::Mark;
+use crate::format::SavedRange;
 
 /// `has_gaps` says whether the copy has skipped objects.
 pub(super) async fn find(
@@ -47,8 +47,8 @@ async fn has_results(engine: &EngineHandle, image: &Image, name: &ProcessorName,
     let topics: Vec<_> = names.iter().filter_map(|name| image.topics.get(name)).collect();
     for topic in &topics {
         for partition in Vec::from_iter(topic.rows().map(|(partition, _)| partition)) {
-            let mark = Mark::read(engine, topic.id, partition).await;
-            if !mark.is_confirmed || mark.log_start < mark.high_watermark {
+            let range = SavedRange::read(engine, topic.id, partition).await;
+            if !range.is_confirmed || range.log_start < range.high_watermark {
                 return true;
             }
         }

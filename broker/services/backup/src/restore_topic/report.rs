@@ -70,7 +70,7 @@ fn warn_of_losses(source: &Source, copied: &CopiedPartition, warnings: &mut Vec<
     }
     if source.backup.positions.behind.contains(&(source.topic.id, index)) {
         let stored = source.offsets(index);
-        let from = if stored.is_empty() { source.marks(index).start } else { stored.end };
+        let from = if stored.is_empty() { source.saved_offsets(index).start } else { stored.end };
         warnings.push(format!("partition {index} was behind: the backup lacks its records from offset {from} on"));
     }
 }

@@ -86,20 +86,20 @@ impl Source {
 
     /// The offsets that the backup has of a partition. If all records are lost, the empty range lies after them.
     ///
-    /// No processor comes back with the topic, so a sink does not have to end at its mark.
+    /// No processor comes back with the topic, so a sink does not have to end with its saved range.
     pub(super) fn offsets(&self, partition: PartitionIndex) -> Range<Offset> {
         let fit = Fit { backup: &self.backup, bad: &[] };
         let start = fit.offsets(&self.topic, partition).start;
-        let marked_end = self.marks(partition).end;
+        let saved_end = self.saved_offsets(partition).end;
         match self.row(partition).filter(|row| row.end > start) {
             Some(row) => start..row.end,
-            None => start.max(marked_end)..start.max(marked_end),
+            None => start.max(saved_end)..start.max(saved_end),
         }
     }
 
     /// The log start and the high watermark of a partition at the time of the backup.
-    pub(super) fn marks(&self, partition: PartitionIndex) -> Range<Offset> {
-        Fit { backup: &self.backup, bad: &[] }.marked(&self.topic, partition)
+    pub(super) fn saved_offsets(&self, partition: PartitionIndex) -> Range<Offset> {
+        Fit { backup: &self.backup, bad: &[] }.saved_offsets(&self.topic, partition)
     }
 
     /// The bytes that a restore writes to the disk.

@@ -56,7 +56,7 @@ impl<'a> ChangeWriter<'a> {
     pub(super) fn truncate(&mut self, ids: &[u32]) -> Result<(), Halt> {
         self.described = None;
         let mut tables = ids.iter().filter_map(|id| Some(&self.tables.live[*self.indexes.get(id)?]));
-        tables.find(|table| table.mark.is_none()).map_or(Ok(()), |table| Err(table.halt("it was truncated")))
+        tables.find(|table| table.copy_cause.is_none()).map_or(Ok(()), |table| Err(table.halt("it was truncated")))
     }
 
     pub(super) fn delete(&mut self, id: u32, old: Tuple<'_>) -> Result<(), Halt> {
@@ -78,7 +78,7 @@ impl<'a> ChangeWriter<'a> {
         let previous = if needs_previous { Some(Box::pin(self.previous_value(index)).await?) } else { None };
         let LiveTable { topic, converter, stored, .. } = &mut self.tables.live[index];
         let row = converter.changed(new, old, previous.as_deref());
-        let row = row.map_err(|error| Halt::Mark(topic.name().clone(), error.to_string()))?;
+        let row = row.map_err(|error| Halt::NeedsCopy(topic.name().clone(), error.to_string()))?;
         if old.is_some() && row.key != self.old_key {
             self.tables.is_changed |= stored.cut_rows.note(&self.old_key, &[], &[]);
             self.open_keys.note(index, &self.old_key, self.writer.write(index, &self.old_key, None));
@@ -96,7 +96,7 @@ impl<'a> ChangeWriter<'a> {
         let described = self.described.take();
         let Some(&index) = self.indexes.get(&id) else { return Ok(None) };
         let table = &self.tables.live[index];
-        if table.mark.is_some() {
+        if table.copy_cause.is_some() {
             return Ok(None);
         }
         if self.misfits.contains(&id) {

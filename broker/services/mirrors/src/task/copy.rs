@@ -53,7 +53,7 @@ impl Copier<'_> {
     /// With `replaces_slot`, it first makes a new slot.
     pub(super) async fn run(mut self, cause: String, replaces_slot: bool) -> Result<Snapshot, Halt> {
         let mut marked: Vec<_> = (0..self.tables.live.len()).collect();
-        marked.retain(|index| self.tables.live[*index].mark.is_some());
+        marked.retain(|index| self.tables.live[*index].copy_cause.is_some());
         marked.sort_by_key(|index| Reverse(self.tables.live[*index].urgency));
         let mut connection = self.context.connect().await?;
         self.progress.begin_copy(MirrorCopy {

@@ -93,7 +93,7 @@ impl<'a> Follower<'a> {
                 None => self.stream.receive(&mut self.messages, Instant::now() + RECEIVE_WAIT).await?,
             }
         }
-        self.changes.tables.live.iter_mut().for_each(|table| table.mark = None);
+        self.changes.tables.live.iter_mut().for_each(|table| table.copy_cause = None);
         self.as_of = snapshot.as_of;
         self.commit(Instant::now()).await?;
         self.progress.end_copy();

@@ -16,7 +16,7 @@ pub(super) enum Halt {
     /// The next attempt finds out what to do.
     Again(String),
     /// Following this table cannot be right.
-    Mark(TopicName, String),
+    NeedsCopy(TopicName, String),
     /// The table with this description cannot be copied.
     Uncopyable(Box<Description>, String),
     /// The stream cannot be decoded.
@@ -54,7 +54,7 @@ impl Halt {
     pub(super) fn reason(&self) -> String {
         match self {
             Self::Refused(finding) => finding.to_string(),
-            Self::Mark(table, cause) => format!("{table} needs a copy: {cause}"),
+            Self::NeedsCopy(table, cause) => format!("{table} needs a copy: {cause}"),
             Self::Again(cause)
             | Self::Uncopyable(_, cause)
             | Self::NewSlot(cause)

@@ -43,8 +43,8 @@ pub(super) struct Source {
 /// What earlier attempts have shown. It need not be stored: a new task reads the same changes, and learns the same.
 #[derive(Default)]
 pub(super) struct Lessons {
-    /// With their causes. The newest is last.
-    marks: Vec<(TopicName, String)>,
+    /// The tables that need a copy, with the causes. The newest is last.
+    copy_causes: Vec<(TopicName, String)>,
     failed_copies: Vec<FailedCopy>,
     /// The number of requested copies when those have failed.
     copies: u64,
@@ -140,9 +140,9 @@ impl Lessons {
         let now = Instant::now();
         self.failed_copies.retain(|failed| failed.retry_at > now);
         match halt {
-            Halt::Mark(table, cause) => {
-                self.marks.retain(|(marked, _)| *marked != table);
-                self.marks.push((table, cause));
+            Halt::NeedsCopy(table, cause) => {
+                self.copy_causes.retain(|(marked, _)| *marked != table);
+                self.copy_causes.push((table, cause));
             }
             Halt::Uncopyable(description, cause) => {
                 self.failed_copies.push(FailedCopy { description: *description, cause, retry_at: now + COPY_RETRY });
@@ -172,15 +172,15 @@ impl Lessons {
 
     /// A copy has committed.
     pub(super) fn note_copy(&mut self) {
-        self.marks.clear();
+        self.copy_causes.clear();
         self.new_slot = None;
         self.broken_streams = 0;
     }
 
-    /// The cause of a table's mark, and a number that is higher for a newer mark.
-    pub(super) fn mark_of(&self, table: &TopicName) -> Option<(usize, &str)> {
-        let index = self.marks.iter().position(|(marked, _)| marked == table)?;
-        Some((index, &self.marks[index].1))
+    /// Why a table needs a copy, and a number that is higher for a newer cause.
+    pub(super) fn copy_cause_of(&self, table: &TopicName) -> Option<(usize, &str)> {
+        let index = self.copy_causes.iter().position(|(marked, _)| marked == table)?;
+        Some((index, &self.copy_causes[index].1))
     }
 
     /// Why a table cannot be copied, and when to try again.
@@ -288,15 +288,15 @@ mod tests {
     }
 
     #[test]
-    fn marks_stay_over_attempts_and_the_newest_has_the_highest_number() {
+    fn causes_of_copies_stay_over_attempts_and_the_newest_has_the_highest_number() {
         let [first, second] = ["a", "b"].map(|name| TopicName::new(name).unwrap());
         let mut lessons = Lessons::default();
         for table in [&first, &second, &first] {
-            lessons.learn(Halt::Mark(table.clone(), String::new()));
+            lessons.learn(Halt::NeedsCopy(table.clone(), String::new()));
             lessons.learn(Halt::gave_way());
         }
-        assert!(lessons.mark_of(&first).unwrap().0 > lessons.mark_of(&second).unwrap().0);
+        assert!(lessons.copy_cause_of(&first).unwrap().0 > lessons.copy_cause_of(&second).unwrap().0);
         lessons.note_copy();
-        assert_eq!(lessons.mark_of(&first), None);
+        assert_eq!(lessons.copy_cause_of(&first), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The tables of one attempt of a mirror's task: their topics, their marks and their failures, and the records with
+//! The tables of one attempt of a mirror's task: their topics, the causes of their copies and their failures, and the records with
 //! which a commit describes them. Their descriptions never change within an attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ pub(super) struct LiveTable {
     declaration: DeclarationHash,
     pub(super) converter: Converter,
     /// Why it needs a copy.
-    pub(super) mark: Option<String>,
+    pub(super) copy_cause: Option<String>,
     /// Tables with a higher one are copied earlier. A table that has just changed may well change again soon.
     pub(super) urgency: Option<usize>,
 }
@@ -105,7 +105,7 @@ impl Tables {
 
     /// Why the first marked table needs a copy.
     pub(super) fn first_cause(&self) -> Option<String> {
-        self.live.iter().find_map(|table| Some(format!("{}: {}", table.topic.name(), table.mark.as_ref()?)))
+        self.live.iter().find_map(|table| Some(format!("{}: {}", table.topic.name(), table.copy_cause.as_ref()?)))
     }
 
     /// Checks that the attempt may commit, if `latest` was read after the last change that it has written.
@@ -166,8 +166,8 @@ impl Tables {
 
     pub(super) fn statuses(&self) -> Vec<MirrorTable> {
         let live = self.live.iter().map(|table| {
-            let state = if table.mark.is_some() { ShownState::Pending } else { ShownState::Ready };
-            MirrorTable { state, reason: table.mark.clone(), ..table.stored.status(table.topic.name()) }
+            let state = if table.copy_cause.is_some() { ShownState::Pending } else { ShownState::Ready };
+            MirrorTable { state, reason: table.copy_cause.clone(), ..table.stored.status(table.topic.name()) }
         });
         let failed = self.failed.iter().map(|(_, _, status)| status);
         live.chain(failed.chain(self.nameless.iter().map(|(_, status)| status)).cloned()).collect()
@@ -233,14 +233,14 @@ impl LiveTable {
             topic,
             partition,
             converter: Converter::new(description),
-            mark: None,
+            copy_cause: None,
             urgency: None,
         }
     }
 
     /// Ends the attempt, so that the next one copies this table.
     pub(super) fn halt(&self, cause: impl ToString) -> Halt {
-        Halt::Mark(self.topic.name().clone(), cause.to_string())
+        Halt::NeedsCopy(self.topic.name().clone(), cause.to_string())
     }
 
     /// Checks that the database still describes it in the same way.
@@ -254,7 +254,7 @@ impl LiveTable {
     }
 
     fn mark_or_continue(&mut self, last: Option<(StoredTable, Offset)>, lessons: &Lessons, cause: Option<&str>) {
-        let learned = lessons.mark_of(self.topic.name());
+        let learned = lessons.copy_cause_of(self.topic.name());
         self.urgency = learned.map(|(urgency, _)| urgency);
         let cause = match (cause.or(learned.map(|(_, cause)| cause)), last) {
             (Some(cause), _) => cause,
@@ -270,7 +270,7 @@ impl LiveTable {
                 return;
             }
         };
-        self.mark = Some(cause.to_owned());
+        self.copy_cause = Some(cause.to_owned());
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
 
 use super::check::check;
-use super::flaws::{end_mark, flaw_warnings, mark_commands, processor_marks, reset_marks};
+use super::flaws::{end_update, flaw_warnings, processor_updates, reset_updates, update_commands};
 use super::generations::state_conflict;
 use super::rebuild_guard::check_rebuilds;
 use crate::definition::Definition;
@@ -71,8 +71,9 @@ impl Processors {
                 authorize_put(&this.engine, &who, (&name, known.processors.get(&name).map(|old| &**old)), &spec)?;
                 refuse_stage(&known, &name)?;
                 check_processor_share(&known, &who, &[&name], &[], this.limit(&known))?;
-                let marks = mark_commands(&known, &processor_marks(&this.engine, &known, &name, &spec).await);
-                let command = this.put_command(&known, &who.without_login(), &name, &spec).await?.with_marks(marks);
+                let updates = update_commands(&known, &processor_updates(&this.engine, &known, &name, &spec).await);
+                let command =
+                    this.put_command(&known, &who.without_login(), &name, &spec).await?.with_result_updates(updates);
                 let proposed = this.propose_if(&who, command, Some(&spec), |image| {
                     is_unchanged(&known, image, &name)
                         && check_processor_share(image, &who, &[&name], &[], this.limit(image)).is_ok()
@@ -167,14 +168,14 @@ impl Processors {
                     outcome.discarded_entries += part.discarded_entries;
                     commands.extend(command);
                 }
-                let marks = reset_marks(&this.engine, &known, &stages, &outcome.tasks).await?;
+                let updates = reset_updates(&this.engine, &known, &stages, &outcome.tasks).await?;
                 if let Some(last) = stages.last().and_then(|last| known.processors.get(last)) {
-                    outcome.warnings = flaw_warnings(&known, &last.spec, &marks);
+                    outcome.warnings = flaw_warnings(&known, &last.spec, &updates);
                 }
                 if commands.is_empty() {
                     return Ok(outcome);
                 }
-                commands.extend(mark_commands(&known, &marks));
+                commands.extend(update_commands(&known, &updates));
                 if let Some(change) = this.propose_for_stages(&who, &known, &stages, commands).await? {
                     break (outcome, stages, change.image);
                 }
@@ -382,8 +383,8 @@ pub(crate) fn delete_command(known: &Image, name: ProcessorName, keep_state: boo
         return delete;
     }
     let reset = Arc::new(ResetImage { epoch: known.reset_epoch(&name) + 1, positions: Vec::new() });
-    let marks = mark_commands(known, end_mark(known, &name).as_slice());
-    Command::ResetPositions { name, reset, with: Some(Box::new(delete)) }.with_marks(marks)
+    let updates = update_commands(known, end_update(known, &name).as_slice());
+    Command::ResetPositions { name, reset, with: Some(Box::new(delete)) }.with_result_updates(updates)
 }
 
 /// Ends the tasks of processors that were deleted since `known`, and deletes their positions unless `keep_state` is set.

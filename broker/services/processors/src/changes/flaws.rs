@@ -1,4 +1,4 @@
-//! What the creation, the replacement or the reset of a persistent query leaves wrong in its result. The marks are stored in the same
+//! What the creation, the replacement or the reset of a persistent query leaves wrong in its result. The updates are stored in the same
 //! command as the change. Not here: the warnings of readers (`status::omissions`).
 
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use levada_api::ProcessorTask;
 use levada_engine::{EngineHandle, refresh_marks};
 use levada_extension::TopicPartition;
-use levada_metadata::{Command, Flaw, Image, ProcessorSpec, QuerySpec, ResultMark, StartPosition};
+use levada_metadata::{Command, Flaw, Image, ProcessorSpec, QuerySpec, ResultUpdate, StartPosition};
 use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicName};
 use levada_sql::plan::Declaration;
 use levada_sql::syntax::have_same_body;
@@ -20,8 +20,8 @@ use crate::error::ProcessorError;
 use crate::state::positions::{Position, committed_counts};
 use crate::status::repeated_records::has_both_copies;
 
-/// The marks for the results in these topics.
-type Marks = Vec<(TopicName, ResultMark)>;
+/// The updates for the results in these topics.
+type ResultUpdates = Vec<(TopicName, ResultUpdate)>;
 
 /// The result of the query that changes.
 struct Target<'a> {
@@ -31,23 +31,23 @@ struct Target<'a> {
     topic: &'a TopicName,
     is_table: bool,
     has_rows: bool,
-    marks: Marks,
+    updates: ResultUpdates,
 }
 
-/// The marks for a statement that creates or replaces a query. `declared` is the new declaration of its result, if it has one.
+/// The updates for a statement that creates or replaces a query. `declared` is the new declaration of its result, if it has one.
 #[boxed]
-pub async fn statement_marks(
+pub async fn statement_updates(
     engine: &EngineHandle,
     image: &Image,
     stages: &Stages,
     declared: Option<&Declaration>,
-) -> Marks {
-    let Some((name, last)) = stages.last() else { return Marks::new() };
+) -> ResultUpdates {
+    let Some((name, last)) = stages.last() else { return ResultUpdates::new() };
     if last.view().is_some() {
         let flaws = image.results.get(&last.sink).into_iter().flat_map(|result| &result.flaws);
-        return flaws.map(|flaw| (last.sink.clone(), ResultMark::Remove(flaw.clone()))).collect();
+        return flaws.map(|flaw| (last.sink.clone(), ResultUpdate::Remove(flaw.clone()))).collect();
     }
-    let Some(mut target) = Target::new(engine, image, last).await else { return Marks::new() };
+    let Some(mut target) = Target::new(engine, image, last).await else { return ResultUpdates::new() };
     target.is_table = declared.is_some_and(Declaration::is_table);
     match stored_stages(image, name).last() {
         None => {
@@ -63,38 +63,38 @@ pub async fn statement_marks(
     }
     target.note_new_sources().await;
     if image.results.get(&last.sink).is_some_and(|result| result.outdated.contains(name)) {
-        target.mark(ResultMark::Current(name.clone()));
+        target.update(ResultUpdate::Current(name.clone()));
     }
-    target.marks
+    target.updates
 }
 
-/// The marks for the new sources of a processor without a query.
-pub(super) async fn processor_marks(
+/// The updates for the new sources of a processor without a query.
+pub(super) async fn processor_updates(
     engine: &EngineHandle,
     image: &Image,
     name: &ProcessorName,
     spec: &ProcessorSpec,
-) -> Marks {
+) -> ResultUpdates {
     let old = image.processors.get(name);
     let added = spec.sources.iter().filter(|source| old.is_none_or(|old| old.spec.source(&source.topic).is_none()));
     for source in added.filter(|source| source.start != StartPosition::Latest) {
         if reads_both_copies(engine, image, spec, &source.topic, &[]).await {
-            return spec.sinks().map(|sink| (sink.clone(), ResultMark::Add(Flaw::CountedTwice))).collect();
+            return spec.sinks().map(|sink| (sink.clone(), ResultUpdate::Add(Flaw::CountedTwice))).collect();
         }
     }
-    Marks::new()
+    ResultUpdates::new()
 }
 
-/// The marks for a reset that gives the stages of a query these positions.
-pub(super) async fn reset_marks(
+/// The updates for a reset that gives the stages of a query these positions.
+pub(super) async fn reset_updates(
     engine: &EngineHandle,
     image: &Image,
     stages: &[ProcessorName],
     starts: &[ProcessorTask],
-) -> Result<Marks, ProcessorError> {
+) -> Result<ResultUpdates, ProcessorError> {
     let definitions: Vec<_> = stages.iter().filter_map(|stage| Definition::find(image, stage)).collect();
-    let Some(last) = definitions.last() else { return Ok(Marks::new()) };
-    let Some(mut target) = Target::new(engine, image, &last.image.spec).await else { return Ok(Marks::new()) };
+    let Some(last) = definitions.last() else { return Ok(ResultUpdates::new()) };
+    let Some(mut target) = Target::new(engine, image, &last.image.spec).await else { return Ok(ResultUpdates::new()) };
     let has_state = definitions.iter().any(|stage| stage.state.is_some());
     let mut repeats = false;
     let mut skips = false;
@@ -127,40 +127,40 @@ pub(super) async fn reset_marks(
     if reads_all {
         target.remove(|flaw| matches!(flaw, Flaw::LacksRecords | Flaw::NewTopic));
     } else if has_state || skips {
-        target.mark(ResultMark::Add(Flaw::LacksRecords));
+        target.update(ResultUpdate::Add(Flaw::LacksRecords));
     }
-    Ok(target.marks)
+    Ok(target.updates)
 }
 
-/// The mark for the deletion of a processor, if it is the last stage of a query.
-pub(crate) fn end_mark(image: &Image, name: &ProcessorName) -> Option<(TopicName, ResultMark)> {
+/// The update for the deletion of a processor, if it is the last stage of a query.
+pub(crate) fn end_update(image: &Image, name: &ProcessorName) -> Option<(TopicName, ResultUpdate)> {
     let query = image.query_of(name).filter(|query| query.name() == name)?;
     let (_, last) = stored_stages(image, name).pop()?;
     let sources = query.topics.iter().filter_map(|source| Some(image.topics.get(source)?.id));
-    Some((last.sink.clone(), ResultMark::QueryEnded(sources.collect())))
+    Some((last.sink.clone(), ResultUpdate::QueryEnded(sources.collect())))
 }
 
-/// The commands that store those marks which all nodes know.
-pub(crate) fn mark_commands(image: &Image, marks: &[(TopicName, ResultMark)]) -> Vec<Command> {
-    let known = marks.iter().filter(|(_, mark)| image.nodes.has(mark.feature()));
-    known.cloned().map(|(topic, mark)| Command::MarkResult { topic, mark }).collect()
+/// The commands that store those updates which all nodes know.
+pub(crate) fn update_commands(image: &Image, updates: &[(TopicName, ResultUpdate)]) -> Vec<Command> {
+    let known = updates.iter().filter(|(_, update)| image.nodes.has(update.feature()));
+    known.cloned().map(|(topic, update)| Command::MarkResult { topic, update }).collect()
 }
 
-/// What the author of a change must know about the result of the query with this last stage, when the marks are stored.
+/// What the author of a change must know about the result of the query with this last stage, when the updates are stored.
 #[must_use]
-pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, marks: &[(TopicName, ResultMark)]) -> Vec<String> {
+pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName, ResultUpdate)]) -> Vec<String> {
     let Some(QuerySpec { writes: name, .. }) = &last.sql.query else { return Vec::new() };
     let mut flaws: BTreeSet<&Flaw> = image.flaws_of(&last.sink).collect();
     let mut of_dependants = None;
-    for (topic, mark) in marks {
-        match mark {
-            ResultMark::Add(flaw) if *topic != last.sink => {
+    for (topic, update) in updates {
+        match update {
+            ResultUpdate::Add(flaw) if *topic != last.sink => {
                 of_dependants =
                     Some(format!("a result that is made from {name} {}: {}", flaw.effect(), flaw.advice(name)));
             }
-            ResultMark::Add(flaw) => _ = flaws.insert(flaw),
-            ResultMark::Remove(flaw) => _ = flaws.remove(flaw),
-            ResultMark::AcceptMixed => flaws.retain(|flaw| !flaw.is_mixture()),
+            ResultUpdate::Add(flaw) => _ = flaws.insert(flaw),
+            ResultUpdate::Remove(flaw) => _ = flaws.remove(flaw),
+            ResultUpdate::AcceptMixed => flaws.retain(|flaw| !flaw.is_mixture()),
             _ => (),
         }
     }
@@ -185,7 +185,7 @@ impl<'a> Target<'a> {
             topic: &last.sink,
             is_table: declaration(image, &query.writes).is_some_and(|declared| declared.is_table()),
             has_rows: contents(engine, image, std::slice::from_ref(&last.sink)).await.has_records,
-            marks: Marks::new(),
+            updates: ResultUpdates::new(),
         })
     }
 
@@ -193,11 +193,11 @@ impl<'a> Target<'a> {
         let Self { engine, image, query, topic, .. } = *self;
         self.forget_removed_rows();
         if !shortened_streams(engine, image, stages).await.is_empty() {
-            self.mark(ResultMark::Add(Flaw::LacksRecords));
+            self.update(ResultUpdate::Add(Flaw::LacksRecords));
         }
         let ended = image.results.get(topic).map(|result| &result.ended_sources);
         let is_own = query.name().as_str() == query.writes.as_str();
-        // Without a mark, only the epoch shows that a query of this name was deleted.
+        // Without `ended_sources`, only the epoch shows that a query of this name was deleted.
         let had_query =
             ended.map_or(is_own && self.has_rows && image.reset_epoch(query.name()) > 0, |ended| !ended.is_empty());
         if !had_query {
@@ -210,14 +210,14 @@ impl<'a> Target<'a> {
             topics.any(|topic| ended.is_none_or(|ended| ended.contains(&topic.id)))
         });
         if self.is_table && self.has_rows {
-            self.mark(ResultMark::Add(Flaw::OldKeys));
+            self.update(ResultUpdate::Add(Flaw::OldKeys));
             if contents(engine, image, &query.topics).await.has_lost_records {
-                self.mark(ResultMark::Add(Flaw::LacksRecords));
+                self.update(ResultUpdate::Add(Flaw::LacksRecords));
             }
         } else if repeats && !self.is_table {
             self.repeat_rows().await;
         } else if is_own && self.has_rows {
-            self.mark(ResultMark::Add(Flaw::MixedTexts));
+            self.update(ResultUpdate::Add(Flaw::MixedTexts));
         }
     }
 
@@ -233,7 +233,7 @@ impl<'a> Target<'a> {
             !has_ended && !writers.any(|writer| writer.topics.contains(source))
         });
         if !sources.is_empty() {
-            self.mark(ResultMark::Began(source_starts(engine, &sources).await));
+            self.update(ResultUpdate::Began(source_starts(engine, &sources).await));
         }
     }
 
@@ -252,24 +252,24 @@ impl<'a> Target<'a> {
         let has_read = !is_at_start && contents(engine, image, sources).await.has_records;
         if old.sink != *self.topic {
             if has_read {
-                self.mark(ResultMark::Add(Flaw::LacksRecords));
+                self.update(ResultUpdate::Add(Flaw::LacksRecords));
             }
             return;
         }
         if self.is_table && is_at_start {
             if self.has_rows {
                 self.remove(Flaw::is_mixture);
-                self.mark(ResultMark::Add(Flaw::OldKeys));
+                self.update(ResultUpdate::Add(Flaw::OldKeys));
             }
             return;
         }
         if self.has_rows || has_read {
-            self.mark(ResultMark::Add(Flaw::MixedTexts));
+            self.update(ResultUpdate::Add(Flaw::MixedTexts));
         }
         if self.has_rows
             && let Some(column) = added
         {
-            self.mark(ResultMark::Add(Flaw::MissingColumn(column)));
+            self.update(ResultUpdate::Add(Flaw::MissingColumn(column)));
         }
     }
 
@@ -299,7 +299,7 @@ impl<'a> Target<'a> {
     async fn repeat_rows(&mut self) {
         let Self { engine, image, topic, .. } = *self;
         if self.has_rows {
-            return self.mark(ResultMark::Add(Flaw::DoubledRows));
+            return self.update(ResultUpdate::Add(Flaw::DoubledRows));
         }
         if !contents(engine, image, std::slice::from_ref(topic)).await.has_lost_records {
             return;
@@ -307,7 +307,7 @@ impl<'a> Target<'a> {
         for (name, reader) in &image.processors {
             let reads = reader.spec.sql.query.as_ref().is_some_and(|it| it.name() == name && it.topics.contains(topic));
             if reads && contents(engine, image, std::slice::from_ref(&reader.spec.sink)).await.has_records {
-                self.marks.push((reader.spec.sink.clone(), ResultMark::Add(Flaw::DoubledRows)));
+                self.updates.push((reader.spec.sink.clone(), ResultUpdate::Add(Flaw::DoubledRows)));
             }
         }
     }
@@ -316,7 +316,7 @@ impl<'a> Target<'a> {
     /// the source.
     async fn read_repeats(&mut self, spec: &ProcessorSpec, source: &TopicName, starts: Option<&[ProcessorTask]>) {
         if reads_both_copies(self.engine, self.image, spec, source, starts.unwrap_or_default()).await {
-            self.mark(ResultMark::Add(Flaw::CountedTwice));
+            self.update(ResultUpdate::Add(Flaw::CountedTwice));
         }
     }
 
@@ -329,12 +329,12 @@ impl<'a> Target<'a> {
 
     fn remove(&mut self, is_mended: fn(&Flaw) -> bool) {
         for flaw in self.image.flaws_of(self.topic).filter(|flaw| is_mended(flaw)) {
-            self.mark(ResultMark::Remove(flaw.clone()));
+            self.update(ResultUpdate::Remove(flaw.clone()));
         }
     }
 
-    fn mark(&mut self, mark: ResultMark) {
-        self.marks.push((self.topic.clone(), mark));
+    fn update(&mut self, update: ResultUpdate) {
+        self.updates.push((self.topic.clone(), update));
     }
 }
 
@@ -354,7 +354,7 @@ pub(crate) async fn reads_both_copies(
         return false;
     }
     let Some(topic) = engine.topic(source) else { return false };
-    // An old log start only gives a needless mark.
+    // An old log start only gives a needless flaw.
     _ = refresh_marks(topic.state_full().partitions()).await;
     has_both_copies(image, &topic, starts)
 }

@@ -1,6 +1,6 @@
 //! What cannot change while a rebuild runs: its end would undo the change, or give a new query both the old and the new rows.
 
-use levada_metadata::{Command, Image, ProcessorSpec, Rebuild, RebuildChange, ResultMark};
+use levada_metadata::{Command, Image, ProcessorSpec, Rebuild, RebuildChange, ResultUpdate};
 use levada_model::{ModuleName, ProcessorName, TopicName};
 use levada_sql::plan::FunctionDeclaration;
 
@@ -44,7 +44,7 @@ fn find_conflict<'a>(image: &Image, rebuild: &Rebuild, command: &'a Command) -> 
         Command::DeclareFunction { name, declaration } if image.functions.get(name) != declaration.as_ref() => {
             uses_function(image, rebuild, name).then_some(name.as_str())
         }
-        Command::MarkResult { topic, mark: ResultMark::Outdated(_) } => {
+        Command::MarkResult { topic, update: ResultUpdate::Outdated(_) } => {
             rebuild.result(topic).and(Some("a query that uses it"))
         }
         Command::Rebuild { change: RebuildChange::Begin { rebuild: new, shadows }, .. } => {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_engine::{CreateTopic, PreparedSchemas};
-use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec, ResultMark, StateLayout};
+use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec, ResultUpdate, StateLayout};
 use levada_model::{Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId, TopicName};
 use levada_threads::random_id;
 
 use super::check::check;
 use super::commands::{all_followed, check_processor_share, complete, delete_command, finish_deletion, is_unchanged};
-use super::flaws::mark_commands;
+use super::flaws::update_commands;
 use super::generations::state_conflict;
 use crate::definition::Definition;
 use crate::document::permissions::authorize_put;
@@ -33,7 +33,7 @@ pub struct StatementChange {
     /// The processors to delete, with their states.
     pub deleted: Vec<ProcessorName>,
     /// What it does to the results in these topics.
-    pub marks: Vec<(TopicName, ResultMark)>,
+    pub result_updates: Vec<(TopicName, ResultUpdate)>,
     /// A topic that the caller deletes afterwards.
     pub deleted_topic: Option<TopicName>,
     /// The names that its plan has looked up, in lower case. A change of any other name does not hold it back, because one principal
@@ -109,8 +109,8 @@ impl Processors {
         let mut commands: Vec<_> = create.into_iter().chain(change.declaration.clone()).collect();
         commands.extend(change.schemas.iter().flat_map(PreparedSchemas::commands).cloned());
         commands.extend(change.deleted.iter().map(|name| delete_command(known, name.clone(), false)));
-        commands.extend(change.topic.iter().filter_map(|topic| known.mark_of_new_topic(&topic.name)));
-        commands.extend(mark_commands(known, &change.marks));
+        commands.extend(change.topic.iter().filter_map(|topic| known.update_for_new_topic(&topic.name)));
+        commands.extend(update_commands(known, &change.result_updates));
         let Some((query, _)) = change.stages.last() else { return Ok(commands) };
         change.check_states(known)?;
         let is_paused = known.processors.get(query).is_some_and(|old| old.paused);

@@ -99,7 +99,7 @@ impl<'a> ResultCheck<'a> {
     fn began_late(self, result: &TopicName) -> bool {
         let mut unvisited = vec![result];
         while let Some(topic) = unvisited.pop() {
-            for (source, start) in self.image.results.get(topic).into_iter().flat_map(|marks| &marks.source_starts) {
+            for (source, start) in self.image.results.get(topic).into_iter().flat_map(|result| &result.source_starts) {
                 if start.offsets.iter().any(|(partition, at)| *at > self.image.first_offset(start.topic, *partition)) {
                     return true;
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_engine::PreparedSchemas;
 use levada_metadata::{
     Command, Flaw, Image, NewShadow, ProcessorImage, ProcessorSpec, Rebuild, RebuildChange, RebuildPhase,
-    RebuiltResult, RebuiltStage, ResetImage, ResultMark, SourcePosition, SourceStart, StateLayout, TopicImage,
+    RebuiltResult, RebuiltStage, ResetImage, ResultUpdate, SourcePosition, SourceStart, StateLayout, TopicImage,
 };
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName};
@@ -16,7 +16,7 @@ use levada_threads::random_id;
 use super::effects::{Confirmations, ID_PREFIX, RebuildEffect, ResultCheck};
 use crate::changes::check::check;
 use crate::changes::commands::{check_processor_share, delete_command};
-use crate::changes::flaws::{end_mark, mark_commands, reads_both_copies};
+use crate::changes::flaws::{end_update, reads_both_copies, update_commands};
 use crate::changes::generations::new_layout;
 use crate::changes::rebuild_guard::check_rebuilds;
 use crate::changes::sources::source_starts;
@@ -80,7 +80,7 @@ impl Processors {
         }
 
         let mut commands: Vec<_> = new_topics.into_iter().map(|topic| create_command(known, topic)).collect();
-        commands.extend(new_names.iter().filter_map(|name| known.mark_of_new_topic(name)));
+        commands.extend(new_names.iter().filter_map(|name| known.update_for_new_topic(name)));
         commands.extend(changes.iter().flat_map(|it| &it.schemas).flat_map(PreparedSchemas::commands).cloned());
         let mut after = known.clone();
         commands.iter().try_for_each(|command| self.imagine(who, &mut after, command))?;
@@ -90,9 +90,9 @@ impl Processors {
             self.imagine(who, &mut after, &create)?;
             commands.push(create);
         }
-        let mut marks = marks_of_others(known, &rebuild, &effects);
-        marks.extend(self.start_marks(&after, &rebuild, &specs).await);
-        rebuild.declarations.extend(mark_commands(known, &marks));
+        let mut updates = updates_of_others(known, &rebuild, &effects);
+        updates.extend(self.start_updates(&after, &rebuild, &specs).await);
+        rebuild.declarations.extend(update_commands(known, &updates));
         let rebuild = Arc::new(rebuild);
         let shadows = self.new_shadows(who, known, after, &rebuild, specs).await?;
         let change = RebuildChange::Begin { rebuild: rebuild.clone(), shadows };
@@ -109,13 +109,13 @@ impl Processors {
     }
 
     /// Notes for each result where its new queries begin. `image` has the new topics.
-    async fn start_marks(
+    async fn start_updates(
         &self,
         image: &Image,
         rebuild: &Rebuild,
         specs: &[Arc<ProcessorSpec>],
-    ) -> Vec<(TopicName, ResultMark)> {
-        let mut marks = Vec::new();
+    ) -> Vec<(TopicName, ResultUpdate)> {
+        let mut updates = Vec::new();
         for result in &rebuild.results {
             let writers = ResultCheck { engine: &self.engine, image, rebuild, result }.writers(specs);
             let sources = writers.iter().flat_map(|spec| &spec.sources).map(|source| source.topic.clone());
@@ -126,22 +126,22 @@ impl Processors {
                 let start = SourceStart { topic: image.topics[&name].id, offsets: Vec::new() };
                 starts.insert(name, start);
             }
-            marks.push((result.topic.clone(), ResultMark::Began(starts)));
-            let of_repeats = self.repeats_mark(image, &result.topic, &writers, &others).await;
-            marks.extend(of_repeats.map(|mark| (result.topic.clone(), mark)));
+            updates.push((result.topic.clone(), ResultUpdate::Began(starts)));
+            let of_repeats = self.repeats_update(image, &result.topic, &writers, &others).await;
+            updates.extend(of_repeats.map(|update| (result.topic.clone(), update)));
         }
-        marks
+        updates
     }
 
-    /// A result that counts redriven records twice keeps that mark in a rebuild, unless the first copies are gone. A
-    /// source that it has not read before can add the mark. `sources` lacks those that are rebuilt too.
-    async fn repeats_mark(
+    /// A result that counts redriven records twice keeps that flaw in a rebuild, unless the first copies are gone. A
+    /// source that it has not read before can add the flaw. `sources` lacks those that are rebuilt too.
+    async fn repeats_update(
         &self,
         image: &Image,
         topic: &TopicName,
         writers: &[&ProcessorSpec],
         sources: &[TopicName],
-    ) -> Option<ResultMark> {
+    ) -> Option<ResultUpdate> {
         let old = image.results.get(topic);
         let is_marked = old.is_some_and(|old| old.has_redriven || old.flaws.contains(&Flaw::CountedTwice));
         for source in sources {
@@ -154,11 +154,11 @@ impl Processors {
                     && spec.source(source).is_some()
                     && reads_both_copies(&self.engine, image, spec, source, &[]).await
                 {
-                    return Some(ResultMark::Add(Flaw::CountedTwice));
+                    return Some(ResultUpdate::Add(Flaw::CountedTwice));
                 }
             }
         }
-        is_marked.then_some(ResultMark::Remove(Flaw::CountedTwice))
+        is_marked.then_some(ResultUpdate::Remove(Flaw::CountedTwice))
     }
 
     /// Puts the new queries into `after` as a new broker would, which finds cycles and gives each stage its layout.
@@ -259,10 +259,10 @@ fn new_rebuild(who: &Principal, known: &Image, changes: &[StatementChange], conf
 }
 
 /// What the end of a rebuild does to results that it does not compute: their query ends, or they count a stream twice.
-fn marks_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]) -> Vec<(TopicName, ResultMark)> {
+fn updates_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]) -> Vec<(TopicName, ResultUpdate)> {
     let doubled = effects.iter().flat_map(|effect| &effect.readers.doubled);
-    let doubled = doubled.map(|topic| (topic.clone(), ResultMark::Add(Flaw::DoubledRows)));
-    let ended = rebuild.processors().filter_map(|name| end_mark(known, name));
+    let doubled = doubled.map(|topic| (topic.clone(), ResultUpdate::Add(Flaw::DoubledRows)));
+    let ended = rebuild.processors().filter_map(|name| end_update(known, name));
     ended.chain(doubled).filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
 }
 

@@ -1,6 +1,6 @@
 //! The positions of tasks as committed offsets of the processor's group.
 //!
-//! For an operator task they are only for display: its position is in its change log. A regroup task marks its positions with the
+//! For an operator task they are only for display: its position is in its change log. A regroup task tags its positions with the
 //! id of the topic that it writes, so that those of an earlier generation or of operator tasks do not count.
 //!
 //! The table of a stream-table join has a second position, which is in the metadata of the first.
@@ -53,11 +53,11 @@ impl Position {
         partition: PartitionIndex,
     ) -> Option<Self> {
         let found = committed.get(&TopicPartition { topic, partition }).and_then(|committed| {
-            let ([times, mark, next_copy, _], epoch) = split_metadata(committed);
+            let ([times, tag, next_copy, _], epoch) = split_metadata(committed);
             let (time, shared_time) = times.split_once('/').unwrap_or((times, ""));
             let layout = definition.state.as_ref().map(|state| &state.layout);
-            let has_mark = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == mark));
-            (has_mark && epoch == definition.reset_epoch()).then(|| Self {
+            let has_tag = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == tag));
+            (has_tag && epoch == definition.reset_epoch()).then(|| Self {
                 next: committed.offset,
                 stream_time: time.parse().ok().map(Timestamp),
                 leader_epoch: Some(committed.leader_epoch),
@@ -68,13 +68,13 @@ impl Position {
         found.or_else(|| SourcePosition::find(definition.first_positions(), topic, partition).map(Self::from))
     }
 
-    /// As a committed offset. `mark` is the topic that a regroup task writes.
+    /// As a committed offset. `tag` is the topic that a regroup task writes.
     pub(crate) fn to_commit(
         self,
         engine: &EngineHandle,
         definition: &Definition,
         partition: &PartitionHandle,
-        mark: Option<TopicId>,
+        tag: Option<TopicId>,
         counts: Option<&Counts>,
     ) -> (TopicPartition, Committed) {
         let counts = counts.filter(|_| commits_counts(engine)).map(|counts| {
@@ -86,7 +86,7 @@ impl Position {
         if let Some(shared_time) = self.shared_time {
             time = Some(format!("{}/{}", time.unwrap_or_default(), shared_time.0));
         }
-        let parts = [time, mark.map(|mark| mark.to_string()), self.next_copy.map(|next| next.to_string()), counts];
+        let parts = [time, tag.map(|tag| tag.to_string()), self.next_copy.map(|next| next.to_string()), counts];
         let metadata = parts.map(Option::unwrap_or_default).join(" ").trim_end().to_owned();
         let committed = Committed {
             offset: self.next,
@@ -116,11 +116,11 @@ pub(crate) fn committed_counts(
     definition: &Definition,
     at: TopicPartition,
 ) -> Option<Counts> {
-    let ([_, mark, _, counts], epoch) = split_metadata(committed.get(&at)?);
+    let ([_, tag, _, counts], epoch) = split_metadata(committed.get(&at)?);
     let reader = definition.reader_of((at.topic, at.partition));
     let groups = definition.state.as_ref().and_then(|state| state.layout.groups);
-    let has_mark = reader != TaskId::Regroup || groups.is_some_and(|groups| groups.to_string() == mark);
-    if !has_mark || epoch != definition.reset_epoch() || !definition.locations.contains_key(&reader) {
+    let has_tag = reader != TaskId::Regroup || groups.is_some_and(|groups| groups.to_string() == tag);
+    if !has_tag || epoch != definition.reset_epoch() || !definition.locations.contains_key(&reader) {
         return None;
     }
     let (version, mut counts) = serde_json::from_str::<(u64, Counts)>(counts).ok()?;
@@ -131,7 +131,7 @@ pub(crate) fn committed_counts(
     Some(counts)
 }
 
-/// The times, mark, second position and counts, each empty if it is absent; and the reset epoch.
+/// The times, tag, second position and counts, each empty if it is absent; and the reset epoch.
 fn split_metadata(committed: &Committed) -> ([&str; 4], u64) {
     let (metadata, epoch) = split_reset_epoch(committed);
     let mut parts = metadata.splitn(4, ' ');

@@ -26,7 +26,7 @@ pub fn lost_rows(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
 }
 
 /// The cause and the remedy, if a processor has missed such rows. One that has read them keeps them. `result` has the
-/// marks of the topic that its query writes.
+/// history of the topic that its query writes.
 pub(super) fn missed_rows(
     engine: &EngineHandle,
     definition: &Definition,

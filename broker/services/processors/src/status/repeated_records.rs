@@ -1,4 +1,4 @@
-//! Topics that have both a record and the copy that a redrive has stored. Not here: the marks of the stored results
+//! Topics that have both a record and the copy that a redrive has stored. Not here: the flaws of the stored results
 //! that count both (`changes::flaws`).
 
 use levada_api::ProcessorTask;

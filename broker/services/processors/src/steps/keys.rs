@@ -1,7 +1,7 @@
 //! What the outputs of the steps are to an operator: their group and their role. Also the changes that a `table` writes for
 //! an aggregate that subtracts.
 //!
-//! A group is text, but the key of a table can be any bytes. Such a key is in hexadecimal, after a mark that no usual key has.
+//! A group is text, but the key of a table can be any bytes. Such a key is in hexadecimal, after a prefix that no usual key has.
 
 use std::fmt::Write;
 use std::sync::Arc;

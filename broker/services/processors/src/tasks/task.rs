@@ -184,24 +184,20 @@ impl Task {
         }
     }
 
-    /// Prepares the commit of the session with the positions that have changed. For `mark`, see `positions`.
-    pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
+    /// Prepares the commit of the session with the positions that have changed. For `tag`, see `positions`.
+    pub(super) async fn prepare_commit(&mut self, processors: &Processors, tag: Option<TopicId>) -> Result<(), Halt> {
         let engine = &processors.engine;
         let definition = &self.plan.definition;
         let changed = self.sources.iter().filter(|source| source.has_changed(engine) && !source.is_copy);
         let positions = changed
-            .map(|it| it.position.to_commit(engine, definition, &it.partition, mark, Some(&it.total_counts())))
+            .map(|it| it.position.to_commit(engine, definition, &it.partition, tag, Some(&it.total_counts())))
             .collect();
         self.session.prepare(processors, &self.plan.group, positions).await
     }
 
     /// The whole commit of a task without state.
-    pub(super) async fn commit_positions(
-        &mut self,
-        processors: &Processors,
-        mark: Option<TopicId>,
-    ) -> Result<(), Halt> {
-        self.prepare_commit(processors, mark).await?;
+    pub(super) async fn commit_positions(&mut self, processors: &Processors, tag: Option<TopicId>) -> Result<(), Halt> {
+        self.prepare_commit(processors, tag).await?;
         self.session.commit(processors).await?;
         self.sources.iter_mut().for_each(|source| source.report_commit(processors, |_| ()));
         Ok(())

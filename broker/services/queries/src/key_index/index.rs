@@ -128,8 +128,10 @@ impl KeyIndex {
         visit: &dyn Fn(KeyHash, &CallRecord<'_>),
     ) -> Result<(), FileError> {
         if self.must_sweep_entries() {
-            self.entries
-                .remove_gone(&self.marks(PartitionHandle::log_start), &self.marks(PartitionHandle::dropped_end));
+            self.entries.remove_gone(
+                &self.offsets_by(PartitionHandle::log_start),
+                &self.offsets_by(PartitionHandle::dropped_end),
+            );
         }
         if self.candidates.has_doubled() {
             self.sweep_candidates();
@@ -174,7 +176,7 @@ impl KeyIndex {
         file.check_room(engine, self.entries.len())?;
         self.sweep_candidates();
         let view = self.view();
-        file.add(&self.entries, &view, &self.marks(PartitionHandle::dropped_end))?;
+        file.add(&self.entries, &view, &self.offsets_by(PartitionHandle::dropped_end))?;
         file.add_candidates(&self.candidates, &view)?;
         self.entries = Entries::default();
         self.candidates = Candidates::default();
@@ -225,13 +227,13 @@ impl KeyIndex {
     pub(super) fn places_of(&self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
         match &self.file {
             Some(file) => file.places(keys, &self.entries, &self.view()),
-            None => Ok(self.entries.places(Some(keys), &self.marks(PartitionHandle::log_start))),
+            None => Ok(self.entries.places(Some(keys), &self.offsets_by(PartitionHandle::log_start))),
         }
     }
 
     /// All rows of an index without a file.
     pub(super) fn all_places(&self) -> FoundPlaces {
-        self.entries.places(None, &self.marks(PartitionHandle::log_start))
+        self.entries.places(None, &self.offsets_by(PartitionHandle::log_start))
     }
 
     pub(super) fn view(&self) -> View {
@@ -247,7 +249,7 @@ impl KeyIndex {
     /// A candidate in the file counts without a check. If it is no row, the query widens the bound.
     fn first_ranks(&mut self, values: &[RouteValue], order: &OrderSelection) -> Result<WantedRanks, FileError> {
         let view = self.view();
-        let log_starts = self.marks(PartitionHandle::log_start);
+        let log_starts = self.offsets_by(PartitionHandle::log_start);
         let mut searches = order.searches();
         for search in &mut searches {
             for value in values {
@@ -298,12 +300,12 @@ impl KeyIndex {
     }
 
     /// An offset of each partition, at the partition's index.
-    fn marks(&self, mark: fn(&PartitionHandle) -> Offset) -> Vec<Offset> {
-        let mut marks = Vec::new();
+    fn offsets_by(&self, offset_of: fn(&PartitionHandle) -> Offset) -> Vec<Offset> {
+        let mut offsets = Vec::new();
         for IndexedPartition { reader, .. } in &self.partitions {
-            marks.resize(reader.partition.index().0 as usize, Offset(0));
-            marks.push(mark(&reader.partition));
+            offsets.resize(reader.partition.index().0 as usize, Offset(0));
+            offsets.push(offset_of(&reader.partition));
         }
-        marks
+        offsets
     }
 }

@@ -50,13 +50,13 @@ struct StreamIndex {
 
 struct KnownPartition {
     /// The state of the partition before its first block.
-    marks: Marks,
+    fingerprint: Fingerprint,
     blocks: Blocks,
     memory_bytes: usize,
 }
 
 /// What shows that a partition may no longer have the records that were read.
-struct Marks {
+struct Fingerprint {
     partition: Arc<PartitionHandle>,
     epoch: LeaderEpoch,
     dropped_end: Offset,
@@ -255,7 +255,7 @@ impl KeyIndexes {
     async fn lock_stream(&self, selection: &RecordSelection, reader: &Reader) -> OwnedMutexGuard<StreamIndex> {
         let mut index = self.index_of(&reader.topic, &selection.form, StreamIndex::new).lock_owned().await;
         let known = index.partitions.entry(reader.partition.index()).or_insert_with(|| KnownPartition::new(reader));
-        if !known.marks.are_current(reader) {
+        if !known.fingerprint.is_current(reader) {
             *known = KnownPartition::new(reader);
         }
         known.blocks.remove_before(reader.partition.log_start());
@@ -327,18 +327,18 @@ impl StreamIndex {
 
 impl KnownPartition {
     fn new(Reader { topic, partition, .. }: &Reader) -> Self {
-        let marks = Marks {
+        let fingerprint = Fingerprint {
             partition: partition.clone(),
             epoch: partition.leader_epoch(),
             dropped_end: partition.dropped_end(),
             topic_version: topic.state().image.version,
         };
-        Self { marks, blocks: Blocks::default(), memory_bytes: 0 }
+        Self { fingerprint, blocks: Blocks::default(), memory_bytes: 0 }
     }
 }
 
-impl Marks {
-    fn are_current(&self, Reader { topic, partition, .. }: &Reader) -> bool {
+impl Fingerprint {
+    fn is_current(&self, Reader { topic, partition, .. }: &Reader) -> bool {
         let state = topic.state();
         // Each replica compacts by itself.
         let has_other_records = state.config.cleanup.compact && partition.leader_epoch() != self.epoch;

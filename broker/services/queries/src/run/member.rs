@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_api::{SqlChunk, SqlLine};
 
-use super::log::{Entry, Mark, Progress};
+use super::log::{Entry, Progress, ResumePoint};
 use super::rows::{CurrentRows, RowList, RowPass};
 use super::{OwnRun, Run, Sharing, State};
 use crate::error::QueryCause;
@@ -18,14 +18,14 @@ pub(crate) struct Member {
     number: u64,
     position: Position,
     /// After the lines that the viewer has.
-    mark: Mark,
+    resume_point: ResumePoint,
 }
 
 #[derive(Clone, Copy)]
 enum Position {
     /// The run has not yet read all that was stored when the viewer came.
     Waiting,
-    /// In the current rows, after the change of the mark.
+    /// In the current rows, after the change of the resume point.
     Rows(RowPass),
     /// Before this entry of the log.
     Log(u64),
@@ -58,11 +58,11 @@ impl ChunkSize {
 
 impl Member {
     pub(super) fn first(run: Arc<Run>, next: u64) -> Self {
-        Self { run, number: 0, position: Position::Log(next), mark: Mark::default() }
+        Self { run, number: 0, position: Position::Log(next), resume_point: ResumePoint::default() }
     }
 
     pub(super) fn waiting(run: Arc<Run>, number: u64) -> Self {
-        Self { run, number, position: Position::Waiting, mark: Mark::default() }
+        Self { run, number, position: Position::Waiting, resume_point: ResumePoint::default() }
     }
 
     pub(crate) fn run(&self) -> &Arc<Run> {
@@ -71,7 +71,7 @@ impl Member {
 
     /// Notes where the run of a first viewer begins, before the viewer takes a step.
     pub(crate) fn begin_at(&mut self, progress: Progress) {
-        self.mark.progress = progress;
+        self.resume_point.progress = progress;
     }
 
     /// Whether the viewer waits for the run to reach the ends of its topics. It gets no `progress` lines from the run meanwhile.
@@ -80,7 +80,7 @@ impl Member {
     }
 
     pub(crate) fn progress_of_run(&self) -> Progress {
-        self.run.state.lock().mark.progress.clone()
+        self.run.state.lock().resume_point.progress.clone()
     }
 
     /// Waits for the next step. If the future is dropped, no line is lost.
@@ -120,7 +120,7 @@ impl Member {
             let Some(entry) = state.log.take(next) else {
                 return state.result.is_some().then(|| Step::End(state.failure()));
             };
-            self.mark.clone_from(&entry.mark);
+            self.resume_point.clone_from(&entry.resume_point);
             return Some(Step::Entry(entry));
         }
         if state.result.is_some() {
@@ -133,10 +133,10 @@ impl Member {
             Position::Waiting if is_stream => Some(Step::Chunk(self.follow(state, SqlChunk::default()))),
             Position::Waiting => Some(self.read_rows(state, CurrentRows::first_pass, size)),
             Position::Rows(pass) => Some(self.read_rows(state, |_| pass, size)),
-            Position::Log(_) => Some(match self.mark.progress.cursor.take() {
+            Position::Log(_) => Some(match self.resume_point.progress.cursor.take() {
                 Some(cursor) => state.leave(SqlChunk::default(), Some(cursor), None),
                 None => {
-                    let change = self.mark.change;
+                    let change = self.resume_point.change;
                     self.read_rows(state, |rows| rows.pass_after(change), size)
                 }
             }),
@@ -146,26 +146,27 @@ impl Member {
     /// The next of the current rows. After the last one, the viewer follows the log or leaves.
     fn read_rows(&mut self, state: &mut State, pass: impl FnOnce(&CurrentRows) -> RowPass, size: ChunkSize) -> Step {
         let rows = state.rows.as_ref().map(|rows| (rows, pass(rows)));
-        let Some((rows, pass)) = rows.filter(|(rows, pass)| rows.has_deletions_after(self.mark.change, *pass)) else {
+        let Some((rows, pass)) = rows.filter(|(rows, pass)| rows.has_deletions_after(self.resume_point.change, *pass))
+        else {
             let reason =
                 "the client took its lines too slowly for a query that it shares with others: run the query again";
             return Step::End(Some(QueryCause::Busy(reason.to_owned())));
         };
         self.position = Position::Rows(pass);
         let mut chunk = SqlChunk::default();
-        for (change, line_type, line) in rows.after(self.mark.change, pass) {
+        for (change, line_type, line) in rows.after(self.resume_point.change, pass) {
             if !chunk.is_empty() && size.is_reached(&chunk) {
-                chunk.push(&state.mark.progress.line());
+                chunk.push(&state.resume_point.progress.line());
                 return Step::Chunk(chunk);
             }
             chunk.push_copy(line_type, line);
-            self.mark.change = change;
+            self.resume_point.change = change;
         }
-        if self.mark.is_caught_up && self.run.facts.properties.sharing == Sharing::Table {
+        if self.resume_point.is_caught_up && self.run.facts.properties.sharing == Sharing::Table {
             chunk.push(&SqlLine::Warning { detail: MERGED.to_owned() });
             return state.leave(chunk, None, Some(rows.to_list()));
         }
-        if !self.mark.is_caught_up {
+        if !self.resume_point.is_caught_up {
             chunk.push(&SqlLine::CaughtUp);
         }
         Step::Chunk(self.follow(state, chunk))
@@ -173,11 +174,11 @@ impl Member {
 
     /// Continues at the end of the log. The chunk gets the warnings that the viewer lacks.
     fn follow(&mut self, state: &mut State, mut chunk: SqlChunk) -> SqlChunk {
-        for detail in &state.warnings[self.mark.warnings..state.mark.warnings] {
+        for detail in &state.warnings[self.resume_point.warnings..state.resume_point.warnings] {
             chunk.push(&SqlLine::Warning { detail: detail.clone() });
         }
-        chunk.push(&state.mark.progress.line());
-        self.mark.clone_from(&state.mark);
+        chunk.push(&state.resume_point.progress.line());
+        self.resume_point.clone_from(&state.resume_point);
         self.position = Position::Log(state.log.follow());
         chunk
     }

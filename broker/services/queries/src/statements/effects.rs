@@ -2,10 +2,10 @@
 //! here: the flaws of a query's own result (`levada_processors`).
 
 use levada_api::SqlChange;
-use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultMark};
+use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultUpdate};
 use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{
-    StatementChange, column_faults, flaw_warnings, gives_same_rows, is_same_plan, shortened_warnings, statement_marks,
+    StatementChange, column_faults, flaw_warnings, gives_same_rows, is_same_plan, shortened_warnings, statement_updates,
 };
 use levada_sql::plan::{Declaration, FunctionDeclaration, IfExists, Plan};
 use levada_sql::syntax::split_statements;
@@ -31,17 +31,20 @@ impl Attempt<'_> {
         }
     }
 
-    /// Gives a change its marks, and returns the warnings about the results.
+    /// Gives a change its updates of results, and returns the warnings about the results.
     #[boxed]
-    pub(super) async fn add_marks(&self, change: &mut StatementChange) -> Vec<String> {
+    pub(super) async fn add_result_updates(&self, change: &mut StatementChange) -> Vec<String> {
         let declared: Option<Declaration> = match &change.declaration {
             Some(Command::Declare { declaration: Some(text), .. }) => serde_json::from_str(text).ok(),
             _ => None,
         };
-        let marks = statement_marks(&self.service.engine, &self.image, &change.stages, declared.as_ref()).await;
-        change.marks.splice(..0, marks);
-        let mut warnings =
-            change.stages.last().map(|(_, last)| flaw_warnings(&self.image, last, &change.marks)).unwrap_or_default();
+        let updates = statement_updates(&self.service.engine, &self.image, &change.stages, declared.as_ref()).await;
+        change.result_updates.splice(..0, updates);
+        let mut warnings = change
+            .stages
+            .last()
+            .map(|(_, last)| flaw_warnings(&self.image, last, &change.result_updates))
+            .unwrap_or_default();
         if change.stages.last().is_some_and(|(name, _)| self.image.query_of(name).is_none()) {
             let shortened = shortened_warnings(&self.service.engine, self.who, &self.image, &change.stages).await;
             warnings.extend(shortened.into_iter().map(|(_, warning)| warning));
@@ -62,7 +65,7 @@ impl Attempt<'_> {
                 self.queries().filter(|query| self.is_reader(query, declaration) && !self.is_materialized(query))
             {
                 let sink = self.image.processors[reader.name()].spec.sink.clone();
-                change.marks.push((sink, ResultMark::Outdated(reader.name().clone())));
+                change.result_updates.push((sink, ResultUpdate::Outdated(reader.name().clone())));
                 warnings.extend(self.reader_warnings(reader, &after));
             }
             if let Some((writer, flaw)) = declared.and_then(|declared| self.renamed_for_inserts(&declared)) {
@@ -72,7 +75,9 @@ impl Attempt<'_> {
                     self.describe_query(writer),
                     flaw.advice(name)
                 ));
-                change.marks.push((self.image.processors[writer.name()].spec.sink.clone(), ResultMark::Add(flaw)));
+                change
+                    .result_updates
+                    .push((self.image.processors[writer.name()].spec.sink.clone(), ResultUpdate::Add(flaw)));
             }
         }
         warnings
@@ -128,7 +133,7 @@ impl Attempt<'_> {
         } else {
             warnings.extend(self.sibling_warning(&change));
         }
-        warnings.extend(self.add_marks(&mut change).await);
+        warnings.extend(self.add_result_updates(&mut change).await);
         Ok(warnings.into_iter().map(|warning| format!("after the statement, {warning}")).collect())
     }
 

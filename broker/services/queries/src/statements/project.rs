@@ -18,7 +18,7 @@ mod streams;
 use std::collections::BTreeSet;
 
 use levada_api::{ApplySql, ChangeAction, SqlDone, SqlPlan};
-use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultMark};
+use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultUpdate};
 use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_processors::{Confirmations, ProcessorError, StatementChange};
 use levada_sql::{Span, SqlError};
@@ -56,7 +56,7 @@ pub(crate) async fn apply_files(
     comparison.take_processors();
     let (steps, imagined) = comparison.steps(definitions).await?;
     real.compare_processors(&request.assume, &imagined, &mut plan).await?;
-    let processor_marks = comparison.report_processors(&mut plan).await;
+    let processor_updates = comparison.report_processors(&mut plan).await;
     comparison.report(&steps, &mut plan).await?;
     comparison.check_edited_queries(&steps, &mut plan)?;
     let project = comparison.project(&steps, &mut plan).await?;
@@ -64,8 +64,10 @@ pub(crate) async fn apply_files(
         return Ok(plan);
     }
     if request.announce {
-        real.mark(steps.iter().filter_map(|step| comparison.announcement(step)).chain(processor_marks).collect())
-            .await?;
+        real.update_results(
+            steps.iter().filter_map(|step| comparison.announcement(step)).chain(processor_updates).collect(),
+        )
+        .await?;
         return Ok(plan);
     }
     check_confirmed(&plan, &request)?;
@@ -151,10 +153,10 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    async fn mark(&self, marks: Vec<(TopicName, ResultMark)>) -> Result<(), QueryCause> {
+    async fn update_results(&self, updates: Vec<(TopicName, ResultUpdate)>) -> Result<(), QueryCause> {
         let image = self.service.engine.image();
-        if !marks.is_empty() && image.nodes.has(Feature::ResultMarks) {
-            let change = StatementChange { marks, ..StatementChange::default() };
+        if !updates.is_empty() && image.nodes.has(Feature::ResultFlaws) {
+            let change = StatementChange { result_updates: updates, ..StatementChange::default() };
             self.service.processors.apply_statement(self.who, image, change).await?;
         }
         Ok(())
@@ -162,28 +164,28 @@ impl<'a> Attempt<'a> {
 }
 
 impl Comparison<'_> {
-    /// The mark for a running query that changes. A new version of its module takes over at once, so the rows will be mixed.
-    fn announcement(&self, step: &Step) -> Option<(TopicName, ResultMark)> {
+    /// The update for a running query that changes. A new version of its module takes over at once, so the rows will be mixed.
+    fn announcement(&self, step: &Step) -> Option<(TopicName, ResultUpdate)> {
         let query = step.query()?;
-        let mark = match self.changed_module(step) {
+        let update = match self.changed_module(step) {
             _ if step.action == ChangeAction::Keep || step.is_materialized() => return None,
-            Some(_) => ResultMark::Add(Flaw::MixedTexts),
-            None => ResultMark::Outdated(query.name().clone()),
+            Some(_) => ResultUpdate::Add(Flaw::MixedTexts),
+            None => ResultUpdate::Outdated(query.name().clone()),
         };
-        Some((self.sink_of(query)?.clone(), mark))
+        Some((self.sink_of(query)?.clone(), update))
     }
 
-    /// The marks that end the warnings of results which lack records, if the request accepts that. A rebuild does so by
+    /// The updates that end the warnings of results which lack records, if the request accepts that. A rebuild does so by
     /// itself.
-    fn accepted_losses(&self, steps: &[Step]) -> Vec<(TopicName, ResultMark)> {
-        let marks = steps.iter().filter(|step| !step.is_rebuilt).filter_map(|step| {
+    fn accepted_losses(&self, steps: &[Step]) -> Vec<(TopicName, ResultUpdate)> {
+        let updates = steps.iter().filter(|step| !step.is_rebuilt).filter_map(|step| {
             let query = step.query()?;
             let is_accepted = self.request.accept_loss.iter().any(|name| name == query.writes.as_str())
                 && (step.action == ChangeAction::Create
                     || self.real.authorize(Operation::Alter, Resource::Processor(query.name())).is_ok());
-            is_accepted.then_some((step.sink()?.clone(), ResultMark::Remove(Flaw::LacksRecords)))
+            is_accepted.then_some((step.sink()?.clone(), ResultUpdate::Remove(Flaw::LacksRecords)))
         });
-        marks.collect()
+        updates.collect()
     }
 
     /// Returns the queries whose rebuild has begun.
@@ -202,14 +204,16 @@ impl Comparison<'_> {
                 self.run_step(&step).await.map_err(|cause| step.definition.failure(cause))?;
                 if step.keeps_state() {
                     self.real
-                        .mark(Vec::from_iter(step.sink().map(|sink| (sink.clone(), ResultMark::AcceptMixed))))
+                        .update_results(Vec::from_iter(
+                            step.sink().map(|sink| (sink.clone(), ResultUpdate::AcceptMixed)),
+                        ))
                         .await?;
                 }
             } else if in_rebuild[index] {
                 remaining.push(step.definition);
             }
         }
-        self.real.mark(accepted).await?;
+        self.real.update_results(accepted).await?;
         if has_rebuild {
             return self.start_rebuild(remaining).await;
         }

@@ -267,11 +267,11 @@ fn the_leader_rejects_an_append_only_if_its_own_key_has_changed_on_the_way() {
             let turn = cluster.block(Calls::all().named("key-turn"), Effect::Hold);
             let producer = async {
                 pass(Duration::from_millis(200)).await;
-                let marks = cluster.block(Calls::all().from(other).named(APPENDS), Effect::HoldResponse);
+                let held_responses = cluster.block(Calls::all().from(other).named(APPENDS), Effect::HoldResponse);
                 cluster.lift(turn);
                 pass(Duration::from_millis(200)).await;
                 let appends = cluster.block(Calls::all().from(other).named(APPENDS), Effect::Hold);
-                cluster.lift(marks);
+                cluster.lift(held_responses);
                 pass(Duration::from_millis(200)).await;
                 produce(&cluster.node(leader), "t", vec![record(key, r#"{"n":10,"m":1}"#)]).await;
                 cluster.lift(appends);

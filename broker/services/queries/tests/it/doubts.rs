@@ -37,7 +37,7 @@ fn a_stored_aggregate_warns_only_while_a_row_of_its_table_has_no_group() {
 }
 
 #[test]
-fn the_mark_of_debezium_warns_the_queries_that_use_or_return_it() {
+fn the_placeholder_of_debezium_warns_the_queries_that_use_or_return_it() {
     on_one_node(async |node| {
         node.create_table("t", 1).await;
         node.write("t", &[("1", r#"{"after":{"city":"Faro","body":"__debezium_unavailable_value"}}"#, 1)]).await;

@@ -18,8 +18,8 @@ pub(super) const CHECKPOINT: &str = "checkpoint";
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVCP");
 const VERSION: u16 = 1;
-/// The mark of a log with unsynced rolls. It is a version and no flag, because older programs must not recover such a log.
-const MARKED_VERSION: u16 = 2;
+/// The roll tag of a log with unsynced rolls. It is a version and no flag, because older programs must not recover such a log.
+const ROLL_TAG_VERSION: u16 = 2;
 const SLOT_BYTES: usize = 512;
 /// Slots lie in blocks of their own, so that no torn block takes both.
 const SLOT_STRIDE_BYTES: u64 = 4096;
@@ -30,7 +30,7 @@ const COMPACTION_AT: usize = CRC_AT - 16;
 const IDENTITY_AT: usize = COMPACTION_AT - LogIdentity::BYTES - 4;
 /// Three offsets, each plus one. Zeros here were left by an older program: they are not known. Where that wrote more epochs
 /// than [`EPOCHS_MAX`], these are here.
-const MARKS_AT: usize = IDENTITY_AT - 3 * 8;
+const OFFSETS_AT: usize = IDENTITY_AT - 3 * 8;
 const NO_BATCH: u32 = 0;
 const NO_HORIZON: i64 = 0;
 const CLEAN: u16 = 1;
@@ -57,7 +57,7 @@ pub(super) struct Checkpoint {
     pub(super) log_start: Offset,
     /// The log was closed; the active segment ends at the recovery point.
     pub(super) clean: bool,
-    /// The *mark*: the name of a segment does not prove that the segments before it are synced.
+    /// The *roll tag*: the name of a segment does not prove that the segments before it are synced.
     pub(super) has_unsynced_rolls: bool,
     /// Base offset of the active segment.
     pub(super) active_base: Offset,
@@ -99,10 +99,10 @@ pub(super) struct CheckpointFile {
     is_newest_unsure: bool,
     /// Whether the newest slot that was read has all epochs of the log.
     has_all_epochs: bool,
-    /// Whether the checkpoint that was written last has the mark.
-    is_marked: bool,
-    /// Whether all checkpoints that a power cut can leave as the newest have the mark.
-    is_mark_durable: bool,
+    /// Whether the checkpoint that was written last has the roll tag.
+    has_roll_tag: bool,
+    /// Whether all checkpoints that a power cut can leave as the newest have the roll tag.
+    is_roll_tag_durable: bool,
 }
 
 impl CheckpointFile {
@@ -116,8 +116,8 @@ impl CheckpointFile {
             is_start_unsure: false,
             is_newest_unsure: false,
             has_all_epochs: false,
-            is_marked: false,
-            is_mark_durable: false,
+            has_roll_tag: false,
+            is_roll_tag_durable: false,
         }
     }
 
@@ -164,9 +164,9 @@ impl CheckpointFile {
         self.has_all_epochs
     }
 
-    /// Whether a recovery would find the mark, whenever the power fails.
-    pub(super) fn is_mark_durable(&self) -> bool {
-        self.is_mark_durable
+    /// Whether a recovery would find the roll tag, whenever the power fails.
+    pub(super) fn is_roll_tag_durable(&self) -> bool {
+        self.is_roll_tag_durable
     }
 
     /// Writes the checkpoint without a sync. A power cut may take it back to the last one that was synced.
@@ -175,8 +175,8 @@ impl CheckpointFile {
             self.sync(storage)?;
         }
         self.sequence += 1;
-        self.is_marked = checkpoint.has_unsynced_rolls;
-        self.is_mark_durable &= self.is_marked;
+        self.has_roll_tag = checkpoint.has_unsynced_rolls;
+        self.is_roll_tag_durable &= self.has_roll_tag;
         let bytes = encode(checkpoint, self.sequence);
         let file = self.file(storage)?;
         let position = self.next_slot * SLOT_STRIDE_BYTES;
@@ -204,7 +204,7 @@ impl CheckpointFile {
     /// The second half of [`save`](Self::save), after the sync.
     pub(super) fn end_save(&mut self) {
         self.next_slot = 1 - self.next_slot;
-        self.is_mark_durable = self.is_marked;
+        self.is_roll_tag_durable = self.has_roll_tag;
     }
 
     /// Makes both slots durable as they are.
@@ -259,7 +259,7 @@ fn encode(checkpoint: &Checkpoint, sequence: u64) -> Vec<u8> {
     let clean_flag = if checkpoint.clean { CLEAN } else { 0 };
     let mut bytes = Vec::with_capacity(SLOT_BYTES);
     bytes.put_u32(MAGIC);
-    bytes.put_u16(if checkpoint.has_unsynced_rolls { MARKED_VERSION } else { VERSION });
+    bytes.put_u16(if checkpoint.has_unsynced_rolls { ROLL_TAG_VERSION } else { VERSION });
     bytes.put_u16(clean_flag | snapshot_flag);
     bytes.put_u64(sequence);
     bytes.put_u64(checkpoint.recovery_point.0);
@@ -275,10 +275,10 @@ fn encode(checkpoint: &Checkpoint, sequence: u64) -> Vec<u8> {
         bytes.put_i32(start.epoch.0);
         bytes.put_u64(start.offset.0);
     }
-    assert!(bytes.len() <= MARKS_AT, "a checkpoint fits its slot");
-    bytes.resize(MARKS_AT, 0);
-    for mark in [checkpoint.high_watermark, checkpoint.dropped_end, checkpoint.damaged_from] {
-        bytes.put_u64(mark.map_or(0, |offset| offset.0 + 1));
+    assert!(bytes.len() <= OFFSETS_AT, "a checkpoint fits its slot");
+    bytes.resize(OFFSETS_AT, 0);
+    for offset in [checkpoint.high_watermark, checkpoint.dropped_end, checkpoint.damaged_from] {
+        bytes.put_u64(offset.map_or(0, |offset| offset.0 + 1));
     }
     bytes.put_u32(checkpoint.first_crc.unwrap_or(NO_BATCH));
     LogIdentity::put(checkpoint.identity, &mut bytes);
@@ -296,15 +296,15 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     }
     let (body, mut compaction) = body.split_at(COMPACTION_AT);
     let (mut body, mut identity) = body.split_at(IDENTITY_AT);
-    let mut marks = &body[MARKS_AT..];
+    let mut offset_bytes = &body[OFFSETS_AT..];
     if body.get_u32() != MAGIC {
         return Ok(None);
     }
     let version = body.get_u16();
-    if !(VERSION..=MARKED_VERSION).contains(&version) {
+    if !(VERSION..=ROLL_TAG_VERSION).contains(&version) {
         return Err(OpenError::Inconsistent {
             path: path.display().to_string(),
-            detail: format!("checkpoint version {version} is of a newer program; this one knows {MARKED_VERSION}"),
+            detail: format!("checkpoint version {version} is of a newer program; this one knows {ROLL_TAG_VERSION}"),
         });
     }
     let flags = body.get_u16();
@@ -327,13 +327,13 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     }
     let starts = (0..count).map(|_| EpochStart { epoch: LeaderEpoch(body.get_i32()), offset: Offset(body.get_u64()) });
     let checkpoint = Checkpoint {
-        high_watermark: take_mark(&mut marks, count),
-        dropped_end: take_mark(&mut marks, count),
-        damaged_from: take_mark(&mut marks, count),
+        high_watermark: take_offset(&mut offset_bytes, count),
+        dropped_end: take_offset(&mut offset_bytes, count),
+        damaged_from: take_offset(&mut offset_bytes, count),
         recovery_point,
         log_start,
         clean: flags & CLEAN != 0,
-        has_unsynced_rolls: version == MARKED_VERSION,
+        has_unsynced_rolls: version == ROLL_TAG_VERSION,
         active_base,
         active_bytes,
         first_append,
@@ -348,9 +348,9 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     Ok(Some((sequence, checkpoint)))
 }
 
-/// Reads the next of the marks; none if it is not known, or if an older program wrote so many epochs that they lie here.
-fn take_mark(marks: &mut &[u8], epoch_count: usize) -> Option<Offset> {
-    marks.get_u64().checked_sub(1).filter(|_| epoch_count <= EPOCHS_MAX).map(Offset)
+/// Reads the next of the offsets; none if it is not known, or if an older program wrote so many epochs that they lie here.
+fn take_offset(offset_bytes: &mut &[u8], epoch_count: usize) -> Option<Offset> {
+    offset_bytes.get_u64().checked_sub(1).filter(|_| epoch_count <= EPOCHS_MAX).map(Offset)
 }
 
 #[cfg(test)]
@@ -405,9 +405,9 @@ mod tests {
             ..checkpoint(epochs)
         });
         let mut slot = encode(&checkpoint(20), 1);
-        slot[MARKS_AT..IDENTITY_AT].fill(0);
+        slot[OFFSETS_AT..IDENTITY_AT].fill(0);
         assert_eq!(read(slot), of_20);
-        // Up to 32 epochs, the last of which lie where the marks are now.
+        // Up to 32 epochs, the last of which lie where the three offsets are now.
         let mut slot = encode(&checkpoint(0), 1);
         let mut epochs = 32_u32.to_be_bytes().to_vec();
         for epoch in 0..32_u32 {

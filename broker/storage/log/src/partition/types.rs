@@ -257,8 +257,8 @@ pub struct PlantedFaults {
     pub forget_epochs_first: bool,
     /// A marker above the high watermark ends its transaction, too.
     pub any_marker_ends: bool,
-    /// A roll is unsynced without the checkpoint's mark.
-    pub roll_unmarked: bool,
+    /// A roll is unsynced without the checkpoint's roll tag.
+    pub roll_untagged: bool,
     /// A sync also counts for what was written after it had begun.
     pub sync_covers_later: bool,
 }

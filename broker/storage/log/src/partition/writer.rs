@@ -3,7 +3,7 @@
 //! (`compact`), what a follower removes (`cut`), its part in the journal (`journaling`), and which files are open (`files`).
 //!
 //! Order is what makes it safe. Data is synced before anything states that it is (recovery point, snapshot, and without the
-//! checkpoint's mark a newer segment's name); a log start that has moved is durable before the segments below it go; a leader
+//! checkpoint's roll tag a newer segment's name); a log start that has moved is durable before the segments below it go; a leader
 //! epoch is durable before its first batch.
 
 mod append;
@@ -254,7 +254,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Seals the active segment and begins the next. Without the checkpoint's mark, the old one is settled first: then the name of a
+    /// Seals the active segment and begins the next. Without the checkpoint's roll tag, the old one is settled first: then the name of a
     /// segment proves all before it.
     fn roll(&mut self, snapshot: Option<Vec<u8>>) -> Result<(), Arc<StorageError>> {
         self.spares.clear();
@@ -276,7 +276,7 @@ impl PartitionLog {
 
     fn can_roll_unsynced(&self) -> bool {
         self.may_roll_unsynced
-            && (self.checkpoint.is_mark_durable() || self.state.plants.roll_unmarked)
+            && (self.checkpoint.is_roll_tag_durable() || self.state.plants.roll_untagged)
             // A replay of the journal writes only to the newest segment.
             && self.state.durable_end() == self.state.synced_end()
             && self.unsettled_segments().count() < OPEN_SEGMENTS_MAX

@@ -1,6 +1,6 @@
 //! A query in an expression: each left row gets further columns from its partners among the right rows.
 //!
-//! It keeps as little of the right rows as it can. A mark needs equal rows once, and aggregates need only their states if all left rows of
+//! It keeps as little of the right rows as it can. `EXISTS` and `IN` need equal rows once, and aggregates need only their states if all left rows of
 //! a key have the same partners. If the left side ends first, it also drops the right rows whose key no left row has.
 
 use std::collections::{HashSet, VecDeque};
@@ -38,12 +38,12 @@ pub(super) struct Subquery {
 }
 
 enum Answer {
-    Mark(Box<Mark>),
+    Exists(Box<ExistsState>),
     Aggregates(Box<Aggregates>),
 }
 
 /// The state of `EXISTS` or `IN`.
-struct Mark {
+struct ExistsState {
     /// The start of a JSON object with the column.
     start: Vec<u8>,
     /// The values that `IN` compares. `EXISTS` has none.
@@ -79,7 +79,7 @@ struct Group {
 }
 
 impl Subquery {
-    pub(super) fn mark(plan: &OnceJoin, column: &str, values: &[[Expr; 2]]) -> Result<Self, SqlError> {
+    pub(super) fn exists(plan: &OnceJoin, column: &str, values: &[[Expr; 2]]) -> Result<Self, SqlError> {
         let mut partners = Partners::new(plan, values, None)?;
         let mut start = b"{".to_vec();
         json::write_string(column, &mut start);
@@ -92,7 +92,7 @@ impl Subquery {
             },
             span: left.span,
         });
-        let mark = Mark {
+        let exists = ExistsState {
             start,
             members: partners.bind_key(values)?,
             is_member: if values.len() > 1 { partners.bind_all(equalities.collect())? } else { None },
@@ -100,7 +100,7 @@ impl Subquery {
             with_null: Index::default(),
             seen: Index::default(),
         };
-        Ok(Self::new(partners, Answer::Mark(mark.into())))
+        Ok(Self::new(partners, Answer::Exists(exists.into())))
     }
 
     pub(super) fn aggregates(
@@ -148,8 +148,8 @@ impl Subquery {
     fn filter_key(&self) -> Option<&Key> {
         match (&self.partners.keys[..], &self.result) {
             ([key], _) if !key.parts.is_empty() => Some(key),
-            (_, Answer::Mark(mark)) if mark.members.parts.len() == 1 && !self.partners.has_condition() => {
-                Some(&mark.members)
+            (_, Answer::Exists(exists)) if exists.members.parts.len() == 1 && !self.partners.has_condition() => {
+                Some(&exists.members)
             }
             _ => None,
         }
@@ -180,7 +180,7 @@ impl Subquery {
         let decoded = Decoded { ms: row.time.0, values: &values };
         match &mut self.result {
             _ if is_needless => (),
-            Answer::Mark(mark) => mark.add(&mut self.partners, row, decoded, &mut text, step.faults),
+            Answer::Exists(exists) => exists.add(&mut self.partners, row, decoded, &mut text, step.faults),
             Answer::Aggregates(aggregates) => aggregates.add(&mut self.partners, row, decoded, &mut text, step),
         }
         self.text = text;
@@ -191,9 +191,9 @@ impl Subquery {
         let values = self.partners.decode(LEFT, row, step.faults);
         let decoded = Decoded { ms: row.time.0, values: &values };
         let added = match &mut self.result {
-            Answer::Mark(mark) => {
-                let mut object = mark.start.clone();
-                mark.test(&self.partners, decoded, &mut self.text, step)?.write_json(&mut object);
+            Answer::Exists(exists) => {
+                let mut object = exists.start.clone();
+                exists.test(&self.partners, decoded, &mut self.text, step)?.write_json(&mut object);
                 object.push(b'}');
                 object.into()
             }
@@ -206,8 +206,8 @@ impl Subquery {
     fn right_bytes(&self) -> usize {
         self.partners.memory_bytes()
             + match &self.result {
-                Answer::Mark(mark) => {
-                    [&mark.with_members, &mark.with_null, &mark.seen].map(Index::memory_bytes).iter().sum()
+                Answer::Exists(exists) => {
+                    [&exists.with_members, &exists.with_null, &exists.seen].map(Index::memory_bytes).iter().sum()
                 }
                 Answer::Aggregates(it) => {
                     it.keys.as_ref().map_or(0, Index::memory_bytes) + it.group_bytes + it.rows.memory_bytes()
@@ -246,10 +246,10 @@ impl Operator for Subquery {
         if !std::mem::replace(&mut self.has_all_right_rows, true) {
             self.wanted = None;
             self.partners.sort();
-            if let Answer::Mark(mark) = &mut self.result {
-                mark.seen = Index::default();
-                mark.with_members.sort(&[]);
-                mark.with_null.sort(&[]);
+            if let Answer::Exists(exists) = &mut self.result {
+                exists.seen = Index::default();
+                exists.with_members.sort(&[]);
+                exists.with_null.sort(&[]);
             }
         }
         let left = std::mem::take(&mut self.left);
@@ -274,7 +274,7 @@ impl Operator for Subquery {
     }
 }
 
-impl Mark {
+impl ExistsState {
     fn add(
         &mut self,
         partners: &mut Partners,

@@ -157,7 +157,7 @@ impl Select<'_> {
                 let values =
                     tested.iter().zip(&partners.values).map(|(left, right)| [left.clone(), right.clone()]).collect();
                 let is_required = has_value(&self.conditions, expr);
-                let result = JoinResult::Mark { column: prefix.to_owned(), values, is_required };
+                let result = JoinResult::Exists { column: prefix.to_owned(), values, is_required };
                 (result, vec![Column::new(prefix, Type::Boolean)], Expr::column(prefix, span))
             }
         };

@@ -93,7 +93,7 @@ impl Selection<'_> {
                 let has_keys = !join.keys.is_empty();
                 let is_found = match &join.result {
                     JoinResult::Pairs(rules) => has_keys && !keeps_unmatched(rules.kind, side),
-                    JoinResult::Mark { .. } => side == 1 && (has_keys || join.conditions.is_empty()),
+                    JoinResult::Exists { .. } => side == 1 && (has_keys || join.conditions.is_empty()),
                     JoinResult::Aggregates { .. } => side == 1 && has_keys,
                 };
                 is_found && !join.keys.iter().any(|pair| self.values.has_page_value(&pair[side]))

@@ -87,7 +87,7 @@ fn compared_values(rows: &Relation, side: usize) -> Vec<&Expr> {
     match &rows.operation {
         Operation::Join(join) => join.on[side].iter().flatten().collect(),
         Operation::OnceJoin(join) => {
-            let values = if let JoinResult::Mark { values, .. } = &join.result { &values[..] } else { &[] };
+            let values = if let JoinResult::Exists { values, .. } = &join.result { &values[..] } else { &[] };
             join.keys.iter().chain(values).map(|pair| &pair[side]).chain(&join.conditions).collect()
         }
         _ => Vec::new(),

@@ -117,7 +117,7 @@ impl Selection<'_> {
     /// For the condition `? IN (SELECT member …)`: the term `member = ?` on the inner rows.
     pub(super) fn tested_members(&self, rows: &Relation) -> Vec<Expr> {
         let Operation::OnceJoin(join) = &rows.operation else { return Vec::new() };
-        let JoinResult::Mark { values, is_required: true, .. } = &join.result else { return Vec::new() };
+        let JoinResult::Exists { values, is_required: true, .. } = &join.result else { return Vec::new() };
         let of_ticket = values.iter().filter(|[value, member]| {
             trees::is_constant(value)
                 && !self.values.has_page_value(value)

@@ -10,11 +10,11 @@ use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
 use super::upload::Upload;
-use super::{UploadMark, Uploader};
+use super::{UploadTarget, Uploader};
 
-/// Asks the leader of a partition for a row that ends at the mark.
+/// Asks the leader of a partition for a row that ends at the target.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct UploadTail(pub(crate) UploadMark);
+pub(crate) struct UploadTail(pub(crate) UploadTarget);
 
 impl PeerCall for UploadTail {
     const NAME: &'static str = "upload-tail";
@@ -22,13 +22,13 @@ impl PeerCall for UploadTail {
 }
 
 impl Uploader {
-    /// A row for a backup that reaches the mark, although a transaction is open before it. None in all other cases.
+    /// A row for a backup that reaches the target, although a transaction is open before it. None in all other cases.
     #[boxed]
-    pub(crate) async fn upload_tail(&self, mark: UploadMark, wait: Duration) -> Option<TierRow> {
+    pub(crate) async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
         let context = self.context();
-        let call = UploadTail(mark);
+        let call = UploadTail(target);
         let leader =
-            context.metadata.image().topics.by_id(mark.topic)?.1.partitions[mark.partition.0 as usize].leader?;
+            context.metadata.image().topics.by_id(target.topic)?.1.partitions[target.partition.0 as usize].leader?;
         if leader == context.node() {
             return tokio::time::timeout(wait, self.serve_tail(&call)).await.ok()?;
         }
@@ -37,15 +37,15 @@ impl Uploader {
 
     /// The names of its objects have a version that is not below that in the backup's image, so the sweep keeps them with the backup.
     #[boxed]
-    pub(crate) async fn serve_tail(&self, &UploadTail(mark): &UploadTail) -> Option<TierRow> {
+    pub(crate) async fn serve_tail(&self, &UploadTail(target): &UploadTail) -> Option<TierRow> {
         self.context().catch_up().await.ok()?;
-        let (upload, store) = self.upload_of(&self.context().metadata.image(), (mark.topic, mark.partition))?;
-        if !(upload.replica.last_stable_offset()..=upload.replica.high_watermark()).contains(&mark.offset) {
+        let (upload, store) = self.upload_of(&self.context().metadata.image(), (target.topic, target.partition))?;
+        if !(upload.replica.last_stable_offset()..=upload.replica.high_watermark()).contains(&target.offset) {
             return None;
         }
         let _turn = self.turns.acquire().await.expect("it is never closed");
         let version = upload.row.version + 1;
-        let upload = Arc::new(Upload { wanted_end: mark.offset, is_tail: true, ..upload });
+        let upload = Arc::new(Upload { wanted_end: target.offset, is_tail: true, ..upload });
         store.confirm().await.ok()?;
         let change = upload.run(&self.memory).await;
         let change =
@@ -53,6 +53,6 @@ impl Uploader {
         store.confirm().await.ok()?;
         let TierChange::Publish { start, end, last_epoch, bytes, manifest } = change.ok()? else { return None };
         let row = TierRow { version, start: Some(start), end, last_epoch, bytes, manifest, has_dead_entries: false };
-        (end >= mark.offset).then_some(row)
+        (end >= target.offset).then_some(row)
     }
 }

@@ -12,7 +12,7 @@ use levada_metadata::{TierChange, TierRow};
 use levada_model::{MemoryBudget, Offset, Timestamp, limits};
 use levada_object_store::{Entry, STORE_BACKOFF, StoreError, Tier};
 use levada_partition::{CompactionPause, Partition, UploadRange};
-use levada_replication::TierMarks;
+use levada_replication::TierFacts;
 use levada_threads::{boxed, run_blocking};
 use levada_topic_catalog::TopicState;
 use thiserror::Error;
@@ -51,7 +51,7 @@ pub(super) struct Upload {
     pub(super) replica: Arc<Partition>,
     pub(super) topic: Arc<TopicState>,
     pub(super) row: Arc<TierRow>,
-    pub(super) marks: TierMarks,
+    pub(super) tier_facts: TierFacts,
     pub(super) tier: Tier,
     /// A backup or local retention needs the records before this. Later ones wait until they fill an object.
     pub(super) wanted_end: Offset,
@@ -180,7 +180,7 @@ impl Upload {
         let is_compacted = self.topic.config.cleanup.compact;
         let pause = is_compacted.then(|| self.replica.pause_compaction().ok_or(UploadError::Changing)).transpose()?;
         let UploadRange { log_start, local_start, to } =
-            self.replica.begin_upload(self.marks)?.ok_or(UploadError::Changing)?;
+            self.replica.begin_upload(self.tier_facts)?.ok_or(UploadError::Changing)?;
         let keeps_objects = if is_compacted { last.is_some() && !self.must_replace_all()? } else { !self.replaces_all };
         let (start, stored_end) = match self.row.start {
             Some(start) if !is_compacted => (start, self.row.end),

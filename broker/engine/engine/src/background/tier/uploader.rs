@@ -23,7 +23,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use super::upload::{Need, Upload, UploadError};
-use super::upload_marks::UploadTo;
+use super::upload_targets::UploadTo;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Most partitions of a node that upload at the same time.
@@ -66,7 +66,7 @@ struct Schedule {
 #[derive(Default)]
 struct Progress {
     is_running: bool,
-    /// The mark of the last backup.
+    /// The target of the last backup.
     requested_end: Offset,
     /// No object is full while the leader's epoch and the topic's version are these, and its appended bytes are below this count.
     idle_until: Option<(LeaderEpoch, u64, u64)>,
@@ -121,11 +121,11 @@ impl Uploader {
         self.requested.notify_one();
     }
 
-    /// Notes the marks of a backup, which are uploaded soon.
+    /// Notes the targets of a backup, which are uploaded soon.
     pub(crate) fn request(&self, call: &UploadTo) {
         self.schedule.modify(|schedule| {
-            for mark in &call.marks {
-                schedule.partitions.entry((mark.topic, mark.partition)).or_default().requested_end = mark.offset;
+            for target in &call.targets {
+                schedule.partitions.entry((target.topic, target.partition)).or_default().requested_end = target.offset;
             }
             schedule.visits_all = true;
             // The store may be back, and the backup waits less than the longest backoff.
@@ -240,17 +240,17 @@ impl Uploader {
         let topic = running.state_full();
         let replica = topic.partition(index)?.leading()?;
         let current = image.topics.get(running.name()).filter(|it| (it.id, it.version) == (id, topic.image.version))?;
-        let marks = image.tier_marks(current, index);
+        let tier_facts = image.tier_facts(current, index);
         let store_id = image.store.as_ref().filter(|store| !store.is_taken_over)?.id;
         let store = self.context.store.as_ref()?.root.store(store_id);
         // After `cluster recover`, the log can begin beyond the row's end. Readers need an object that reports the gap.
-        let wanted_end = replica.wanted_end().max(marks.stored.map_or(Offset(0), |_| replica.local_start()));
+        let wanted_end = replica.wanted_end().max(tier_facts.stored.map_or(Offset(0), |_| replica.local_start()));
         let now = self.context.directory.time_range().latest;
         let upload = Upload {
             replica,
             topic,
             row: row.clone(),
-            marks,
+            tier_facts,
             tier: store.tier(id, index),
             wanted_end,
             replaces_all: false,
@@ -258,7 +258,7 @@ impl Uploader {
             is_tail: false,
             now,
         };
-        (upload.replica.settled_in() == Some(marks.leader_epoch)).then_some((upload, store))
+        (upload.replica.settled_in() == Some(tier_facts.leader_epoch)).then_some((upload, store))
     }
 
     async fn upload_while_due(self: Arc<Self>, key: PartitionKey) {
@@ -305,7 +305,7 @@ impl Uploader {
         upload.replaces_all = replaces_all;
         let upload = Arc::new(upload);
         let (topic, partition) = key;
-        let leader_epoch = upload.marks.leader_epoch;
+        let leader_epoch = upload.tier_facts.leader_epoch;
         let version = upload.row.version;
         let appended = upload.replica.appended().bytes.get();
         let to_measure = upload.clone();
@@ -358,7 +358,7 @@ impl Schedule {
 impl Progress {
     fn is_idle(&self, upload: &Upload) -> bool {
         self.idle_until.is_some_and(|(epoch, version, appended)| {
-            (epoch, version) == (upload.marks.leader_epoch, upload.topic.image.version)
+            (epoch, version) == (upload.tier_facts.leader_epoch, upload.topic.image.version)
                 && upload.replica.appended().bytes.get() < appended
         })
     }

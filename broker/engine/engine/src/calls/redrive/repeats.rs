@@ -1,13 +1,13 @@
-//! Who gets a record twice when a redrive stores it again: the warnings of the report, and the marks of stored results.
+//! Who gets a record twice when a redrive stores it again: the warnings of the report, and the flaws of stored results.
 //!
-//! Not here: how the readers of a marked result are warned, and the marks of later queries (`levada_processors`).
+//! Not here: how the readers of a marked result are warned, and the flaws of later queries (`levada_processors`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_access_control::TallyKind;
 use levada_engine_errors::{RedriveError, TopicError};
 use levada_membership::MetadataError;
-use levada_metadata::{Command, Flaw, Image, ResultMark, SourcePosition};
+use levada_metadata::{Command, Flaw, Image, ResultUpdate, SourcePosition};
 use levada_model::dead_letter::{reset_epoch, was_never_stored};
 use levada_model::{Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
@@ -21,7 +21,7 @@ use crate::write::produce::{ProduceRequest, has_key};
 #[derive(Default)]
 pub(super) struct Repeats {
     others: BTreeMap<Cause, BTreeSet<KnownReader>>,
-    /// Those whose marks are stored.
+    /// Those whose flaws are stored.
     marked: BTreeSet<Repeat>,
 }
 
@@ -43,7 +43,7 @@ struct Cause {
 }
 
 impl Engine {
-    /// Removes the marks of a topic that has or counts redriven records twice. Its records stay as they are.
+    /// Removes the flaws of a topic that has or counts redriven records twice. Its records stay as they are.
     #[boxed]
     pub async fn accept_repeats(&self, who: &Principal, result: &TopicName) -> Result<(), TopicError> {
         let context = &self.parts.context;
@@ -52,21 +52,21 @@ impl Engine {
         context.existing_topic(result).await?;
         let image = context.metadata.image();
         if image.flaws_of(result).any(|flaw| *flaw == Flaw::CountedTwice) || !image.repeated_ends(result).is_empty() {
-            let marks = [ResultMark::Remove(Flaw::CountedTwice), ResultMark::Repeated(Vec::new())];
-            self.store_marks(marks.map(|mark| (result.clone(), mark)).into()).await?;
+            let updates = [ResultUpdate::Remove(Flaw::CountedTwice), ResultUpdate::Repeated(Vec::new())];
+            self.store_result_updates(updates.map(|update| (result.clone(), update)).into()).await?;
             context.access.audit(TallyKind::Change, who, "accept repeats", result.as_str());
         }
         Ok(())
     }
 
-    async fn store_marks(&self, marks: Vec<(TopicName, ResultMark)>) -> Result<(), TopicError> {
+    async fn store_result_updates(&self, updates: Vec<(TopicName, ResultUpdate)>) -> Result<(), TopicError> {
         let topics = &self.parts.topics;
-        let commands = marks.into_iter().map(|(topic, mark)| Command::MarkResult { topic, mark });
+        let commands = updates.into_iter().map(|(topic, update)| Command::MarkResult { topic, update });
         let changes = topics.begin_change().await?;
         topics.propose_if(Command::All(commands.collect()), |_| true).await.map_err(|error| match error {
             MetadataError::Fenced { error, .. } => TopicError::Fenced(error),
             MetadataError::Cluster(error) => error.into(),
-            MetadataError::Refused(refusal) => unreachable!("a mark is never refused: {refusal}"),
+            MetadataError::Refused(refusal) => unreachable!("an update of a result is never refused: {refusal}"),
         })?;
         drop(changes);
         topics.wait_for_other_nodes().await;
@@ -119,7 +119,7 @@ impl Run<'_> {
         Ok((has_first_copy || !others.is_empty()).then_some(Repeat { cause, others }))
     }
 
-    /// Stores the marks before the record, so that no crash leaves a result wrong without one.
+    /// Stores the flaws before the record, so that no crash leaves a result wrong without one.
     pub(super) async fn mark_results(
         &mut self,
         letter: &Letter,
@@ -127,7 +127,7 @@ impl Run<'_> {
         request: &ProduceRequest,
     ) -> Result<(), RedriveError> {
         let image = self.engine.parts.context.metadata.image();
-        if !image.nodes.has(Feature::RedriveMarks) || self.repeats.marked.contains(repeat) {
+        if !image.nodes.has(Feature::RedriveFlaws) || self.repeats.marked.contains(repeat) {
             return Ok(());
         }
         let Repeat { cause: Cause { topic, rejecter, has_first_copy }, others } = repeat;
@@ -140,16 +140,16 @@ impl Run<'_> {
             return Ok(());
         }
         let doubled = others.iter().flat_map(|reader| counting_results(&image, reader, topic));
-        let mut marks: Vec<_> = doubled.map(|result| (result, ResultMark::Add(Flaw::CountedTwice))).collect();
+        let mut updates: Vec<_> = doubled.map(|result| (result, ResultUpdate::Add(Flaw::CountedTwice))).collect();
         if *has_first_copy {
             let own = rejecter.iter().flat_map(|reader| counting_results(&image, reader, topic));
-            marks.extend(own.map(|result| (result, ResultMark::Redriven)));
+            updates.extend(own.map(|result| (result, ResultUpdate::Redriven)));
             let partitions = self.engine.inspect_topic(self.who, topic).await?.partitions;
             let ends = partitions.iter().map(|described| (described.partition, described.high_watermark));
-            marks.push((topic.clone(), ResultMark::Repeated(ends.collect())));
+            updates.push((topic.clone(), ResultUpdate::Repeated(ends.collect())));
         }
-        if !marks.is_empty() {
-            self.engine.store_marks(marks).await?;
+        if !updates.is_empty() {
+            self.engine.store_result_updates(updates).await?;
         }
         self.repeats.marked.insert(repeat.clone());
         Ok(())
@@ -182,7 +182,7 @@ impl Run<'_> {
         if !others.is_empty() {
             text = format!("{text}; these readers get them twice: {}", self.describe_readers(others).join(", "));
         }
-        if image.nodes.has(Feature::RedriveMarks)
+        if image.nodes.has(Feature::RedriveFlaws)
             && others.iter().any(|reader| !counting_results(&image, reader, topic).is_empty())
         {
             text.push_str("; their stored results are marked until an owner accepts that");

@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 use super::EngineHandle;
-use crate::background::tier::{Repair, RepairError, UploadMark};
+use crate::background::tier::{Repair, RepairError, UploadTarget};
 use crate::services::service::{BackupStep, HeldProcessors};
 use crate::topics::TopicChanges;
 
@@ -125,17 +125,17 @@ impl EngineHandle {
         self.context.use_store().await
     }
 
-    /// Makes the leaders on all nodes upload up to the marks, and waits at most `wait` until the image shows that. Returns the marks
+    /// Makes the leaders on all nodes upload up to the targets, and waits at most `wait` until the image shows that. Returns the targets
     /// that the rows have not reached.
     #[boxed]
-    pub async fn upload_to(&self, marks: Vec<UploadMark>, wait: Duration) -> Vec<UploadMark> {
-        self.uploader.upload_to(marks, wait).await
+    pub async fn upload_to(&self, targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
+        self.uploader.upload_to(targets, wait).await
     }
 
-    /// A row for a backup that reaches a mark beyond an open transaction, which counts as aborted. The metadata never get this row.
+    /// A row for a backup that reaches a target beyond an open transaction, which counts as aborted. The metadata never get this row.
     #[boxed]
-    pub async fn upload_tail(&self, mark: UploadMark, wait: Duration) -> Option<TierRow> {
-        self.uploader.upload_tail(mark, wait).await
+    pub async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
+        self.uploader.upload_tail(target, wait).await
     }
 
     /// Makes all live nodes take a step of a backup. Returns the answers of those that confirm it within `wait`.

@@ -54,11 +54,11 @@ pub(super) async fn redrive(
 /// Accept that a result counts redriven records twice
 ///
 /// A redrive marks the topic that gets a record twice, and the stored results that count it. Their readers are warned.
-/// This removes the mark of one topic. No row changes.
+/// This removes that flaw of one topic. No row changes.
 #[utoipa::path(post, path = "/v1/topics/{topic}/accept-repeats", operation_id = "accept_repeats", tag = "Topics",
     params(("topic" = String, Path, description = "The topic of the result, or the one with both copies")),
     responses(
-        (status = 204, description = "The result has no such mark"),
+        (status = 204, description = "The result has no such flaw"),
         (status = 404, description = "`topic-not-found`"),
     ))]
 pub(super) async fn accept_repeats(

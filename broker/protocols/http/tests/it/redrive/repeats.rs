@@ -1,4 +1,4 @@
-//! Who gets a redriven record twice, and the marks of the results that count it.
+//! Who gets a redriven record twice, and the flaws of the results that count it.
 
 use levada_harness::patiently;
 use tokio::time::timeout;

@@ -215,7 +215,7 @@ fn after_a_restore_a_table_continues_with_the_records_that_get_the_offsets_of_lo
             create_table(&node, 1, &[("remote.storage.enable", json!(is_tiered))]).await;
             write(&node, 0, [0, 1]).await;
             caught_up(&node).await;
-            // The table passes the marks of the backup before the backup takes its image.
+            // The table passes the saved ranges of the backup before the backup takes its image.
             let paused = site.bucket.pause_before(Call::Put, if is_tiered { ".batches" } else { "never" });
             let backup = futures_util::future::join(site.back_up(), async {
                 if is_tiered {

@@ -110,7 +110,7 @@ fn objects_with_records_that_an_unclean_election_has_lost_are_replaced() {
         site.kill(2);
         elect_unclean(&site).await;
         put(&site, "three", "b").await;
-        // So that the leader waits for its next try when the backup comes, whose mark the old row has reached.
+        // So that the leader waits for its next try when the backup comes, whose target the old row has reached.
         pass(22 * SECOND).await;
         set_store_down(&site, false);
         assert_eq!(stored(&site).await, ["a", "b"]);

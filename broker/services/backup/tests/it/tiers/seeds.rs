@@ -31,7 +31,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(400);
 enum Mistake {
     Planted(PlantedFault),
     /// A replica takes the start of an older row.
-    OldMarks,
+    OldTierFacts,
     /// A sweep deletes what the row does not reach, whatever its version.
     EagerSweep,
 }
@@ -60,7 +60,7 @@ fn such_runs_find_a_mistake_against_each_invariant() {
     let mistakes = [
         (Mistake::Planted(PlantedFault::ShortLogLeads), "O1"),
         (Mistake::Planted(PlantedFault::UnstoredRemoved), "O1"),
-        (Mistake::OldMarks, "O2"),
+        (Mistake::OldTierFacts, "O2"),
         (Mistake::EagerSweep, "O3"),
         (Mistake::Planted(PlantedFault::UnstableUploaded), "O4"),
     ];
@@ -110,7 +110,7 @@ impl Run {
                 return broken;
             }
             match self.mistake {
-                Some(Mistake::OldMarks) => self.lower_starts(),
+                Some(Mistake::OldTierFacts) => self.lower_starts(),
                 Some(Mistake::EagerSweep) => self.sweep_eagerly().await,
                 _ => (),
             }
@@ -120,9 +120,9 @@ impl Run {
 
     fn lower_starts(&self) {
         for (_, replica) in self.site.running().into_iter().flat_map(|node| self.site.node(node).local_replicas()) {
-            let mut marks = replica.tier();
-            marks.stored.iter_mut().for_each(|stored| stored.start = Offset(0));
-            replica.set_tier(marks);
+            let mut facts = replica.tier();
+            facts.stored.iter_mut().for_each(|stored| stored.start = Offset(0));
+            replica.set_tier(facts);
         }
     }
 
@@ -215,7 +215,7 @@ impl Run {
         let node = 2 + dice.below(2) as u32;
         let partition = dice.below(2) as u32;
         let kind = match self.mistake {
-            Some(Mistake::OldMarks) => 8,
+            Some(Mistake::OldTierFacts) => 8,
             Some(Mistake::Planted(PlantedFault::ShortLogLeads)) => 12,
             _ => dice.below(14),
         };

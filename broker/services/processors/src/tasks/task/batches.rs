@@ -204,7 +204,7 @@ impl Task {
         let mut letter = origin.add_to(record);
         let image = processors.engine.image();
         let epoch = image.reset_epoch(&self.plan.definition.name);
-        if epoch > 0 && image.nodes.has(Feature::RedriveMarks) {
+        if epoch > 0 && image.nodes.has(Feature::RedriveFlaws) {
             letter
                 .headers
                 .push(Header { name: dead_letter::RESET_EPOCH.to_owned(), value: Some(epoch.to_string().into()) });

@@ -1,11 +1,11 @@
 //! The processors of a project that belong to no query. A rebuild computes one again with the stream that it reads. A
-//! changed document applies only to new records, so its sinks get a mark. Not here: the comparison of the documents
+//! changed document applies only to new records, so its sinks get a flaw. Not here: the comparison of the documents
 //! (`assumed`).
 
 use std::sync::Arc;
 
 use levada_api::{ChangeAction, ProcessorDocument, SqlPlan};
-use levada_metadata::{Flaw, Guarantee, Image, ProcessorSpec, ResultMark, StartPosition};
+use levada_metadata::{Flaw, Guarantee, Image, ProcessorSpec, ResultUpdate, StartPosition};
 use levada_model::{DefinitionKind, Feature, Operation, ProcessorName, ProjectMember, Resource, TopicName};
 use levada_processors::{StatementChange, gives_same_rows, has_had_records, is_table_topic, to_spec};
 
@@ -81,10 +81,10 @@ impl Comparison<'_> {
         ordered
     }
 
-    /// Completes the changes of the processors in a plan, and returns the marks that must be stored before the client
+    /// Completes the changes of the processors in a plan, and returns the updates of results that must be stored before the client
     /// makes them.
-    pub(super) async fn report_processors(&self, plan: &mut SqlPlan) -> Vec<(TopicName, ResultMark)> {
-        let mut marks = Vec::new();
+    pub(super) async fn report_processors(&self, plan: &mut SqlPlan) -> Vec<(TopicName, ResultUpdate)> {
+        let mut updates = Vec::new();
         for (name, spec) in self.changed_processors() {
             let change = change_of(plan, "processor", name.as_str());
             if self.rebuilt_processors().any(|(rebuilt, _)| *rebuilt == name) {
@@ -104,18 +104,18 @@ impl Comparison<'_> {
             if !(is_mixed || mixes) || self.real.authorize(Operation::Alter, Resource::Processor(&name)).is_err() {
                 continue;
             }
-            let (mark, remedy) = if self.request.keep_state {
-                (ResultMark::AcceptMixed, String::new())
+            let (update, remedy) = if self.request.keep_state {
+                (ResultUpdate::AcceptMixed, String::new())
             } else {
                 let remedy = format!(
                     ", so their readers are warned: REBUILD {name} computes them again, and --keep-state accepts them"
                 );
-                (ResultMark::Add(Flaw::MixedTexts), remedy)
+                (ResultUpdate::Add(Flaw::MixedTexts), remedy)
             };
             change.notes.push(format!("the rows of an earlier document or module stay in {}{remedy}", spec.sink));
-            marks.extend(spec.sinks().map(|sink| (sink.clone(), mark.clone())));
+            updates.extend(spec.sinks().map(|sink| (sink.clone(), update.clone())));
         }
-        marks
+        updates
     }
 
     /// The processors of the request that exist, with their new documents. Their comparison reports an invalid

@@ -75,13 +75,16 @@ fn expression(sort: Sort, depth: usize, named: &mut Vec<String>, random: &mut Di
     let forms: Vec<_> = FORMS.iter().filter(|form| form.0 == sort && (depth > 0 || form.2.is_empty())).collect();
     let (_, form, operands) = *random.pick(&forms);
     let mut texts = [form.to_string(), form.to_string()];
-    for (operand, mark) in operands.iter().zip(["$1", "$2"]) {
+    for (operand, placeholder) in operands.iter().zip(["$1", "$2"]) {
         let [whole, mut moved] = expression(*operand, depth - 1, named, random);
         if random.falls(50) {
             named.push(moved);
             moved = format!("p{}", named.len());
         }
-        texts = [texts[0].replace(mark, &format!("({whole})")), texts[1].replace(mark, &format!("({moved})"))];
+        texts = [
+            texts[0].replace(placeholder, &format!("({whole})")),
+            texts[1].replace(placeholder, &format!("({moved})")),
+        ];
     }
     texts
 }

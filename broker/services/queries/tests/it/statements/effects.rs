@@ -189,10 +189,10 @@ fn a_renamed_column_names_only_the_queries_that_use_it() {
 }
 
 #[test]
-fn with_an_older_node_a_statement_warns_and_stores_no_mark() {
+fn with_an_older_node_a_statement_warns_and_stores_no_flaw() {
     simulate(1, async {
         let cluster =
-            Cluster::start_with(1, |_, options| options.cluster.feature_level = Feature::ResultMarks.level() - 1).await;
+            Cluster::start_with(1, |_, options| options.cluster.feature_level = Feature::ResultFlaws.level() - 1).await;
         let node = cluster.node(1);
         load(&node).await;
         assert_warns(&node, &format!("TERMINATE paid; {PAID}"), &["has doubled rows"]).await;

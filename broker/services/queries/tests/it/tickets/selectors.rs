@@ -52,7 +52,7 @@ async fn write_rows(node: &Node) {
 }
 
 fn ticket_query(text: &str) -> TicketQuery {
-    let params = text.matches(['?', '$']).map(|mark| (mark == "?").then(|| "7".to_owned())).collect();
+    let params = text.matches(['?', '$']).map(|placeholder| (placeholder == "?").then(|| "7".to_owned())).collect();
     TicketQuery { params, ..query_of(&text.replace('$', "?")) }
 }
 

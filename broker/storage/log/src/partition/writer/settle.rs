@@ -347,7 +347,7 @@ impl PartitionLog {
             log_start: self.state.log_start(),
             clean,
             has_unsynced_rolls: !clean
-                && !self.state.plants.roll_unmarked
+                && !self.state.plants.roll_untagged
                 && (self.may_roll_unsynced || self.unsettled_segments().next().is_some()),
             active_base: self.active.segment.base_offset(),
             active_bytes: self.active.end.position,

@@ -104,8 +104,8 @@ fn a_random_trace_with_syncs_beside_it_survives_a_power_cut_anywhere() {
 }
 
 #[test]
-fn a_roll_without_the_mark_and_a_sync_that_counts_for_later_writes_are_found() {
-    let unmarked = PlantedFaults { roll_unmarked: true, ..PlantedFaults::default() };
+fn a_roll_without_the_tag_and_a_sync_that_counts_for_later_writes_are_found() {
+    let unmarked = PlantedFaults { roll_untagged: true, ..PlantedFaults::default() };
     let covering = PlantedFaults { sync_covers_later: true, ..PlantedFaults::default() };
     for (faults, words) in [(unmarked, "a power cut damages nothing"), (covering, "was acknowledged")] {
         let found = every_cut(&trace(), Plant { faults, ..Plant::default() }, 512, 5).expect_err("it goes unnoticed");

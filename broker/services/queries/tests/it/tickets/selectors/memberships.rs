@@ -91,7 +91,7 @@ fn each_spelling_gives_the_rows_of_a_token_without_a_warning() {
                     faults.push(format!("{text}: {checked:?}"));
                     continue;
                 }
-                let values = text.matches(['?', '$']).map(|mark| if mark == "?" { 7 } else { OF_PAGE });
+                let values = text.matches(['?', '$']).map(|placeholder| if placeholder == "?" { 7 } else { OF_PAGE });
                 let params = values.map(|value| to_raw_value(&value).unwrap()).collect();
                 let request = SqlRequest { params, ..sql_request(&text.replace('$', "?")) };
                 let of_token = node.try_sql(&me(), request).await.expect(&text);

@@ -1,4 +1,4 @@
-//! How a backup makes the leaders on all nodes upload up to its marks. Not here: the uploads (`uploader`).
+//! How a backup makes the leaders on all nodes upload up to its targets. Not here: the uploads (`uploader`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An offset before which the object store should have all records of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UploadMark {
+pub struct UploadTarget {
     /// The topic.
     pub topic: TopicId,
     /// The partition.
@@ -29,7 +29,8 @@ pub struct UploadMark {
 /// Makes a node upload those of the partitions that it leads. It answers at once: the image shows the result.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct UploadTo {
-    pub(super) marks: Vec<UploadMark>,
+    #[serde(rename = "marks")]
+    pub(super) targets: Vec<UploadTarget>,
     /// False in a repeated request.
     pub(super) is_first: bool,
 }
@@ -39,7 +40,7 @@ impl PeerCall for UploadTo {
     type Response = ();
 }
 
-impl UploadMark {
+impl UploadTarget {
     fn is_reached(&self, image: &Image, diverged: &[Arc<str>]) -> bool {
         image.tier(self.topic, self.partition).is_some_and(|row| {
             row.end >= self.offset && !row.manifest.as_ref().is_some_and(|manifest| diverged.contains(manifest))
@@ -48,23 +49,23 @@ impl UploadMark {
 }
 
 impl Uploader {
-    /// Waits until the rows have reached the marks, as far as they can, and at most for `wait`. Returns the other marks.
-    pub(crate) async fn upload_to(&self, mut marks: Vec<UploadMark>, wait: Duration) -> Vec<UploadMark> {
+    /// Waits until the rows have reached the targets, as far as they can, and at most for `wait`. Returns the other targets.
+    pub(crate) async fn upload_to(&self, mut targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
         let context = self.context();
         let deadline = Instant::now() + wait;
-        let diverged = join_all(marks.iter().map(|mark| self.diverged_manifest(*mark))).await;
+        let diverged = join_all(targets.iter().map(|target| self.diverged_manifest(*target))).await;
         let diverged: &[_] = &Vec::from_iter(diverged.into_iter().flatten());
-        let mut call = UploadTo { marks: marks.clone(), is_first: true };
+        let mut call = UploadTo { targets: targets.clone(), is_first: true };
         loop {
             let image = context.metadata.image();
-            call.marks.retain(|mark| !mark.is_reached(&image, diverged) && self.may_reach(mark, &image));
-            if call.marks.is_empty() || context.is_closing() || (!call.is_first && Instant::now() >= deadline) {
-                marks.retain(|mark| !mark.is_reached(&image, diverged));
-                return marks;
+            call.targets.retain(|target| !target.is_reached(&image, diverged) && self.may_reach(target, &image));
+            if call.targets.is_empty() || context.is_closing() || (!call.is_first && Instant::now() >= deadline) {
+                targets.retain(|target| !target.is_reached(&image, diverged));
+                return targets;
             }
             self.request(&call);
             let reached =
-                context.wait_for_image(|image| call.marks.iter().all(|mark| mark.is_reached(image, diverged)));
+                context.wait_for_image(|image| call.targets.iter().all(|target| target.is_reached(image, diverged)));
             let until = deadline.min(Instant::now() + REPEAT_INTERVAL);
             drop(timeout_at(until, join(context.ask_others(&call, REPEAT_INTERVAL), reached)).await);
             call.is_first = false;
@@ -73,18 +74,18 @@ impl Uploader {
 
     /// The manifest of a compacted partition, if it may have other records than the log since an unclean election. The leader
     /// replaces it.
-    async fn diverged_manifest(&self, mark: UploadMark) -> Option<Arc<str>> {
-        let row = self.context().metadata.image().tier(mark.topic, mark.partition)?.clone();
-        let topic = self.context().catalog.topics().by_id(mark.topic)?.state_full();
-        let partition = topic.partition(mark.partition).filter(|_| topic.config.cleanup.compact)?;
+    async fn diverged_manifest(&self, target: UploadTarget) -> Option<Arc<str>> {
+        let row = self.context().metadata.image().tier(target.topic, target.partition)?.clone();
+        let topic = self.context().catalog.topics().by_id(target.topic)?.state_full();
+        let partition = topic.partition(target.partition).filter(|_| topic.config.cleanup.compact)?;
         let surviving = partition.surviving_position(row.end, row.last_epoch?).await;
         row.manifest.clone().filter(|_| !surviving.is_ok_and(|end| end == row.end))
     }
 
-    fn may_reach(&self, mark: &UploadMark, image: &Image) -> bool {
+    fn may_reach(&self, target: &UploadTarget, image: &Image) -> bool {
         let topics = self.context().catalog.topics();
-        let config = topics.by_id(mark.topic).and_then(|topic| topic.state().config.tier);
-        image.tier(mark.topic, mark.partition).is_some()
+        let config = topics.by_id(target.topic).and_then(|topic| topic.state().config.tier);
+        image.tier(target.topic, target.partition).is_some()
             && !image.store.as_ref().is_some_and(|store| store.is_taken_over)
             && !config.is_some_and(|tier| tier.is_copy_disabled)
     }
