@@ -152,7 +152,7 @@ impl Draw<'_> {
                     1 => DeclareFunction { name: self.module(), declaration: self.maybe(Self::declaration) },
                     2 => MarkResult {
                         update: self.pick(&[
-                            ResultUpdate::Add(Flaw::MixedTexts),
+                            ResultUpdate::Add(Flaw::MixedDefinitions),
                             ResultUpdate::Remove(Flaw::LacksRecords),
                             ResultUpdate::AcceptMixed,
                             ResultUpdate::Add(Flaw::CountedTwice),

@@ -18,7 +18,7 @@ pub struct ResultImage {
     pub flaws: BTreeSet<Flaw>,
     /// The sources of its deleted queries. A new query that reads one of them repeats their rows.
     pub ended_sources: BTreeSet<TopicId>,
-    /// Its queries that were planned with an earlier text of a view, a declaration or a function.
+    /// Its queries that were planned with an earlier definition of a view, a declaration or a function.
     pub outdated: BTreeSet<ProcessorName>,
     /// The number of its rebuilds.
     pub rebuilds: u64,
@@ -59,7 +59,8 @@ pub enum Flaw {
     /// A table was computed again, without tombstones for its earlier keys.
     OldKeys,
     /// A query was replaced, and its earlier rows have stayed.
-    MixedTexts,
+    #[serde(rename = "mixed_texts")]
+    MixedDefinitions,
     /// These earlier rows lack a column. It names only one, so that the flaw stays small.
     MissingColumn(String),
     /// It was computed without some records of its sources.
@@ -78,7 +79,7 @@ pub enum ResultUpdate {
     Add(Flaw),
     /// It no longer has it.
     Remove(Flaw),
-    /// A user wants to keep the rows of earlier texts.
+    /// A user wants to keep the rows of earlier definitions.
     AcceptMixed,
     /// A query begins to read these sources. A source that has an entry keeps it.
     Began(BTreeMap<TopicName, SourceStart>),
@@ -137,10 +138,10 @@ impl Flaw {
         matches!(self, Self::LacksRecords | Self::CountedTwice)
     }
 
-    /// Whether each row is right for the text that has made it.
+    /// Whether each row is right for the definition that has made it.
     #[must_use]
     pub fn is_mixture(&self) -> bool {
-        matches!(self, Self::MixedTexts | Self::MissingColumn(_))
+        matches!(self, Self::MixedDefinitions | Self::MissingColumn(_))
     }
 
     /// What it means for a result, as the words after its name.
@@ -149,7 +150,7 @@ impl Flaw {
         match self {
             Self::DoubledRows => "has doubled rows",
             Self::OldKeys => "may have old keys",
-            Self::MixedTexts => "mixes two texts",
+            Self::MixedDefinitions => "has rows of two definitions of its query",
             Self::MissingColumn(_) => "has rows without a column",
             Self::LacksRecords | Self::NewTopic => "lacks records",
             Self::CountedTwice => "may count records twice",
@@ -177,10 +178,10 @@ impl Display for Flaw {
         match self {
             Self::DoubledRows => f.write_str("records are processed again, and count twice in totals"),
             Self::OldKeys => f.write_str("its query begins again, and deletes no earlier row"),
-            Self::MixedTexts => {
-                f.write_str("its query or processor was replaced, and the rows of the earlier text stay")
+            Self::MixedDefinitions => {
+                f.write_str("its query or processor was replaced, and the rows of the earlier definition stay")
             }
-            Self::MissingColumn(name) => write!(f, "the column {name} is NULL in the rows of an earlier text"),
+            Self::MissingColumn(name) => write!(f, "the column {name} is NULL in the rows of an earlier definition"),
             Self::LacksRecords => {
                 f.write_str("its query begins after the first records of a source, which are deleted or skipped")
             }
@@ -233,7 +234,7 @@ impl Image {
         self.results.get(topic).map_or(&[], |result| &result.repeated_ends)
     }
 
-    /// Whether a query was planned with an earlier text of a view, a declaration or a function.
+    /// Whether a query was planned with an earlier definition of a view, a declaration or a function.
     #[must_use]
     pub fn is_outdated(&self, query: &ProcessorName) -> bool {
         let result = self.processors.get(query).and_then(|last| self.results.get(&last.spec.sink));

@@ -217,7 +217,7 @@ impl<'a> Target<'a> {
         } else if repeats && !self.is_table {
             self.repeat_rows().await;
         } else if is_own && self.has_rows {
-            self.update(ResultUpdate::Add(Flaw::MixedTexts));
+            self.update(ResultUpdate::Add(Flaw::MixedDefinitions));
         }
     }
 
@@ -248,7 +248,7 @@ impl<'a> Target<'a> {
         }
         let is_at_start = self.is_at_start().await;
         let sources = old.sql.query.as_ref().map_or(&query.topics, |old| &old.topics);
-        // An empty result can be wrong too: the earlier text may have dropped records that the new one keeps.
+        // An empty result can be wrong too: the earlier definition may have dropped records that the new one keeps.
         let has_read = !is_at_start && contents(engine, image, sources).await.has_records;
         if old.sink != *self.topic {
             if has_read {
@@ -264,7 +264,7 @@ impl<'a> Target<'a> {
             return;
         }
         if self.has_rows || has_read {
-            self.update(ResultUpdate::Add(Flaw::MixedTexts));
+            self.update(ResultUpdate::Add(Flaw::MixedDefinitions));
         }
         if self.has_rows
             && let Some(column) = added

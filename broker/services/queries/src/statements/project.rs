@@ -169,7 +169,7 @@ impl Comparison<'_> {
         let query = step.query()?;
         let update = match self.changed_module(step) {
             _ if step.action == ChangeAction::Keep || step.is_materialized() => return None,
-            Some(_) => ResultUpdate::Add(Flaw::MixedTexts),
+            Some(_) => ResultUpdate::Add(Flaw::MixedDefinitions),
             None => ResultUpdate::Outdated(query.name().clone()),
         };
         Some((self.sink_of(query)?.clone(), update))

@@ -70,7 +70,7 @@ impl Attempt<'_> {
         self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
     }
 
-    /// What a statement leaves behind: queries that keep the earlier text of a view, and views that lose a source.
+    /// What a statement leaves behind: queries that keep the earlier definition of a view, and views that lose a source.
     pub(super) fn view_warning(&self, plan: &Plan) -> Option<String> {
         match plan {
             Plan::CreateView(view) if view.if_exists == IfExists::Replace => {
@@ -82,7 +82,7 @@ impl Attempt<'_> {
                 let Some(other) = others.first() else { return self.new_topic_warning(&materialized, &view.query) };
                 let query = self.describe_query(other);
                 Some(format!(
-                    "{query} keeps the earlier text of {name}, as each persistent query that reads the view does: REBUILD or replace the query to \
+                    "{query} keeps the earlier definition of {name}, as each persistent query that reads the view does: REBUILD or replace the query to \
                      use the new text"
                 ))
             }

@@ -48,7 +48,7 @@ fn an_iceberg_table_and_a_processor_begin_again_with_their_stream_and_a_changed_
         "the rows of an earlier document or module stay in copies, so their readers are warned",
     );
     let read = || project.server.levada(&["sql", "SELECT * FROM sums"]).err;
-    assert_has(&read(), "sums is made from copies, which mixes two texts");
+    assert_has(&read(), "sums is made from copies, which has rows of two definitions of its query");
     project.apply("--keep-state");
     assert_eq!(project.sums(), ["a,10"]);
     project.sql("REBUILD copy ACCEPT REPEATS");

@@ -60,7 +60,7 @@ fn what_statements_have_left_behind_is_a_difference() {
 
     project.sql("CREATE OR REPLACE TABLE sums AS SELECT shop, SUM(total) + 1 AS total FROM paid GROUP BY shop");
     project.edit("a.sql", "SUM(total)", "SUM(total) + 1");
-    assert_has(&project.apply(""), "the rows of the earlier text stay");
+    assert_has(&project.apply(""), "the rows of the earlier definition stay");
     assert_eq!(project.sums(), ["a,11"]);
 
     project.sql("TERMINATE sums");

@@ -110,7 +110,7 @@ impl Comparison<'_> {
                 let remedy = format!(
                     ", so their readers are warned: REBUILD {name} computes them again, and --keep-state accepts them"
                 );
-                (ResultUpdate::Add(Flaw::MixedTexts), remedy)
+                (ResultUpdate::Add(Flaw::MixedDefinitions), remedy)
             };
             change.notes.push(format!("the rows of an earlier document or module stay in {}{remedy}", spec.sink));
             updates.extend(spec.sinks().map(|sink| (sink.clone(), update.clone())));

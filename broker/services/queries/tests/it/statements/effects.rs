@@ -87,7 +87,10 @@ fn an_insert_runs_once_and_its_id_replaces_it() {
         let named = "INSERT INTO paid WITH (QUERY_ID='large') SELECT shop, total FROM app WHERE total > 100";
         assert_eq!(assert_warns(&node, named, &["paid.insert-1 also writes"]).await, "created");
         assert_eq!(assert_warns(&node, named, &[]).await, "unchanged");
-        assert_eq!(assert_warns(&node, &format!("{named}0"), &["mixes two texts"]).await, "replaced");
+        assert_eq!(
+            assert_warns(&node, &format!("{named}0"), &["has rows of two definitions of its query"]).await,
+            "replaced"
+        );
         assert_eq!(column(&node, "SHOW QUERIES", "name").await, ["large", "paid", "paid.insert-1", "sums"]);
         assert_refused(&node, &named.replace("large", "paid"), SqlErrorKind::Invalid, "name of the stream").await;
         assert_refused(&node, &named.replace("large", "sums"), SqlErrorKind::NameConflict, "another name").await;
@@ -180,7 +183,11 @@ fn a_renamed_column_names_only_the_queries_that_use_it() {
         node.sql("CREATE TABLE counts AS SELECT shop, COUNT(*) AS total FROM paid GROUP BY shop").await;
         assert_warns(&node, &PAID.replace(" AS ", " WITH (ON_ERROR='skip') AS "), &[]).await;
         let renamed = PAID.replace("total", "total AS amount");
-        let warnings = ["mixes two texts", "amount is NULL", "sums may be wrong: its query reads total of paid"];
+        let warnings = [
+            "has rows of two definitions of its query",
+            "amount is NULL",
+            "sums may be wrong: its query reads total of paid",
+        ];
         assert_warns(&node, &format!("EXPLAIN {renamed}"), &warnings).await;
         assert_warns(&node, READ, &[]).await;
         assert_warns(&node, &renamed, &warnings).await;

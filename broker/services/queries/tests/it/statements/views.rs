@@ -105,7 +105,10 @@ fn a_stored_query_keeps_the_text_that_its_view_had() {
         let copy = "CREATE OR REPLACE STREAM copy AS SELECT total FROM outer_view";
         node.sql(&format!("{LARGE}; CREATE VIEW outer_view AS SELECT total FROM large; {copy}")).await;
         let lines = node.sql("CREATE OR REPLACE VIEW large AS SELECT total FROM orders").await;
-        assert!(warnings_of(&lines).concat().contains("the query copy keeps the earlier text of large"), "{lines:?}");
+        assert!(
+            warnings_of(&lines).concat().contains("the query copy keeps the earlier definition of large"),
+            "{lines:?}"
+        );
         node.sql(ROWS).await;
         assert_eq!(column(&node, "SELECT * FROM copy ORDER BY 1", "total").await, [20, 40]);
         node.sql(&format!("{copy}; INSERT INTO orders VALUES ('4', 'a', 2)")).await;
