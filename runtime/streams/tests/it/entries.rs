@@ -152,7 +152,8 @@ proptest! {
 
     #[test]
     fn windows_give_the_same_rows_with_entries_and_leave_none_behind(
-        options in prop_oneof![options(), sessions()], input in repeated_values(), schedule in schedule(), evictions in evictions(),
+        options in prop_oneof![options(), sessions()], input in repeated_values(),
+        schedule in schedule(), evictions in evictions(),
         rows_max in select(&[1, 2, 1_000][..]),
     ) {
         let records = keyed(&input);

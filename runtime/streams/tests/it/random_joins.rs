@@ -24,7 +24,8 @@ proptest! {
 
     #[test]
     fn aborts_kills_and_evictions_change_no_pair(
-        (options, text) in cases(), schedule in schedule(), evictions in evictions(), rows_max in select(&[1, 2, 3, 1_000][..]),
+        (options, text) in cases(), schedule in schedule(), evictions in evictions(),
+        rows_max in select(&[1, 2, 3, 1_000][..]),
     ) {
         let mut task = Task::with(options, true);
         let records = with_roles(&text);

@@ -58,7 +58,9 @@ proptest! {
         model in model(), inputs in inputs(), size in 1..200_usize, events_max in select(&[1, 7, 100_000][..]),
     ) {
         let schedule = vec![(size, Then::Continue); inputs.len()];
-        check_run(model, &inputs, |task, records| run_schedule(task, &module(1), records, &schedule, &[], events_max).rows);
+        check_run(model, &inputs, |task, records| {
+            run_schedule(task, &module(1), records, &schedule, &[], events_max).rows
+        });
     }
 
     #[test]

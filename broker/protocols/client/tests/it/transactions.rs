@@ -11,7 +11,7 @@ use crate::fake_server::{FakeServer, Reply};
 async fn producer(replies: Vec<Reply>) -> (FakeServer, TransactionalProducer) {
     let replies = [vec![ended(0)], replies].concat();
     let server =
-        FakeServer::new(replies, |_| Reply::problem(&Problem::new(ErrorCode::Internal, "beyond the script"))).await;
+        FakeServer::new(replies, |_| Reply::problem(&Problem::new(ErrorCode::Internal, "beyond the replies"))).await;
     let client = Client::new(&server.url).expect("a valid address");
     let producer = client.transactional_producer("p", Some(Duration::from_secs(5))).await.expect("it starts");
     (server, producer)
@@ -235,6 +235,6 @@ async fn a_producer_can_run_in_a_spawned_task() {
         let whole = ExecuteTransaction::default();
         client.execute_with_retries(&whole, "k", Duration::ZERO).await
     });
-    let refused = task.await.expect("no panic").expect_err("it is beyond the script");
+    let refused = task.await.expect("no panic").expect_err("it is beyond the replies");
     assert_eq!(code(&refused), Some(ErrorCode::Internal));
 }
