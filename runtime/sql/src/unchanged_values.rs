@@ -34,5 +34,5 @@ pub(crate) fn contains_placeholder(records: &[u8]) -> bool {
 pub(crate) fn warn_of_placeholder(faults: &mut Faults) {
     let reason = "in place of an unchanged value: set REPLICA IDENTITY FULL for the table of the database, and \
                   send its rows again";
-    faults.doubt("Debezium's placeholder", reason, &Value::String(PLACEHOLDER.into()));
+    faults.doubt("Debezium's mark", reason, &Value::String(PLACEHOLDER.into()));
 }
