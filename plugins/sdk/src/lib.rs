@@ -49,6 +49,8 @@
 //!
 //! Not here: the contract itself (`plugins/wit`), which this crate hides.
 
+#![warn(missing_docs)]
+
 mod aggregator;
 mod assignor;
 #[doc(hidden)]

@@ -43,7 +43,6 @@ pub enum Compiler {
     Process {
         /// A program that calls [`run_compiler`] when it gets these arguments.
         program: PathBuf,
-        /// Its arguments.
         arguments: Vec<OsString>,
     },
 }

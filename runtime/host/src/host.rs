@@ -115,7 +115,6 @@ pub(crate) struct Inner {
 
 impl HostOptions {
     /// Creates options with the default limits.
-    #[must_use]
     pub fn new(directory: PathBuf, compiler: Compiler, clock: Arc<dyn Clock>) -> Self {
         Self {
             directory,

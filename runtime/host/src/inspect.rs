@@ -34,7 +34,6 @@ const WASM_PAGE_BYTES: u64 = 64 << 10;
 /// The kind of WebAssembly file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// A component.
     Component,
     /// A core module, which the compiler can convert to a component.
     Core {

@@ -41,7 +41,6 @@ pub(crate) struct InstanceTemplate {
     pub(crate) memory_bytes_max: usize,
 }
 
-/// An instance.
 pub(crate) struct Instance {
     store: Store<State>,
     /// Boxed, because each call moves the instance out of the idle ones and back.

@@ -55,7 +55,6 @@ impl Span {
     }
 
     /// Its line and column in the text that was parsed. None if it has no place there.
-    #[must_use]
     pub fn position(self, text: &str) -> Option<Position> {
         if self == Self::default() {
             return None;
@@ -97,7 +96,6 @@ impl SqlError {
     }
 
     /// Its line and column in the text that was parsed.
-    #[must_use]
     pub fn position(&self, text: &str) -> Option<Position> {
         self.span.position(text)
     }

@@ -78,7 +78,6 @@ struct Excerpt {
 
 impl Faults {
     /// For a batch at this time, which `NOW()` returns.
-    #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self {
             now,
@@ -127,7 +126,6 @@ impl Faults {
     }
 
     /// Why the record must fail, if it has exceeded a limit.
-    #[must_use]
     pub fn too_large(&self) -> Option<&str> {
         self.too_large.as_deref()
     }

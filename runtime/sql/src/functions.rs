@@ -184,8 +184,6 @@ enum Code {
 }
 
 impl FunctionInfo {
-    /// Its kind.
-    #[must_use]
     pub fn kind(&self) -> FunctionKind {
         match self.code {
             Code::Scalar(_) => FunctionKind::Scalar,
@@ -212,7 +210,6 @@ impl FunctionInfo {
 
 impl FunctionKind {
     /// Its name in `SHOW FUNCTIONS`.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Scalar => "SCALAR",

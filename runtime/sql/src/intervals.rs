@@ -18,7 +18,6 @@ use crate::value::{Failure, Value};
 
 const FIELDS: [&str; 2] = ["months", "milliseconds"];
 
-/// The type of intervals.
 pub(crate) static INTERVAL: LazyLock<Type> =
     LazyLock::new(|| Type::Struct(FIELDS.map(|name| (name.to_owned(), Type::BigInt)).into()));
 

@@ -144,7 +144,6 @@ impl OnceOperation {
 
 impl OnceRun {
     /// The next step, if that needs no work.
-    #[must_use]
     pub fn idle_step(&self) -> Option<OnceStep> {
         if self.is_done {
             return Some(OnceStep::Ended);
@@ -199,25 +198,21 @@ impl OnceRun {
 
     /// For a sort with a limit: no further row with a greater rank would change its result. None until it has sorted
     /// all its rows. The step that sorts them gives none.
-    #[must_use]
     pub fn last_rank(&self) -> Option<Rank> {
         self.operator.last_rank()
     }
 
     /// About the memory of the rows that it keeps.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.operator.memory_bytes()
     }
 
     /// How a user can make it need less memory.
-    #[must_use]
     pub fn remedy(&self) -> &'static str {
         self.operator.remedy()
     }
 
     /// Each with its cause.
-    #[must_use]
     pub fn warnings(&self) -> Vec<(String, String)> {
         let failed = self.failed.iter().map(|(cause, count, detail)| {
             (cause.clone(), format!("{count} row{} {cause} ({detail})", if *count == 1 { "" } else { "s" }))

@@ -90,37 +90,31 @@ impl OverPlan {
     }
 
     /// The names and types of the result: those of the input, and then the calls.
-    #[must_use]
     pub fn columns(&self) -> &[(String, Type)] {
         &self.columns
     }
 
     /// The features of its SQL.
-    #[must_use]
     pub fn needs(&self) -> Needs {
         self.decoder.needs
     }
 
     /// The names of the columns of `PARTITION BY`.
-    #[must_use]
     pub fn partition_names(&self) -> &[String] {
         &self.partition_names
     }
 
     /// Whether it is a rank that gets the old and the new rows of a table.
-    #[must_use]
     pub fn subtracts(&self) -> bool {
         self.top.is_some_and(|top| top.subtracts)
     }
 
     /// Whether the result for a row depends on the other rows of its time.
-    #[must_use]
     pub fn needs_peers(&self) -> bool {
         self.order.len() > 1 || self.added.iter().any(OverColumn::needs_peers)
     }
 
     /// The group of a row. A value that fails is NULL, which is a partition too.
-    #[must_use]
     pub fn group_of(&self, row: &[u8]) -> Bytes {
         let mut faults = Faults::new(Timestamp(0));
         let mut key = Vec::new();
@@ -288,7 +282,6 @@ impl Top {
 
 impl OverRows {
     /// For one task or query, because it gathers the expressions that fail.
-    #[must_use]
     pub fn new(plan: Arc<OverPlan>) -> Self {
         Self { plan, faults: Mutex::default() }
     }

@@ -40,7 +40,6 @@ pub(crate) use routing::time_ms;
 pub use routing::{Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm};
 
 /// Each row with which a document reads a topic, with the steps after it.
-#[must_use]
 pub fn source_rows<'a>(document: &'a ProcessorDocument, topic: &str) -> Vec<(&'a ProcessorRow, &'a [ProcessorStep])> {
     let sides: Vec<_> = document.join.iter().flat_map(|join| [&join.left, &join.right]).collect();
     let inputs = sides.iter().flat_map(|side| &side.inputs).chain(&document.inputs);
@@ -54,7 +53,6 @@ pub fn source_rows<'a>(document: &'a ProcessorDocument, topic: &str) -> Vec<(&'a
 }
 
 /// Whether each column of a step's result is the column of its input with the same name.
-#[must_use]
 pub fn keeps_places(step: &SelectStep) -> bool {
     let Some(columns) = &step.columns else { return true };
     parse_select_list(columns).unwrap_or_default().iter().all(|item| match item {

@@ -28,7 +28,6 @@ const WITH_TIME_PATTERN: [&str; 11] = [
 
 impl Statement {
     /// A warning with the remedy for each expression that is probably a slip.
-    #[must_use]
     pub fn slips(&self) -> Vec<String> {
         let slips =
             self.parts().into_iter().filter_map(|part| slip(part).map(|words| format!("{} {words}", excerpt(part))));

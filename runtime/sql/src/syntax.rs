@@ -103,7 +103,6 @@ pub(crate) fn parse_view(text: &str, start: u32) -> Result<CreateView, SqlError>
     }
 }
 
-/// Parses one expression.
 pub fn parse_expression(text: &str) -> Result<Expr, SqlError> {
     PartParser(&mut Needs::default()).expression(text)
 }
@@ -118,13 +117,11 @@ pub fn parse_columns(text: &str) -> Result<Vec<ColumnDefinition>, SqlError> {
     PartParser(&mut Needs::default()).columns(text)
 }
 
-/// Parses a type.
 pub fn parse_type(text: &str) -> Result<Type, SqlError> {
     PartParser(&mut Needs::default()).sql_type(text)
 }
 
 /// Divides a text of any length at each `;` outside quotes and comments. It does not check the statements.
-#[must_use]
 pub fn split_statements(text: &str) -> Vec<StatementText> {
     let tokens = tokens(text);
     let statements = tokens.split(|token| matches!(token.kind, TokenKind::Symbol(";") | TokenKind::End));
@@ -138,7 +135,6 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
 
 /// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before the name.
 /// A `?` may have had any value, so it is always a difference.
-#[must_use]
 pub fn have_same_body(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|text| {
         let definition = tokens(text).into_iter().skip_while(|token| !token.is("AS") && !token.is("("));
@@ -200,13 +196,11 @@ pub(crate) fn names_in(text: &str) -> Vec<String> {
 }
 
 /// Whether a shell has read enough: the text ends with a `;` outside quotes and comments, or has only comments.
-#[must_use]
 pub fn is_complete(text: &str) -> bool {
     tokens(text).iter().rev().nth(1).is_none_or(|last| last.kind == TokenKind::Symbol(";"))
 }
 
 /// The names of the functions in the `calls` of a document's aggregate, without those that have `DISTINCT`.
-#[must_use]
 pub fn functions_without_distinct(calls: &str) -> Vec<String> {
     let names = parse_select_list(calls).unwrap_or_default().into_iter().filter_map(|item| {
         let SelectItem::Value { value: Expr { kind: ExprKind::Call { name, clauses, .. }, .. }, .. } = item else {

@@ -33,7 +33,6 @@ impl<'a> Value<'a> {
     }
 
     /// Whether both are times in text, whose order is unknown or not that of their texts. Of structs, the first fields count.
-    #[must_use]
     pub(crate) fn is_misordered_as_text(&self, other: &Value<'_>) -> bool {
         let (Some(a), Some(b)) = (self.text(), other.text()) else { return false };
         if have_right_order(&a, &b) {

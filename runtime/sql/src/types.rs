@@ -50,21 +50,18 @@ pub enum Type {
 impl Type {
     /// The `DECIMAL` with so many digits before and after the point. Beyond the limit, it has fewer before the point: an overflow
     /// is counted, and a lost digit would not be.
-    #[must_use]
     pub fn decimal(whole_digits: u8, scale: u8) -> Self {
         let scale = scale.min(DECIMAL_DIGITS_MAX);
         Self::Decimal { precision: whole_digits.saturating_add(scale).clamp(1, DECIMAL_DIGITS_MAX), scale }
     }
 
     /// Whether it is `INT`, `BIGINT`, `DECIMAL` or `DOUBLE`.
-    #[must_use]
     pub fn is_number(&self) -> bool {
         matches!(self, Self::Int | Self::BigInt | Self::Decimal { .. } | Self::Double)
     }
 
     /// The narrowest type for the values of both. `JSON` takes the other type, unless that is an exact number: then `2.5`
     /// would not fit beside `0`.
-    #[must_use]
     pub fn common(&self, other: &Self) -> Option<Self> {
         Some(match (self, other) {
             (a, b) if a == b => a.clone(),
@@ -112,7 +109,6 @@ impl Type {
     }
 
     /// The digits of an exact number, before and after the point.
-    #[must_use]
     pub fn digits(&self) -> Option<(u8, u8)> {
         match *self {
             Self::Int => Some((10, 0)),

@@ -71,7 +71,6 @@ impl Failure {
     pub(crate) const YEAR: Self = Self::Invalid("the year is not between 1 and 9999");
 
     /// The words for a message.
-    #[must_use]
     pub fn cause(self) -> &'static str {
         match self {
             Self::Null => "it is NULL",
@@ -101,7 +100,6 @@ impl<'a> Value<'a> {
     }
 
     /// A map. Of equal keys, the last one counts.
-    #[must_use]
     pub fn map(mut entries: Vec<(Cow<'a, str>, Self)>) -> Self {
         entries.reverse();
         entries.sort_by(|a, b| a.0.cmp(&b.0));
@@ -126,8 +124,6 @@ impl<'a> Value<'a> {
         if text == "null" { Self::Null } else { Self::Json(text.into()) }
     }
 
-    /// Whether it is NULL.
-    #[must_use]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
@@ -137,7 +133,6 @@ impl<'a> Value<'a> {
     }
 
     /// The same value, without an allocation.
-    #[must_use]
     #[inline]
     pub fn borrowed(&self) -> Value<'_> {
         match self {
@@ -152,7 +147,6 @@ impl<'a> Value<'a> {
     }
 
     /// The same value, independent of its record.
-    #[must_use]
     pub fn into_owned(self) -> Value<'static> {
         match self {
             Self::Null => Value::Null,
@@ -173,7 +167,6 @@ impl<'a> Value<'a> {
     }
 
     /// About its size. A scalar counts as 8 bytes, also an empty text in a list.
-    #[must_use]
     #[inline]
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -197,7 +190,6 @@ impl<'a> Value<'a> {
 
     /// The order of all values, with NULL last. Numbers compare by value, whatever their types. JSON compares as what it
     /// contains; of different kinds, booleans come first, then numbers, strings, arrays and objects.
-    #[must_use]
     pub fn compare(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
             (Self::Int(a), Value::Int(b)) | (Self::Timestamp(a, _), Value::Timestamp(b, _)) => a.cmp(b),
@@ -235,7 +227,6 @@ impl<'a> Value<'a> {
     /// The order for sorting values of one type. It is that of [`compare`](Self::compare), but a number in a JSON string stands
     /// among the numbers, as it counts in a sum. The same values are equal in both. Stored states are in this order, so it must not
     /// change.
-    #[must_use]
     pub fn sort_order(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
             (Self::Json(a), Value::Json(b)) if a.starts_with('"') || b.starts_with('"') => {
@@ -291,7 +282,6 @@ impl<'a> Value<'a> {
     }
 
     /// Its JSON form.
-    #[must_use]
     pub fn to_json(&self) -> String {
         let mut out = Vec::new();
         self.write_json(&mut out);

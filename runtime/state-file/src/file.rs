@@ -95,14 +95,12 @@ impl PagedFile {
     }
 
     /// What the file takes of a disk that has sparse files. Does not block.
-    #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.pages.disk_bytes()
     }
 
     /// The cache, a filter of half its size if the file was [created](Self::create), and the checksums, which are a thousandth of
     /// the file's length. Does not block.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.cache_bytes + self.filter.as_ref().map_or(0, KeyFilter::memory_bytes) + self.pages.memory_bytes()
     }
@@ -251,7 +249,6 @@ impl FileWriter for Writer<'_> {
 /// What a failed call of the storage means for a state file.
 ///
 /// A sync that finds no space counts as a full disk too. The checksums show later if it has lost a page.
-#[must_use]
 pub fn file_error(error: io::Error) -> FileError {
     if is_out_of_space(&error) { FileError::Full } else { FileError::Failed(error.to_string()) }
 }

@@ -52,7 +52,6 @@ pub struct Operator {
 impl Operator {
     /// An operator without state. `merges` says whether the aggregator [can merge](crate::supports_merge). Then hopping
     /// windows with final rows share panes. Session windows always need this.
-    #[must_use]
     pub fn new(options: impl Into<OperatorOptions>, merges: bool) -> Self {
         let kind = options.into();
         Self::with(kind, kind.windows(), merges, Phase::Running)
@@ -60,7 +59,6 @@ impl Operator {
 
     /// An operator for an input that ends. Its stream time is stopped, so no record is late, and nothing expires. A result that is
     /// a table gives no rows before [`finish`](Self::finish). It must commit only [in memory](Self::commit_in_memory).
-    #[must_use]
     pub fn bounded(options: OperatorOptions, merges: bool) -> Self {
         Self::with(options, WindowOptions { emit: Emit::Final, ..options.windows() }, merges, Phase::Collecting)
     }
@@ -126,7 +124,6 @@ impl Operator {
     }
 
     /// Whether the state needs an aggregator that can merge.
-    #[must_use]
     pub fn needs_merge(&self) -> bool {
         self.progress.has_panes || matches!(self.options.windows, Windows::Session { .. })
     }
@@ -199,19 +196,16 @@ impl Operator {
     }
 
     /// Whether rows still wait for the next call. One record can close millions of windows, or have millions of partners.
-    #[must_use]
     pub fn has_backlog(&self) -> bool {
         self.progress.has_backlog()
     }
 
     /// None before the first record.
-    #[must_use]
     pub fn stream_time(&self) -> Option<Timestamp> {
         self.progress.stream_time.map(Timestamp)
     }
 
     /// Whether [held](KeyedRecord::is_held) records are ahead of stream time.
-    #[must_use]
     pub fn holds_time(&self) -> bool {
         self.progress.held_time.is_some()
     }
@@ -239,7 +233,6 @@ impl Operator {
     }
 
     /// No final row and no outer row that still waits for stream time has an earlier time than this. None without such rows.
-    #[must_use]
     pub fn pending_from(&self) -> Option<Timestamp> {
         if self.options.emit != Emit::Final || !self.kind.has_ends() {
             return None;
@@ -249,7 +242,6 @@ impl Operator {
     }
 
     /// The wall-clock time at which the last record was processed.
-    #[must_use]
     pub fn last_record_at(&self) -> Option<Timestamp> {
         self.progress.last_record.map(|last| Timestamp(last.wall_time))
     }
@@ -268,7 +260,6 @@ impl Operator {
     }
 
     /// The stream time at which the next window closes, the next timer fires, or the next key in memory expires. It may be too early.
-    #[must_use]
     pub fn next_close(&self) -> Option<Timestamp> {
         let mut end = self.progress.next_end(i64::MAX, &self.options, &self.store);
         if let Windows::Timers { ttl_ms: Some(_) } = self.options.windows {
@@ -280,7 +271,6 @@ impl Operator {
     }
 
     /// The wall-clock time at which [`advance_idle`](Self::advance_idle) closes the next window.
-    #[must_use]
     pub fn next_idle_close(&self) -> Option<Timestamp> {
         let last = self.progress.last_record?;
         Some(Timestamp(last.wall_time.saturating_add(self.next_close()?.0 - last.stream_time)))

@@ -84,9 +84,7 @@ pub enum JoinShape {
 pub enum JoinKind {
     /// None.
     Inner,
-    /// The left one.
     Left,
-    /// The right one.
     Right,
     /// Both.
     Full,
@@ -109,7 +107,6 @@ impl From<WindowOptions> for OperatorOptions {
 
 impl OperatorOptions {
     /// Why the operator skips a record; none if it uses it.
-    #[must_use]
     #[inline]
     pub fn skip_cause(&self, record: &KeyedRecord<'_>) -> Option<SkipCause> {
         let is_row_needed = match self {

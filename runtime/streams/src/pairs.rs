@@ -38,20 +38,17 @@ struct Entry {
 
 impl Pairs {
     /// The number of pairs.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Whether there is no pair.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// # Panics
     /// If there is no pair with this index.
-    #[must_use]
     pub fn get(&self, index: usize) -> Pair<'_> {
         let Entry { key, time, left, right, record } = &self.entries[index];
         let [left, right] = [left, right].map(|range| range.clone().map(|range| &self.rows[range]));

@@ -119,7 +119,6 @@ impl StateQuery {
     }
 
     /// The number of the first entries whose values together have at most `bytes_max`.
-    #[must_use]
     pub fn count_fitting(&self, entries: &[StateEntry]) -> usize {
         let Some(bytes_max) = self.bytes_max else { return entries.len() };
         let mut bytes = 0;
@@ -153,7 +152,6 @@ impl StateQuery {
 
 impl Search {
     /// Begins a search.
-    #[must_use]
     pub fn new(query: StateQuery) -> Self {
         Self { is_full: query.limit == 0, query, place: ScanPlace::START, entries: Vec::new() }
     }
@@ -191,7 +189,6 @@ impl Search {
     }
 
     /// The entries, in order.
-    #[must_use]
     pub fn finish(self) -> Vec<StateEntry> {
         self.entries
     }
@@ -320,7 +317,6 @@ impl Search {
 
 impl Recomputation {
     /// Begins to compute an entry of an operator with these options and this [`needs_merge`](Operator::needs_merge).
-    #[must_use]
     pub fn new(options: WindowOptions, needs_merge: bool, entry: &StateEntry) -> Self {
         let all_time = Windows::Hopping { size_ms: TIME_MS_MAX, advance_ms: TIME_MS_MAX };
         let keeps_windows = needs_merge || options.windows == Windows::None;

@@ -101,7 +101,6 @@ pub(crate) struct Hops {
 
 impl WindowOptions {
     /// The next stream time after this one at which a window closes. None if the records decide that, as for sessions.
-    #[must_use]
     pub fn next_close_after(&self, stream_time: Timestamp) -> Option<Timestamp> {
         let Windows::Hopping { size_ms, advance_ms } = self.windows else { return None };
         let hops = Hops { size: size_ms, advance: advance_ms, offset: self.offset_ms };

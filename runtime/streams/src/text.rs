@@ -13,7 +13,6 @@ use crate::types::Row;
 
 /// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text, and
 /// several values, or none at all, a JSON array. None if a value is missing or null.
-#[must_use]
 pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
     if let [one] = found {
         return json::text((*one)?);
@@ -33,7 +32,6 @@ pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
 
 /// One record for each row. The value is `{"key","window_start","window_end","value"}`, or null for a tombstone. The key is
 /// the same without `value`. With `plain_key`, and without a window, it is the group key.
-#[must_use]
 pub fn sink_records<'a>(
     rows: impl IntoIterator<Item = &'a Row, IntoIter: ExactSizeIterator>,
     plain_key: bool,

@@ -78,7 +78,6 @@ pub enum SkipCause {
 
 impl WindowOptions {
     /// Why the operator skips a record; none if it uses it.
-    #[must_use]
     pub fn skip_cause(&self, record: &KeyedRecord<'_>) -> Option<SkipCause> {
         if !(self.offset_ms..=TIME_MS_MAX).contains(&record.time.0) || self.last_end(record.time.0) > TIME_MS_MAX {
             return Some(SkipCause::Time);
@@ -148,7 +147,6 @@ pub struct KeyedRecord<'a> {
 /// A record that has waited in the state of a sorted stateful module. Its fields are those of its [`KeyedRecord`].
 #[derive(Clone, Debug)]
 pub struct WaitingRecord {
-    /// The group key.
     pub group: GroupKey,
     /// The event time.
     pub time: Timestamp,
@@ -167,7 +165,6 @@ pub struct WaitingRecord {
 
 impl WaitingRecord {
     /// Where its source has the record.
-    #[must_use]
     pub fn place(&self) -> RecordPlace<'_> {
         RecordPlace { topic: &self.topic, partition: self.partition, offset: self.offset }
     }
@@ -192,9 +189,7 @@ impl<'a> KeyedRecord<'a> {
 pub struct RecordPlace<'a> {
     /// The name of its topic.
     pub topic: &'a str,
-    /// Its partition.
     pub partition: PartitionIndex,
-    /// Its offset.
     pub offset: Offset,
 }
 
@@ -250,7 +245,6 @@ pub struct Outcome {
 /// The value of a window.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The group key.
     pub key: GroupKey,
     /// None for a running aggregate.
     pub window: Option<GroupWindow>,

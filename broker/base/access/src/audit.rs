@@ -59,7 +59,6 @@ pub struct AuditImage {
 
 impl AuditEntry {
     /// The entry for something that a principal has done.
-    #[must_use]
     pub fn new(who: &Principal, action: &str, resource: String, time: Timestamp) -> Self {
         Self {
             time,
@@ -78,13 +77,11 @@ impl AuditEntry {
 
 impl AuditImage {
     /// Whether there never was an entry.
-    #[must_use]
     pub fn is_unused(&self) -> bool {
         self.end() == 0
     }
 
     /// The number of the next entry.
-    #[must_use]
     pub fn end(&self) -> u64 {
         self.first + self.entries.len() as u64
     }

@@ -102,7 +102,6 @@ pub enum LoginError {
 
 impl ExternalIdentity {
     /// An identity without groups.
-    #[must_use]
     pub fn new(principal: Subject, expires: Option<Timestamp>) -> Self {
         Self { principal, groups: Vec::new(), lacks_groups: false, expires, issued_at: None, display_name: None }
     }

@@ -66,7 +66,6 @@ impl AccessImage {
     }
 
     /// When a login ends by itself. A rotation can move that time.
-    #[must_use]
     pub fn expiry(&self, login: &Login) -> Option<Timestamp> {
         let stored = login.credential.and_then(|id| self.credentials.get(&id)?.expires);
         stored.into_iter().chain(login.expires).min()

@@ -17,11 +17,8 @@ use crate::{AccessImage, Credential, Grant, LastLogin, Quota, Subject, SubjectIm
 pub enum AccessChange {
     /// Sets those properties of a principal that are given.
     PutPrincipal {
-        /// The principal.
         name: Subject,
-        /// All its groups.
         groups: Option<BTreeSet<Subject>>,
-        /// Whether it is disabled.
         disabled: Option<bool>,
     },
     /// Deletes a subject with its credentials, grants and quotas.
@@ -66,14 +63,12 @@ pub enum AccessRefusal {
     Limit {
         /// What is counted.
         what: String,
-        /// The limit.
         max: usize,
     },
 }
 
 impl AccessChange {
     /// The feature that a node needs to read it.
-    #[must_use]
     pub fn feature(&self) -> Feature {
         match self {
             Self::RememberLogin(..) | Self::ForgetLogins(_) => Feature::OwnerGroups,
@@ -82,7 +77,6 @@ impl AccessChange {
     }
 
     /// Whether the change stores a principal or a group, and so turns the login on.
-    #[must_use]
     pub fn stores_subject(&self) -> bool {
         match self {
             Self::PutPrincipal { .. } | Self::Grant(..) | Self::SetQuota(_, _, Some(_)) => true,

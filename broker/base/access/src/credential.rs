@@ -59,7 +59,6 @@ pub struct Credential {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Verifier {
-    /// A token.
     Token {
         /// Of the whole token.
         #[serde(with = "base64_bytes")]
@@ -95,19 +94,16 @@ pub struct OriginalToken {
 
 impl Secret {
     /// Wraps a text.
-    #[must_use]
     pub fn new(text: String) -> Self {
         Self(text)
     }
 
     /// The text, for the one place that needs it.
-    #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
     }
 
     /// Whether this is its text. The time of the comparison depends only on the lengths.
-    #[must_use]
     pub fn matches(&self, text: &str) -> bool {
         constant_time::verify_slices_are_equal(self.0.as_bytes(), text.as_bytes()).is_ok()
     }
@@ -121,13 +117,11 @@ impl fmt::Debug for Secret {
 
 impl SecretKind {
     /// The id in a secret of this kind. Nothing else is checked.
-    #[must_use]
     pub fn id_in(self, secret: &str) -> Option<CredentialId> {
         secret.strip_prefix(self.prefix())?.get(..ID_CHARS)?.parse().ok()
     }
 
     /// The error for a secret that matches no credential.
-    #[must_use]
     pub fn error_for(self, secret: &str) -> LoginError {
         let parts = secret.split_at_checked(secret.len().saturating_sub(CHECKSUM_CHARS));
         let is_whole = parts.is_some_and(|(start, end)| end == checksum(start)) && self.id_in(secret).is_some();
@@ -152,7 +146,6 @@ impl SecretKind {
 
 impl Token {
     /// The secret of this kind with these random bytes.
-    #[must_use]
     pub fn new(kind: SecretKind, random: [u8; 40]) -> Self {
         let (id, secret) = random.split_first_chunk().expect("40 bytes are more than 8");
         let id = CredentialId(u64::from_be_bytes(*id));
@@ -180,7 +173,6 @@ impl Token {
     }
 
     /// The verifier of a token. It takes milliseconds.
-    #[must_use]
     pub fn verifier(&self, description: String) -> Verifier {
         // A salt need only be unique.
         let salt = Bytes::from(self.id.to_string());
@@ -192,7 +184,6 @@ impl Token {
     }
 
     /// The verifier of a session, or of a login code.
-    #[must_use]
     pub fn session_verifier(&self, parent: Option<CredentialId>, groups: Vec<String>) -> Verifier {
         Verifier::Session { digest: self.digest(), parent, groups }
     }
@@ -204,7 +195,6 @@ impl Token {
 
 impl Credential {
     /// The id of a user's password for SCRAM. A new password replaces the old one, because it has the same id.
-    #[must_use]
     pub fn id_of_password(user: &str, mechanism: ScramMechanism) -> CredentialId {
         CredentialId(u64::from_be_bytes(*mechanism.hash(user.as_bytes()).first_chunk().expect("a digest is longer")))
     }
@@ -219,7 +209,6 @@ impl Credential {
     }
 
     /// Whether this is its secret. The time of the comparison says nothing about the stored digest.
-    #[must_use]
     pub fn matches(&self, secret: &str) -> bool {
         let (Verifier::Token { digest: stored, .. } | Verifier::Session { digest: stored, .. }) = &self.verifier else {
             return false;
@@ -229,7 +218,6 @@ impl Credential {
     }
 
     /// Its keys for a mechanism.
-    #[must_use]
     pub fn scram_keys(&self, mechanism: ScramMechanism) -> Option<&ScramKeys> {
         let all = match &self.verifier {
             Verifier::Token { scram, .. } => scram,
@@ -240,7 +228,6 @@ impl Credential {
     }
 
     /// The lifetime with which it was created; none: no end.
-    #[must_use]
     pub fn lifetime_ms(&self) -> Option<u64> {
         let expires = match self.verifier {
             Verifier::Token { original: Some(original), .. } => original.expires,
@@ -258,13 +245,11 @@ impl Credential {
     }
 
     /// Whether it is a token.
-    #[must_use]
     pub fn is_token(&self) -> bool {
         matches!(self.verifier, Verifier::Token { .. })
     }
 
     /// Whether it is a session.
-    #[must_use]
     pub fn is_session(&self) -> bool {
         matches!(self.verifier, Verifier::Session { .. })
     }

@@ -48,13 +48,11 @@ pub enum Preset {
 
 impl Grant {
     /// A grant of these operations.
-    #[must_use]
     pub fn new(resource: ResourceKind, pattern: Pattern, name: &str, operations: &[Operation]) -> Self {
         Self { resource, pattern, name: name.to_owned(), operations: operations.iter().copied().collect() }
     }
 
     /// A grant of these operations on the cluster.
-    #[must_use]
     pub fn on_cluster(operations: &[Operation]) -> Self {
         Self::new(ResourceKind::Cluster, Pattern::Prefix, "", operations)
     }
@@ -68,7 +66,6 @@ impl Grant {
     }
 
     /// Whether it allows an operation.
-    #[must_use]
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let matches = match self.pattern {
             Pattern::Literal => resource.name() == self.name,
@@ -78,13 +75,11 @@ impl Grant {
     }
 
     /// Whether both are about the same resources.
-    #[must_use]
     pub fn has_resources_of(&self, other: &Self) -> bool {
         (self.resource, self.pattern, &self.name) == (other.resource, other.pattern, &other.name)
     }
 
     /// Why the grant could never allow anything, if so.
-    #[must_use]
     pub fn fault(&self) -> Option<&'static str> {
         let has_topic_rule =
             matches!(self.resource, ResourceKind::Topic | ResourceKind::Module | ResourceKind::Processor);
@@ -117,7 +112,6 @@ impl fmt::Display for Grant {
 impl Preset {
     /// Its grants for the names that begin with `prefix`. Those of [`Monitor`](Self::Monitor) and [`Admin`](Self::Admin) do not
     /// depend on it.
-    #[must_use]
     pub fn grants(self, prefix: &str) -> Vec<Grant> {
         use ResourceKind::{Group, Module, Processor, Topic, TransactionalId};
         let (kinds, prefix, operations): (&[_], _, &[_]) = match self {

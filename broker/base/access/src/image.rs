@@ -50,7 +50,6 @@ pub struct AccessSettings {
 
 impl AccessImage {
     /// Whether nothing is stored.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         !self.has_principals()
             && self.credentials.is_empty()
@@ -59,7 +58,6 @@ impl AccessImage {
     }
 
     /// The keys of the password that Kafka's tools have given to a principal.
-    #[must_use]
     pub fn password(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramKeys> {
         match &**self.credentials.get(&Credential::id_of_password(user, mechanism))? {
             Credential { principal, verifier: Verifier::Scram(keys), .. } if principal == user => Some(keys),
@@ -68,13 +66,11 @@ impl AccessImage {
     }
 
     /// Whether a principal, a grant or a quota of principals is stored. From then on every client has to log in.
-    #[must_use]
     pub fn has_principals(&self) -> bool {
         !self.subjects.is_empty()
     }
 
     /// All grants that count for a principal, each with the subject that has it.
-    #[must_use]
     pub fn grants_of(&self, who: &Principal) -> Vec<(Subject, Grant)> {
         who.read_login(|login| {
             let own = self.subjects.get_key_value(who.as_str());
@@ -85,7 +81,6 @@ impl AccessImage {
     }
 
     /// The limits of a principal. Each is its own, else the highest of its groups, else that of everyone.
-    #[must_use]
     pub fn quotas_of(&self, who: &Principal) -> Quotas {
         if !self.has_principals() || who.has_all_permissions() {
             return Quotas::default();
@@ -99,7 +94,6 @@ impl AccessImage {
     }
 
     /// The row of a subject.
-    #[must_use]
     pub fn subject(&self, name: &str) -> Option<&SubjectImage> {
         self.subjects.get(name).map(|row| &**row)
     }

@@ -45,7 +45,6 @@ impl JoinSecrets {
     }
 
     /// The proof of all secrets for a connection between these keys. It is valid in an HTTP header.
-    #[must_use]
     pub fn prove(&self, prover: Prover, caller: &Fingerprint, receiver: &Fingerprint) -> String {
         let role = match prover {
             Prover::Caller => "caller",
@@ -58,7 +57,6 @@ impl JoinSecrets {
     }
 
     /// Whether the other end has proved one of these secrets.
-    #[must_use]
     pub fn accepts(&self, proof: &str, prover: Prover, caller: &Fingerprint, receiver: &Fingerprint) -> bool {
         self.prove(prover, caller, receiver).split_whitespace().any(|expected| {
             let expected = Secret::new(expected.to_owned());

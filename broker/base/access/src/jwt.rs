@@ -79,7 +79,6 @@ impl Default for UserClaims {
 }
 
 impl JwtAlgorithm {
-    /// All algorithms.
     pub const ALL: [Self; 9] = [
         Self::new("RS256", "RSA", Algorithm::RS256),
         Self::new("RS384", "RSA", Algorithm::RS384),
@@ -138,7 +137,6 @@ impl JwtIssuer {
     }
 
     /// The place and the fault of each key that was skipped because it cannot be used. The texts contain no part of a key.
-    #[must_use]
     pub fn unusable_keys(&self) -> &[String] {
         &self.unusable_keys
     }
@@ -159,7 +157,6 @@ impl JwtIssuer {
     }
 
     /// Whether a JWT has the claim with the groups, even if that is empty.
-    #[must_use]
     pub fn has_groups_claim(&self, jwt: &str) -> bool {
         self.signed_claims(jwt).is_ok_and(|claims| !claim(&claims, &self.rules.claims.groups).is_null())
     }
@@ -182,7 +179,6 @@ impl JwtIssuer {
     }
 
     /// Whether the header of a JWT has a `kid` that none of the keys has.
-    #[must_use]
     pub fn lacks_key_of(&self, jwt: &str) -> bool {
         let header = jwt.split('.').next().and_then(read_object).unwrap_or_default();
         header["kid"].as_str().is_some_and(|id| self.keys.iter().all(|key| key.id.as_deref() != Some(id)))

@@ -40,7 +40,6 @@ pub enum OwnerAbsence {
 
 impl Owner {
     /// The principal whose permissions and quotas count.
-    #[must_use]
     pub fn principal(&self) -> &Principal {
         &self.0
     }
@@ -48,7 +47,6 @@ impl Owner {
 
 impl LastLogin {
     /// What to store in place of `old`, if anything. Unchanged groups are stored again only after `renewal_ms`.
-    #[must_use]
     pub fn replacing(self, old: Option<&Self>, renewal_ms: u64) -> Option<Self> {
         match old {
             None => (!self.groups.is_empty()).then_some(self),
@@ -61,7 +59,6 @@ impl LastLogin {
 
 impl OwnerAbsence {
     /// The words that follow the name of the principal in a message.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Disabled => "is disabled",

@@ -38,7 +38,6 @@ impl QuerySecret {
     }
 
     /// Encrypts a position. The text reveals only the position's length, if no `nonce` is used twice.
-    #[must_use]
     pub fn seal_cursor(&self, mut position: Vec<u8>, nonce: [u8; NONCE_LEN]) -> String {
         let unique = Nonce::assume_unique_for_key(nonce);
         self.cipher().seal_in_place_append_tag(unique, Aad::empty(), &mut position).expect("a cursor is short");
@@ -47,7 +46,6 @@ impl QuerySecret {
     }
 
     /// The position in a text of [`seal_cursor`](Self::seal_cursor); none if the text is changed, or belongs to another query.
-    #[must_use]
     pub fn open_cursor(&self, text: &str) -> Option<Vec<u8>> {
         let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         let (sealed, nonce) = bytes.split_last_chunk_mut()?;

@@ -38,7 +38,6 @@ pub struct Quotas([Option<NonZeroU64>; Quota::ALL.len()]);
 /// A principal has to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub struct QuotaExceeded {
-    /// The quota.
     pub quota: Quota,
     /// Its value.
     pub limit: NonZeroU64,
@@ -68,11 +67,9 @@ struct Balance {
 }
 
 impl Quota {
-    /// All quotas.
     pub const ALL: [Self; 5] = [Self::BytesIn, Self::BytesOut, Self::Requests, Self::ModuleMs, Self::Connections];
 
     /// The name that users see.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::BytesIn => "bytes_in_per_second",
@@ -86,7 +83,6 @@ impl Quota {
 
 impl Quotas {
     /// One limit.
-    #[must_use]
     pub fn get(&self, quota: Quota) -> Option<NonZeroU64> {
         self.0[quota as usize]
     }
@@ -97,7 +93,6 @@ impl Quotas {
     }
 
     /// Whether there is no limit.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -127,7 +122,6 @@ impl Quotas {
 
 impl QuotaExceeded {
     /// How long waiting work pauses before it repeats its checks, so that it notices a changed quota or a lost permission.
-    #[must_use]
     pub fn pause(&self) -> Duration {
         self.wait.min(Duration::from_millis(QUOTA_PAUSE_MS_MAX))
     }

@@ -43,7 +43,6 @@ impl ScramMechanism {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// Its name in SASL.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -52,7 +51,6 @@ impl ScramMechanism {
     }
 
     /// `SaltedPassword` of the RFC. It takes milliseconds.
-    #[must_use]
     pub fn salt_password(self, password: &[u8], salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
         let algorithm = if self == Self::Sha256 { pbkdf2::PBKDF2_HMAC_SHA256 } else { pbkdf2::PBKDF2_HMAC_SHA512 };
         let mut salted = vec![0; self.hmac().digest_algorithm().output_len()];
@@ -61,13 +59,11 @@ impl ScramMechanism {
     }
 
     /// `HMAC` of the RFC.
-    #[must_use]
     pub fn sign(self, key: &[u8], message: &[u8]) -> Bytes {
         Bytes::copy_from_slice(hmac::sign(&hmac::Key::new(self.hmac(), key), message).as_ref())
     }
 
     /// `H` of the RFC.
-    #[must_use]
     pub fn hash(self, bytes: &[u8]) -> Bytes {
         Bytes::copy_from_slice(digest::digest(self.hmac().digest_algorithm(), bytes).as_ref())
     }
@@ -79,14 +75,12 @@ impl ScramMechanism {
 
 impl ScramKeys {
     /// The keys of a [salted password](ScramMechanism::salt_password).
-    #[must_use]
     pub fn new(mechanism: ScramMechanism, salt: Bytes, iterations: NonZeroU32, salted_password: &[u8]) -> Self {
         let stored_key = mechanism.hash(&mechanism.sign(salted_password, b"Client Key"));
         Self { mechanism, salt, iterations, stored_key, server_key: mechanism.sign(salted_password, b"Server Key") }
     }
 
     /// The server's signature of `AuthMessage`, if the client's proof of it is right.
-    #[must_use]
     pub fn verify(&self, auth_message: &[u8], proof: &[u8]) -> Option<Bytes> {
         let signature = self.mechanism.sign(&self.stored_key, auth_message);
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();

@@ -68,7 +68,6 @@ impl Subject {
     }
 
     /// Every principal that has logged in.
-    #[must_use]
     pub fn everyone() -> Self {
         Self(EVERYONE.into())
     }
@@ -98,25 +97,21 @@ impl Subject {
     }
 
     /// Whether this is the name of a principal with a company login.
-    #[must_use]
     pub fn is_of_jwt(name: &str) -> bool {
         name.starts_with(JWT)
     }
 
     /// The name with its prefix.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// The name without `group:`, if it is a group.
-    #[must_use]
     pub fn group_name(&self) -> Option<&str> {
         self.0.strip_prefix(GROUP)
     }
 
     /// What it names.
-    #[must_use]
     pub fn kind(&self) -> SubjectKind {
         match self.as_str() {
             EVERYONE => SubjectKind::Everyone,
@@ -127,7 +122,6 @@ impl Subject {
     }
 
     /// Whether it names one principal.
-    #[must_use]
     pub fn is_principal(&self) -> bool {
         matches!(self.kind(), SubjectKind::Local | SubjectKind::External)
     }

@@ -37,7 +37,6 @@ pub struct TicketKey(#[serde(with = "base64_bytes")] Bytes);
 
 impl Ticket {
     /// Whether a text is meant as a ticket.
-    #[must_use]
     pub fn looks_like(text: &str) -> bool {
         text.starts_with(PREFIX)
     }
@@ -45,19 +44,16 @@ impl Ticket {
 
 impl TicketKey {
     /// The key with these random bytes.
-    #[must_use]
     pub fn new(random: [u8; 32]) -> Self {
         Self(Bytes::copy_from_slice(&random))
     }
 
     /// The text of a ticket.
-    #[must_use]
     pub fn sign(&self, ticket: &Ticket) -> Secret {
         self.sign_parts(&claims_of(ticket))
     }
 
     /// The same in the shorter form for many queries, which older nodes reject.
-    #[must_use]
     pub fn sign_compressed(&self, mut ticket: Ticket) -> Secret {
         let rights = serde_json::to_vec(&ticket.login.ticket_rights.take()).expect("plain data has a JSON form");
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
@@ -67,7 +63,6 @@ impl TicketKey {
 
     /// The ticket in a text, if this key has signed it. Nothing is parsed or decompressed before the signature is
     /// checked.
-    #[must_use]
     pub fn verify(&self, text: &str) -> Option<Ticket> {
         let (signed, signature) = text.strip_prefix(PREFIX)?.rsplit_once('.')?;
         hmac::verify(&self.hmac(), signed.as_bytes(), &BASE64_URL_SAFE_NO_PAD.decode(signature).ok()?).ok()?;

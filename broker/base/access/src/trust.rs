@@ -37,7 +37,6 @@ pub struct NodeKeys {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TrustImage {
-    /// The keys.
     pub nodes: Arc<NodeKeys>,
     /// When each invitation ends, by the fingerprint of its secret.
     pub invitations: BTreeMap<Fingerprint, Timestamp>,
@@ -68,9 +67,7 @@ pub enum TrustChange {
         secret: Fingerprint,
         /// The present time.
         now: Timestamp,
-        /// The directory.
         directory: DirectoryId,
-        /// Its key.
         key: Fingerprint,
     },
 }
@@ -78,7 +75,6 @@ pub enum TrustChange {
 /// What a new node needs to find its cluster, to recognise it, and to be accepted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The addresses of its nodes.
     pub addresses: Vec<String>,
@@ -90,7 +86,6 @@ pub struct Invitation {
 
 impl Fingerprint {
     /// The fingerprint of these bytes.
-    #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self(BASE64_URL_SAFE_NO_PAD.encode(ScramMechanism::Sha256.hash(bytes)))
     }
@@ -104,7 +99,6 @@ impl fmt::Display for Fingerprint {
 
 impl NodeKeys {
     /// Whether a key is that of a node.
-    #[must_use]
     pub fn contains(&self, key: &Fingerprint) -> bool {
         self.keys.values().any(|own| own == key)
     }
@@ -112,7 +106,6 @@ impl NodeKeys {
 
 impl TrustImage {
     /// Whether no node has ever had a key.
-    #[must_use]
     pub fn is_unused(&self) -> bool {
         self.nodes.version == 0
     }
@@ -176,7 +169,6 @@ impl Invitation {
     }
 
     /// The text for a file.
-    #[must_use]
     pub fn to_text(&self) -> Secret {
         let json = serde_json::to_vec(self).expect("plain data has a JSON form");
         Secret::new(format!("{INVITATION_PREFIX}{}{INVITATION_SUFFIX}", BASE64_URL_SAFE_NO_PAD.encode(json)))

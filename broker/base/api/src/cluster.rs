@@ -135,7 +135,6 @@ pub enum DiskState {
 
 impl DiskState {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",

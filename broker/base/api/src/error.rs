@@ -221,25 +221,21 @@ codes! {
 
 impl ErrorCode {
     /// The code as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         self.rule().text
     }
 
     /// The HTTP status.
-    #[must_use]
     pub fn status(self) -> u16 {
         self.rule().status
     }
 
     /// Whether the same request may succeed later.
-    #[must_use]
     pub fn retryable(self) -> bool {
         self.rule().retryable
     }
 
     /// The meaning as a sentence.
-    #[must_use]
     pub fn title(self) -> &'static str {
         self.rule().title
     }

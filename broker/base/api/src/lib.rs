@@ -2,6 +2,7 @@
 //!
 //! Not here: HTTP itself (no axum), and what the engine does.
 
+#![warn(missing_docs)]
 #![cfg_attr(
     not(feature = "openapi"),
     expect(unused_imports, reason = "some types are only named in the descriptions of others")

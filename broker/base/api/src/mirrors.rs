@@ -222,7 +222,6 @@ impl MirrorState {
     pub const ALL: [Self; 5] = [Self::Starting, Self::Copying, Self::Following, Self::Waiting, Self::Paused];
 
     /// The word that JSON has.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -236,7 +235,6 @@ impl MirrorState {
 
 impl MirrorTableState {
     /// The word that JSON has.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",

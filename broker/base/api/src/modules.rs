@@ -227,7 +227,6 @@ impl WorldWord {
     pub const ALL: [Self; 5] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator, Self::Stateful];
 
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",
@@ -241,7 +240,6 @@ impl WorldWord {
 
 impl TrialState {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -253,7 +251,6 @@ impl TrialState {
 
 impl ModuleUseKind {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",

@@ -128,7 +128,6 @@ pub struct Members {
 
 impl Problem {
     /// A problem with this code; `detail` describes this error in terms of the interface.
-    #[must_use]
     pub fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
         Self {
             kind: format!("urn:levada:problem:{code}").into(),
@@ -211,7 +210,6 @@ impl Problem {
 }
 
 /// A name or value of a request, for the text of an error; a long one is cut.
-#[must_use]
 pub fn echo(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(ECHO_CHARS_MAX) {
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),

@@ -74,7 +74,6 @@ pub enum InvalidRecords {
 
 impl InvalidRecords {
     /// Whether an object has an unknown field. Then it is often a value without a record around it.
-    #[must_use]
     pub fn is_unknown_field(&self) -> bool {
         matches!(self, Self::Field { detail, .. } if detail.starts_with(UNKNOWN_FIELD))
     }

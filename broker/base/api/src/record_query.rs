@@ -30,7 +30,6 @@ pub enum AcksWord {
 
 impl AcksWord {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::All => "all",

@@ -218,7 +218,6 @@ const LEFT_OUT: [&str; 9] = [
 /// The first field of a schema or a config that uses a feature which Levada does not have. Such a field must not be ignored: without
 /// its rule, a serializer would store secrets unencrypted. A field with only nulls and empty values uses nothing. Neither does the
 /// property `confluent:version`, which Confluent adds by itself, and which only repeats the number of the version.
-#[must_use]
 pub fn left_out_field(object: &Value) -> Option<&'static str> {
     LEFT_OUT.into_iter().find(|name| !is_blank(&object[name]))
 }

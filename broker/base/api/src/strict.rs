@@ -70,7 +70,6 @@ pub(crate) fn member<'de, T: Deserialize<'de>>(name: &str, json: &'de str) -> Re
 }
 
 /// Escapes a name for use in a JSON pointer (RFC 6901).
-#[must_use]
 pub fn pointer_token(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }

@@ -28,7 +28,6 @@ pub fn read_time(text: &str) -> Result<Timestamp, String> {
 }
 
 /// The note for the timestamp of a record that is probably not in milliseconds. The record is stored as it is.
-#[must_use]
 pub fn timestamp_note(time: Timestamp) -> Option<String> {
     let doubt = TimeDoubt::of_ms(time.0)?.name();
     Some(format!("the timestamp {time} is read as milliseconds, but looks like {doubt}: it means {}", time.to_iso()))

@@ -112,7 +112,6 @@ pub enum TransactionState {
 
 impl TransactionState {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ongoing => "ongoing",

@@ -29,13 +29,11 @@ impl Mismatch {
     }
 
     /// A JSON pointer to the wrong part of the value; empty for the whole value.
-    #[must_use]
     pub fn pointer(&self) -> &str {
         &self.0.pointer
     }
 
     /// What is wrong there, and the remedy.
-    #[must_use]
     pub fn detail(&self) -> &str {
         &self.0.detail
     }

@@ -10,16 +10,13 @@ use uuid::Uuid;
 /// What a frame says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SchemaKey {
-    /// The schema's id.
     Id(SchemaId),
-    /// The schema's GUID.
     Guid(SchemaGuid),
 }
 
 impl SchemaKey {
     /// The frame at the start of these bytes, and the bytes after it.
     #[inline]
-    #[must_use]
     pub fn read(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes {
             [0, rest @ ..] => {
@@ -45,7 +42,6 @@ impl fmt::Display for SchemaKey {
 }
 
 /// The GUID of a schema with this stored text, as Confluent's registry computes it.
-#[must_use]
 pub fn guid(text: &str, references: &[SchemaReference]) -> SchemaGuid {
     let mut digest = Md5::new_with_prefix(text);
     for SchemaReference { name, subject, version } in references {

@@ -96,25 +96,21 @@ impl Schema {
     }
 
     /// Its language.
-    #[must_use]
     pub fn kind(&self) -> SchemaType {
         self.kind
     }
 
     /// The text to store: the given one without a byte order mark, or the text of a descriptor.
-    #[must_use]
     pub fn text(&self) -> &Arc<str> {
         &self.text
     }
 
     /// The file descriptor of a Protobuf schema, in base64, unless no record can have that schema.
-    #[must_use]
     pub fn serialized(&self) -> Option<String> {
         self.protobuf()?.serialized()
     }
 
     /// Bytes that are equal for all spellings of a schema. Docs, defaults and the order of fields count, and references do not.
-    #[must_use]
     pub fn normal_form(&self) -> Vec<u8> {
         match &self.compiled {
             Compiled::Avro(avro) => avro.normal_form.clone(),
@@ -124,7 +120,6 @@ impl Schema {
     }
 
     /// Roughly the memory that it uses.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let compiled_bytes = match &self.compiled {
             Compiled::Avro(avro) => avro.size_bytes,
@@ -135,7 +130,6 @@ impl Schema {
     }
 
     /// Sentences for its author: what the broker ignores in it, or cannot check.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let own = match &self.compiled {
             Compiled::Avro(avro) => avro.warnings.clone(),
@@ -165,7 +159,6 @@ impl Schema {
     }
 
     /// The feature that a node needs to compile it.
-    #[must_use]
     pub fn newer_syntax(&self) -> Option<Feature> {
         match &self.compiled {
             Compiled::Avro(avro) => avro.newer_syntax,
@@ -176,7 +169,6 @@ impl Schema {
 
     /// Why a reader with this schema cannot read all records of `writer`; nothing if it can. Each reason names the field and the
     /// remedy. `names` are what the reasons call this schema and the writer's, such as "the new schema" and "version 2".
-    #[must_use]
     pub fn conflicts(&self, writer: &Self, policy: CompatibilityPolicy, names: [&str; 2]) -> Vec<String> {
         let [own, other] = names;
         let lines = match (&self.compiled, &writer.compiled) {
@@ -191,7 +183,6 @@ impl Schema {
     }
 
     /// The type of the JSON that decoding gives.
-    #[must_use]
     pub fn shape(&self, message: Message) -> Shape {
         self.whole_shape(message).into_stored()
     }
@@ -219,7 +210,6 @@ impl Schema {
     }
 
     /// The full name of a Protobuf message.
-    #[must_use]
     pub fn message_name(&self, message: Message) -> Option<&str> {
         self.protobuf()?.message_name(message)
     }

@@ -30,7 +30,6 @@ pub enum Shape {
     Date,
     /// A time of the day as in RFC 3339, without an offset.
     Time,
-    /// An array.
     Array(Box<Shape>),
     /// An object with any names.
     Map(Box<Shape>),
@@ -110,7 +109,6 @@ impl Shape {
     }
 
     /// The field with this name in any case; without a name, the elements.
-    #[must_use]
     pub fn part(&self, name: Option<&str>) -> Option<&Self> {
         match (self, name) {
             (Self::Array(part) | Self::Map(part), _) => Some(part),

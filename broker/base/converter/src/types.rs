@@ -9,7 +9,6 @@ use crate::schema::Schema;
 pub struct Reference {
     /// What the schemas call it.
     pub name: String,
-    /// Its text.
     pub text: Arc<str>,
 }
 

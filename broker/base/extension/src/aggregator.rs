@@ -118,7 +118,6 @@ pub struct Group {
     pub records: Vec<u32>,
 }
 
-/// A window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct GroupWindow {
     /// Its first millisecond.
@@ -129,7 +128,6 @@ pub struct GroupWindow {
 
 impl Groups {
     /// The number of items in the result of `fold`.
-    #[must_use]
     pub fn fold_answers(&self, each_record: bool) -> usize {
         match each_record {
             true => self.groups.iter().map(|group| group.records.len()).sum(),

@@ -41,16 +41,13 @@ pub type Assignment = Vec<Vec<TopicPartition>>;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{reason}")]
 pub struct AssignorError {
-    /// The reason.
     pub reason: String,
 }
 
 /// A partition of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
@@ -67,7 +64,6 @@ pub struct AssignorInput {
 /// A member of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignorMember {
-    /// The id.
     pub member_id: MemberId,
     /// The instance id, if it has one.
     pub instance_id: Option<InstanceId>,
@@ -80,9 +76,7 @@ pub struct AssignorMember {
 /// A topic that a member subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignorTopic {
-    /// The id.
     pub topic: TopicId,
-    /// The name.
     pub name: TopicName,
     /// The partitions in order, including retiring ones while they have records.
     pub partitions: Vec<AssignorPartition>,
@@ -91,7 +85,6 @@ pub struct AssignorTopic {
 /// A partition of a topic that a member subscribes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AssignorPartition {
-    /// The partition.
     pub partition: PartitionIndex,
     /// Records between the group's committed offset and the end, if known. The built-in assignors ignore it.
     pub lag: Option<u64>,
@@ -99,7 +92,6 @@ pub struct AssignorPartition {
 
 impl AssignorInput {
     /// Sorts the input.
-    #[must_use]
     pub fn new(mut members: Vec<AssignorMember>, mut topics: Vec<AssignorTopic>) -> Self {
         members.sort_by(|a, b| a.rank().cmp(&b.rank()));
         topics.sort_by(|a, b| a.name.cmp(&b.name));
@@ -121,7 +113,6 @@ pub const NATIVE_ASSIGNORS: [&str; 4] =
     [unsticky::RANGE_NAME, unsticky::ROUND_ROBIN_NAME, sticky::STICKY_NAME, sticky::COOPERATIVE_STICKY_NAME];
 
 /// The built-in assignor with this name, if it exists.
-#[must_use]
 pub fn native_assignor(name: &str) -> Option<Arc<dyn Assignor>> {
     match name {
         unsticky::RANGE_NAME => Some(Arc::new(RangeAssignor)),

@@ -17,7 +17,6 @@ mod records;
 /// The time and the random seed of a call. They are the same if the call is repeated, as a whole or in parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// The time.
     pub time: Timestamp,
     /// The random seed.
     pub seed: u64,
@@ -35,9 +34,7 @@ pub struct CallBatch {
 /// Consecutive records of one stored batch, or records that are not stored yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallSection {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The offset to which the records' offset deltas are added.
     pub base_offset: Offset,
@@ -68,7 +65,6 @@ pub enum ModuleCallError {
     /// The module was stopped; its instance is lost.
     #[error("{reason}")]
     Stopped {
-        /// The cause.
         cause: StopCause,
         /// A description.
         reason: String,
@@ -91,7 +87,6 @@ pub enum ModuleCallError {
     /// The module does not exist or cannot be loaded.
     #[error("{reason}")]
     NotLoaded {
-        /// The reason.
         reason: String,
     },
     /// The call is larger than the limit. Smaller ones may succeed.
@@ -117,7 +112,6 @@ pub enum StopCause {
 
 impl ModuleCallError {
     /// Whether the call has reached its time limit. One with fewer records may succeed.
-    #[must_use]
     pub fn is_deadline(&self) -> bool {
         matches!(self, Self::Stopped { cause: StopCause::Deadline, .. })
     }
@@ -126,7 +120,6 @@ impl ModuleCallError {
 impl CallBatch {
     /// Whether its caller can divide it. The records that an earlier step has made of one record have its offset, and always come in
     /// one call.
-    #[must_use]
     pub fn has_several_inputs(&self) -> bool {
         let mut places = self.records().flatten().map(|record| (record.topic, record.partition, record.offset));
         let first = places.next();
@@ -134,7 +127,6 @@ impl CallBatch {
     }
 
     /// The number of records.
-    #[must_use]
     pub fn record_count(&self) -> usize {
         self.sections.iter().map(|section| section.record_count as usize).sum()
     }
@@ -176,7 +168,6 @@ impl CallSection {
     ///
     /// # Panics
     /// If there are more than `u32::MAX` records, or if a record is larger than a batch may be.
-    #[must_use]
     pub fn unstored(topic: TopicName, partition: PartitionIndex, records: &[(Timestamp, Record)]) -> Self {
         let mut writer = SectionWriter::default();
         for (offset, (timestamp, record)) in (0..).map(Offset).zip(records) {
@@ -189,7 +180,6 @@ impl CallSection {
     ///
     /// # Panics
     /// If there is no record or more than `u32::MAX`, or if a record is larger than a batch may be.
-    #[must_use]
     pub fn at_offsets(topic: TopicName, partition: PartitionIndex, records: &[(Offset, Timestamp, Record)]) -> Self {
         assert!(!records.is_empty(), "a section has a record");
         let mut writer = SectionWriter::default();
@@ -226,37 +216,29 @@ impl From<MalformedRecord> for ModuleCallError {
 pub struct Fields(u8);
 
 impl Fields {
-    /// The key.
     pub const KEY: Self = Self(1);
-    /// The value.
     pub const VALUE: Self = Self(1 << 1);
-    /// The headers.
     pub const HEADERS: Self = Self(1 << 2);
-    /// The timestamp.
     pub const TIMESTAMP: Self = Self(1 << 3);
     /// Topic, partition and offset.
     pub const PLACE: Self = Self(1 << 4);
 
     /// No part.
-    #[must_use]
     pub fn none() -> Self {
         Self::default()
     }
 
     /// Whether all of `fields` are in the set.
-    #[must_use]
     pub fn contains(self, fields: Self) -> bool {
         self.0 & fields.0 == fields.0
     }
 
     /// The set in the layouts' form: key, value, headers, timestamp, place, from the lowest bit.
-    #[must_use]
     pub fn bits(self) -> u8 {
         self.0
     }
 
     /// The set with these [`bits`](Self::bits); unknown bits are ignored.
-    #[must_use]
     pub fn from_bits(bits: u8) -> Self {
         Self(bits & 0b1_1111)
     }

@@ -65,7 +65,6 @@ struct Level {
 }
 
 /// Whether a JSON text has an integer that a double may round, or a number beyond the range of a double.
-#[must_use]
 pub fn has_large_number(json: &[u8]) -> bool {
     number_texts(json).any(|text| match is_integer(text) {
         true => text.trim_start_matches('-').len() > EXACT_DIGITS,

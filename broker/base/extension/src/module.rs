@@ -49,7 +49,6 @@ pub enum ModuleWork {
 /// For whom a job runs. Principals take turns on the threads, and so do the uses of one principal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ModuleCaller {
-    /// The principal.
     pub who: Principal,
     /// Tells the uses of a module apart, such as two processors.
     pub use_id: u64,
@@ -58,7 +57,6 @@ pub struct ModuleCaller {
 /// The limits of a module's CPU time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ModuleTimeLimits {
-    /// For each record.
     pub record_ms: u64,
     /// For the start of an instance, and for work that an instance does only once.
     pub start_ms: u64,

@@ -44,7 +44,6 @@ pub enum PartitionerError {
     OutOfRange {
         /// The index of the key.
         index: usize,
-        /// The partition.
         partition: PartitionIndex,
         /// The number of partitions.
         partition_count: u32,
@@ -87,13 +86,11 @@ impl Partitioner for Murmur2 {
 }
 
 /// The partition that Kafka selects for a key: it clears the highest bit of the hash before it computes the remainder.
-#[must_use]
 pub fn partition_of_key(key: &[u8], partition_count: u32) -> u32 {
     (murmur2(key) & 0x7fff_ffff) % partition_count
 }
 
 /// The 32-bit `MurmurHash2` (Austin Appleby, public domain) with Kafka's seed 0x9747b28c.
-#[must_use]
 pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;

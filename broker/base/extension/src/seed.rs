@@ -33,7 +33,6 @@ impl Seed {
 
 impl Event<'_> {
     /// Its seed, in a use that has this one.
-    #[must_use]
     pub fn seed(&self, of_use: u64) -> Seed {
         let of_key = Seed(of_use).with_bytes(self.key.as_bytes());
         match self.record {

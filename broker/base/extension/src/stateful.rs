@@ -84,9 +84,7 @@ pub struct Event<'a> {
 pub struct EventRecord<'a> {
     /// The name of its topic.
     pub topic: &'a str,
-    /// Its partition.
     pub partition: PartitionIndex,
-    /// Its offset.
     pub offset: Offset,
     /// Its own key, which may differ from the group key.
     pub key: Option<&'a [u8]>,
@@ -122,7 +120,6 @@ pub enum Update<T> {
 /// A stateful module in the place of a processor's aggregator. The state of a key is its accumulator, which is empty if the key has
 /// only a timer. So both kinds of modules have the same versions and migrations.
 pub struct StatefulAggregator {
-    /// The module.
     pub module: Arc<dyn Stateful>,
     /// For its calls.
     pub names: TopicAliases,
@@ -132,13 +129,11 @@ pub struct StatefulAggregator {
 
 impl TopicAliases {
     /// The name of the source with this topic.
-    #[must_use]
     pub fn source_of<'a>(&'a self, topic: &'a str) -> &'a str {
         self.sources.iter().find(|(source, _)| source.as_str() == topic).map_or(topic, |(_, name)| name)
     }
 
     /// The place of the source with this topic in the document.
-    #[must_use]
     pub fn index_of(&self, topic: &str) -> usize {
         self.sources.iter().position(|(source, _)| source.as_str() == topic).unwrap_or(0)
     }
@@ -146,7 +141,6 @@ impl TopicAliases {
 
 impl Reaction {
     /// The memory of its records, with what they share with the event's record.
-    #[must_use]
     pub fn output_bytes(&self, event: &Event<'_>) -> usize {
         let (key, value, headers) = event.record.map_or((None, None, &[][..]), |it| (it.key, it.value, it.headers));
         let sizes = self.emit.iter().map(|(_, emitted)| {

@@ -45,7 +45,6 @@ pub enum Verdicts {
 
 impl Verdicts {
     /// The verdicts one by one, for a batch with `count` records. The caller must have checked them.
-    #[must_use]
     pub fn into_each(self, count: usize) -> Vec<Verdict> {
         match self {
             Self::Each(each) => each,
@@ -82,7 +81,6 @@ pub struct EmittedRecord {
     pub value: Part<Option<Bytes>>,
     /// Headers in order.
     pub headers: Part<Vec<Header>>,
-    /// The timestamp.
     pub timestamp: Part<Timestamp>,
 }
 
@@ -99,7 +97,6 @@ pub enum Part<T> {
 impl EmittedRecord {
     /// The complete record that replaces `input`.
     #[inline]
-    #[must_use]
     pub fn in_place_of(self, timestamp: Timestamp, input: &Record) -> (Timestamp, Record) {
         let record = Record {
             key: self.key.or_else(|| input.key.clone()),
@@ -110,7 +107,6 @@ impl EmittedRecord {
     }
 
     /// The size of the new parts, counted as in [`Record::size_bytes`].
-    #[must_use]
     pub fn given_bytes(&self) -> usize {
         let key = if let Part::Given(Some(key)) = &self.key { key.len() } else { 0 };
         let value = if let Part::Given(Some(value)) = &self.value { value.len() } else { 0 };

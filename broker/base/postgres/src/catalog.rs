@@ -75,14 +75,12 @@ impl Connection {
 impl CatalogState {
     /// Whether the sum includes what a recent transaction has changed. The stream can send a commit before other
     /// sessions see it: for a moment, or as long as the commit waits for a synchronous standby.
-    #[must_use]
     pub fn sees(&self, xid: u32) -> bool {
         xid.wrapping_sub(self.next_xid).cast_signed() < 0 && !self.running.contains(&xid)
     }
 }
 
 /// The finding for a publication that does not exist.
-#[must_use]
 pub fn missing_publication(name: &str) -> Finding {
     Finding::refusal(format!(
         "the database has no publication {}; create it with CREATE PUBLICATION and the tables to mirror",

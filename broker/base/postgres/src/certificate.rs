@@ -39,7 +39,6 @@ struct Element<'a> {
 
 impl<'a> Certificate<'a> {
     /// None if a field is missing.
-    #[must_use]
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let mut parts = elements(elements(der).next()?.contents);
         let signed = parts.next()?;
@@ -59,7 +58,6 @@ impl<'a> Certificate<'a> {
     }
 
     /// The data of `tls-server-end-point` (RFC 5929, 4.1). None if the signature has no single hash, as Ed25519.
-    #[must_use]
     pub fn binding_hash(&self) -> Option<Vec<u8>> {
         // The last number in the identifier of the hash.
         let hash = match elements(self.algorithm).next()?.contents {
@@ -89,7 +87,6 @@ impl<'a> Certificate<'a> {
     }
 
     /// `now` has the form `20260131120000`, in UTC.
-    #[must_use]
     pub fn is_valid_at(&self, now: &[u8]) -> bool {
         let mut times = elements(self.validity).map(|time| {
             let century: &[u8] = match time.contents.first() {
@@ -103,7 +100,6 @@ impl<'a> Certificate<'a> {
     }
 
     /// The common name, if it counts. As for `psql`, it does so without an alternative name of the host's kind.
-    #[must_use]
     pub fn common_name(&self, is_address: bool) -> Option<&'a str> {
         let tag = if is_address { ADDRESS_TAG } else { DNS_NAME_TAG };
         let extensions = elements(self.extensions).flat_map(|list| elements(list.contents));

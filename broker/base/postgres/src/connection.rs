@@ -56,7 +56,6 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 
 impl Connection {
     /// The server's process of this session.
-    #[must_use]
     pub fn process_id(&self) -> i32 {
         self.process_id
     }
@@ -180,7 +179,6 @@ impl Connection {
 
 impl TextRow {
     /// None for NULL, and beyond the last column.
-    #[must_use]
     pub fn optional(&self, column: usize) -> Option<&str> {
         self.0.get(column)?.as_deref()
     }

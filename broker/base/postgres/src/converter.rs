@@ -51,7 +51,6 @@ struct Field {
 
 impl Converter {
     /// For a table without a fault.
-    #[must_use]
     pub fn new(table: &Description) -> Self {
         let fields = table.columns.iter().enumerate().map(|(place, column)| {
             let mut label = Vec::new();

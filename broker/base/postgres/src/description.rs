@@ -46,7 +46,6 @@ pub struct Description {
 pub struct Column {
     /// Its `attnum`. A column that was dropped and added again has another one.
     pub number: i16,
-    /// Its name.
     pub name: String,
     /// The `oid` of its type.
     pub type_id: u32,
@@ -104,19 +103,16 @@ pub enum ColumnKind {
 
 impl Description {
     /// `orders`, or `billing.orders` outside of the schema `public`.
-    #[must_use]
     pub fn short_name(&self) -> String {
         if self.schema == "public" { self.name.clone() } else { format!("{}.{}", self.schema, self.name) }
     }
 
     /// The name for a statement of PostgreSQL.
-    #[must_use]
     pub fn quoted_name(&self) -> String {
         format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
     }
 
     /// Whether the changes after this message have the columns and the key of this description.
-    #[must_use]
     pub fn matches(&self, relation: &Relation) -> bool {
         self.id == relation.id
             && self.columns.len() == relation.columns.len()

@@ -74,7 +74,6 @@ pub enum Severity {
 
 impl PostgresError {
     /// Whether the same call may succeed on a new connection, although nobody has changed a setting.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         // Connections, rollbacks, resources, operators; then a lock, a slot in use, and an idle transaction.
         const CODES: [&str; 7] = ["08", "40", "53", "57", "55P03", "55006", "25P03"];
@@ -88,7 +87,6 @@ impl PostgresError {
     }
 
     /// The SQLSTATE of an error of the server.
-    #[must_use]
     pub fn code(&self) -> Option<&str> {
         if let Self::Server(error) = self { Some(&error.code) } else { None }
     }

@@ -59,7 +59,6 @@ struct LongRow {
 
 impl Frames {
     /// Only tests choose another limit than that of connections.
-    #[must_use]
     pub fn new(message_bytes_max: usize) -> Self {
         Self { input: BytesMut::new(), message_bytes_max, form: None, long_row: None }
     }

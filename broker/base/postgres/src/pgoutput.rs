@@ -162,7 +162,6 @@ impl Relation {
 
 impl<'a> Tuple<'a> {
     /// Whether the new row of an update omits a large value that only the row's previous record has.
-    #[must_use]
     pub fn needs_previous(self, old: Option<Tuple<'a>>) -> bool {
         self.has_unchanged && self.cells_with(old).any(|cell| cell == Cell::Unchanged)
     }

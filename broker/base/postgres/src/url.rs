@@ -95,31 +95,26 @@ pub(crate) enum Binding {
 
 impl DatabaseUrl {
     /// A name in lower case, or an address. One of IPv6 has no brackets.
-    #[must_use]
     pub fn host(&self) -> &str {
         &self.host
     }
 
     /// 5432 if the URL has none.
-    #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
     /// The role that logs in.
-    #[must_use]
     pub fn user(&self) -> &str {
         &self.user
     }
 
     /// The name of the user if the URL has none.
-    #[must_use]
     pub fn database(&self) -> &str {
         &self.database
     }
 
     /// Decoded, and never empty.
-    #[must_use]
     pub fn password(&self) -> Option<&str> {
         self.password.as_deref()
     }
@@ -132,7 +127,6 @@ impl DatabaseUrl {
 
     /// Whether the password of an earlier URL would go to the same server, with no less protection. Some providers
     /// choose the server by `options`.
-    #[must_use]
     pub fn may_keep_password_of(&self, earlier: &Self) -> bool {
         self.host == earlier.host
             && self.port == earlier.port
@@ -143,7 +137,6 @@ impl DatabaseUrl {
     }
 
     /// Whether `sslmode` forbids a connection without TLS.
-    #[must_use]
     pub fn requires_tls(&self) -> bool {
         self.ssl_mode >= SslMode::Require
     }

@@ -91,7 +91,6 @@ struct QueuedJob {
 
 impl Scheduler {
     /// So many jobs run at the same time.
-    #[must_use]
     pub fn new(kind: WorkKind, cores: usize) -> Self {
         let count = cores.max(1);
         // No thread can wait in a simulation, so there the shared permits are the time slices.
@@ -284,13 +283,11 @@ impl Drop for QueuedJob {
 }
 
 /// The time of this thread, which is stopped while its work waits for a time slice. So the work of others makes no work look slow.
-#[must_use]
 pub fn work_clock() -> tokio::time::Instant {
     tokio::time::Instant::now() - WAITED.get()
 }
 
 /// The cores of the machine. A simulation must be the same on every machine, so it has two.
-#[must_use]
 pub fn core_count() -> usize {
     if is_simulated() { 2 } else { available_parallelism().map_or(2, usize::from) }
 }

@@ -31,7 +31,6 @@ impl Simulation {
     ///
     /// # Panics
     /// If the thread has one already.
-    #[must_use]
     pub fn begin(seed: u64) -> Self {
         assert!(!is_simulated(), "a thread has one simulation at a time");
         RANDOM.set(Some(SplitMix::new(seed)));
@@ -46,13 +45,11 @@ impl Drop for Simulation {
 }
 
 /// Whether the current thread simulates. Then no work may be given to other threads.
-#[must_use]
 pub fn is_simulated() -> bool {
     RANDOM.get().is_some()
 }
 
 /// A random id (version 4).
-#[must_use]
 pub fn random_id() -> Uuid {
     let Some(mut random) = RANDOM.get() else { return Uuid::new_v4() };
     let first = random.draw();

@@ -22,7 +22,6 @@ pub struct TaskUsage {
 
 impl TaskUsage {
     /// The usage of a task that has not worked yet.
-    #[must_use]
     pub fn new(client: &Principal) -> Arc<Self> {
         Arc::new(Self { client: Mutex::new(client.clone()), time: Mutex::default() })
     }
@@ -33,7 +32,6 @@ impl TaskUsage {
     }
 
     /// The CPU time of the polls and of the time slices so far. A busy machine does not add to it.
-    #[must_use]
     pub fn time(&self) -> Duration {
         *self.time.lock()
     }

@@ -35,7 +35,6 @@ pub enum WorkKind {
 pub struct WorkTime {
     /// Its name.
     pub principal: String,
-    /// The work.
     pub kind: WorkKind,
     /// The sum. On a busy machine it is more than the CPU time.
     pub time: Duration,
@@ -43,7 +42,6 @@ pub struct WorkTime {
 
 impl WorkKind {
     /// Its name in metrics.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Small => "small",
@@ -70,7 +68,6 @@ pub(crate) fn count_work(who: &Principal, kind: WorkKind, time: Duration) {
 }
 
 /// All sums, by principal and kind.
-#[must_use]
 pub fn work_times() -> Vec<WorkTime> {
     let mut all = Vec::new();
     for (principal, own) in &*TIMES.lock() {

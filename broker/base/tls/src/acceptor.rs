@@ -108,7 +108,6 @@ impl Acceptor {
     }
 
     /// When the certificate in use ends.
-    #[must_use]
     pub fn expires(&self) -> Timestamp {
         self.loaded().expires
     }

@@ -88,7 +88,6 @@ pub struct AllowList(pub Arc<[AllowEntry]>);
 pub struct Destination<'a> {
     /// A name or an address. One of IPv6 may have brackets.
     pub host: &'a str,
-    /// The port.
     pub port: u16,
     /// Whether the connection fails without TLS.
     pub needs_tls: bool,
@@ -118,7 +117,6 @@ struct Network {
 
 impl AllowList {
     /// Whether a connection to this destination may go to this address.
-    #[must_use]
     pub fn allows(&self, to: Destination<'_>, address: IpAddr, interface: Interface) -> bool {
         let address = address.to_canonical();
         self.entries_for(to).any(|hosts| match hosts {
@@ -131,7 +129,6 @@ impl AllowList {
     }
 
     /// Whether any address of this destination can be allowed. If its host is an address, that is the whole rule.
-    #[must_use]
     pub fn can_allow(&self, to: Destination<'_>) -> bool {
         match to.bare_host().parse() {
             // No name fits such a host, and only a name depends on the interface.
@@ -150,7 +147,6 @@ impl AllowList {
     }
 
     /// As [`allows`](Self::allows), for an address that a lookup on this machine has found.
-    #[must_use]
     pub fn allows_found(&self, to: Destination<'_>, address: IpAddr) -> bool {
         self.allows(to, address, interface_of(address))
     }

@@ -50,7 +50,6 @@ pub enum HandshakeError {
 
 impl HandshakeError {
     /// The error of TLS among an error and its causes, if there is one.
-    #[must_use]
     pub fn find(error: &(dyn std::error::Error + 'static)) -> Option<Self> {
         iter::successors(Some(error), |error| cause_of(*error)).find_map(|error| match error.downcast_ref() {
             Some(error) => Some(Self::new(error)),
@@ -59,7 +58,6 @@ impl HandshakeError {
     }
 
     /// What to do. `authorities` is the setting with the trusted authorities, and `address` that with the other end's address.
-    #[must_use]
     pub fn remedy(&self, authorities: &str, address: &str) -> String {
         let remedy = match self {
             Self::UnknownAuthority => {

@@ -79,7 +79,6 @@ impl NodeTls {
     }
 
     /// The newest list of keys that this node has seen.
-    #[must_use]
     pub fn keys(&self) -> Arc<NodeKeys> {
         self.known.lock().clone()
     }
@@ -93,7 +92,6 @@ impl NodeTls {
     }
 
     /// None if the node has no file of join secrets.
-    #[must_use]
     pub fn join_secrets(&self) -> Option<JoinSecrets> {
         self.join_secrets.lock().clone()
     }
@@ -104,13 +102,11 @@ impl NodeTls {
     }
 
     /// Runs the handshake of a caller. Its [key](Stream::node_key) may be any.
-    #[must_use]
     pub fn accept(self: Arc<Self>, stream: TcpStream) -> Handshake {
         Box::pin(async move { Stream::accept(stream, self.loaded()?.server.clone()).await })
     }
 
     /// Runs the handshake with another node. It fails if that has no known key.
-    #[must_use]
     pub fn connect(self: Arc<Self>, stream: TcpStream) -> Handshake {
         Box::pin(async move {
             let stream = self.clone().connect_any(stream).await?;
@@ -122,7 +118,6 @@ impl NodeTls {
     }
 
     /// Runs the handshake with any node. The caller must make it prove a join secret.
-    #[must_use]
     pub fn connect_any(self: Arc<Self>, stream: TcpStream) -> Handshake {
         Box::pin(async move {
             // An address as the name sends none.

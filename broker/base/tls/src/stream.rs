@@ -46,7 +46,6 @@ impl Protocol {
     pub const PEEK_BYTES: usize = 512;
 
     /// The protocol of a connection that begins with these bytes.
-    #[must_use]
     pub fn of(start: &[u8]) -> Self {
         match start {
             [HANDSHAKE, rest @ ..] if rest.windows(PEER_EXTENSION.len()).any(|part| part == PEER_EXTENSION) => {
@@ -77,14 +76,11 @@ impl Stream {
         Box::pin(async { Ok(Self::Tls(Box::new(TlsAcceptor::from(config).accept(stream).await?.into()))) })
     }
 
-    /// Whether it has TLS.
-    #[must_use]
     pub fn is_tls(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
 
     /// The socket below it.
-    #[must_use]
     pub fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
@@ -93,13 +89,11 @@ impl Stream {
     }
 
     /// The identity in the client's certificate, if it has sent one.
-    #[must_use]
     pub fn client_identity(&self) -> Option<Result<ExternalIdentity, LoginError>> {
         self.other_end(false).map(identity)
     }
 
     /// The key that the other end has proved to own, if it claims to be a node.
-    #[must_use]
     pub fn node_key(&self) -> Option<Fingerprint> {
         self.other_end(true).map(|key| Fingerprint::of(key))
     }

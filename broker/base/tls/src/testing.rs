@@ -34,7 +34,6 @@ pub struct TestAuthority {
 
 impl TestAuthority {
     /// The authority in a folder; created if it is not there.
-    #[must_use]
     pub fn open(folder: &Path) -> Self {
         Self {
             folder: folder.to_owned(),
@@ -43,19 +42,16 @@ impl TestAuthority {
     }
 
     /// The file of its own certificate.
-    #[must_use]
     pub fn file(&self) -> PathBuf {
         self.folder.join(AUTHORITY_FILE)
     }
 
     /// Writes a certificate and its key into one file. It has these host names, addresses and URIs, and is valid for a day.
-    #[must_use]
     pub fn issue(&self, file: &str, names: &[&str]) -> PathBuf {
         self.issue_at(file, names, SystemClock.now())
     }
 
     /// As [`issue`](Self::issue), at another time.
-    #[must_use]
     pub fn issue_at(&self, file: &str, names: &[&str], now: Timestamp) -> PathBuf {
         let mut params = params("test", now, 1);
         let key = KeyPair::generate().expect("a key");
@@ -67,7 +63,6 @@ impl TestAuthority {
     }
 
     /// Writes a certificate of version 1, and a key. The other end rejects the version before it checks anything else.
-    #[must_use]
     pub fn issue_version_1(&self, file: &str) -> PathBuf {
         let path = self.folder.join(file);
         let key = KeyPair::generate().expect("a key").serialize_pem();
@@ -76,7 +71,6 @@ impl TestAuthority {
     }
 
     /// A server for 127.0.0.1 that accepts the clients of this authority.
-    #[must_use]
     pub fn acceptor(&self) -> Acceptor {
         let source = CertificateSource::SelfSigned { folder: self.folder.clone(), names: vec!["127.0.0.1".to_owned()] };
         Acceptor::new(source, Some(self.file()), SystemClock.now()).expect("the files are valid")

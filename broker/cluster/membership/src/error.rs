@@ -41,7 +41,6 @@ pub enum NodeFailure {
     OtherCluster {
         /// The directory's cluster.
         own: ClusterId,
-        /// The address.
         address: String,
         /// The cluster at that address.
         other: ClusterId,

@@ -25,7 +25,6 @@ use draw::{Draw, one_of};
 /// A random command, with the choices that made it.
 #[derive(Debug)]
 pub struct RandomCommand {
-    /// The command.
     pub command: Command,
     /// Its variant, and then the variants of the commands and changes within it.
     pub kinds: Vec<Kind>,
@@ -46,7 +45,6 @@ pub struct Kind {
 ///
 /// Names are short and few, so that commands meet. A module has one letter, and each processor has one step and passes records
 /// from topic `a` to topic `b` or back.
-#[must_use]
 pub fn command(seed: u64, image: &Image) -> RandomCommand {
     let mut draw = Draw::new(seed, image);
     let command = draw.command();

@@ -44,7 +44,6 @@ pub enum Command {
     },
     /// Changes settings and the number of active partitions.
     AlterTopic {
-        /// The topic.
         name: TopicName,
         /// If set, the command is refused when the topic has another version.
         if_version: Option<u64>,
@@ -58,7 +57,6 @@ pub enum Command {
     },
     /// Drops retiring partitions that are empty.
     DropPartitions {
-        /// The topic.
         name: TopicName,
         /// Its identity: a topic that was created later under the same name does not change.
         id: TopicId,
@@ -67,17 +65,14 @@ pub enum Command {
     },
     /// Deletes a topic. Its identity is kept until its directories are deleted.
     DeleteTopic {
-        /// The topic.
         name: TopicName,
     },
     /// Notes that a topic [has records of pages](crate::TopicImage::has_page_writes), if it exists. Its version stays.
     NotePageWrites {
-        /// The topic.
         topic: TopicId,
     },
     /// Reports that the directories of a deleted topic are deleted.
     ForgetDeletion {
-        /// The topic.
         id: TopicId,
     },
     /// Reserves producer ids.
@@ -87,7 +82,6 @@ pub enum Command {
     },
     /// Adds a version to a module; the first one creates the module. Bytes that the module already has only get new chunks.
     PutModule {
-        /// Its name.
         name: ModuleName,
         /// The user who stores it; the owner, if the module is new.
         owner: Principal,
@@ -98,14 +92,12 @@ pub enum Command {
     },
     /// Makes another version the active one.
     ActivateModule {
-        /// The module.
         name: ModuleName,
         /// The number of the version.
         version: u32,
     },
     /// Makes a version the active one, with a trial. For the version that is on trial, it moves the end.
     TryModule {
-        /// The module.
         name: ModuleName,
         /// The number of the version.
         version: u32,
@@ -116,7 +108,6 @@ pub enum Command {
     },
     /// Makes the previous version of a trial the active one again, if [that trial is unchanged](crate::Image::can_roll_back).
     RollBackModule {
-        /// The module.
         name: ModuleName,
         /// The trial, as the proposer saw it.
         trial: TrialImage,
@@ -127,7 +118,6 @@ pub enum Command {
     },
     /// Sets the time limits of a module. A limit that is none stays as it is.
     LimitModule {
-        /// The module.
         name: ModuleName,
         /// The CPU time for a record.
         record_ms: Option<u64>,
@@ -136,14 +126,11 @@ pub enum Command {
     },
     /// Deletes a module that is not in use, with all its versions.
     DeleteModule {
-        /// The module.
         name: ModuleName,
     },
     /// Deletes a version that is not active, and that no use and no running trial needs.
     DeleteModuleVersion {
-        /// The module.
         name: ModuleName,
-        /// The version.
         version: u32,
         /// The present, for the end of a trial.
         at: Timestamp,
@@ -153,7 +140,6 @@ pub enum Command {
     SweepModules,
     /// Creates a processor, or replaces its document. The same document again changes nothing.
     PutProcessor {
-        /// Its name.
         name: ProcessorName,
         /// The user who stores it; the owner, if the processor is new.
         owner: Principal,
@@ -168,14 +154,12 @@ pub enum Command {
     },
     /// Begins a new generation of a processor's state, and pauses the processor.
     ResetProcessor {
-        /// The processor.
         name: ProcessorName,
         /// With topic ids that were never used before.
         layout: StateLayout,
     },
     /// Discards the committed positions of a processor.
     ResetPositions {
-        /// The processor.
         name: ProcessorName,
         /// With a higher epoch than the last one.
         reset: Arc<ResetImage>,
@@ -184,28 +168,24 @@ pub enum Command {
     },
     /// Stops the operator tasks of a processor on all nodes, until [`RegroupProcessor`](Self::RegroupProcessor).
     BeginRegroup {
-        /// The processor.
         name: ProcessorName,
         /// The change log of its present generation.
         change_log: TopicId,
     },
     /// Makes the operator tasks of a processor read regrouped records. They keep their state.
     RegroupProcessor {
-        /// The processor.
         name: ProcessorName,
         /// The present layout, with an id for the new topic, and the positions at which the operator tasks have stopped.
         layout: StateLayout,
     },
     /// Pauses a processor, or resumes it.
     PauseProcessor {
-        /// The processor.
         name: ProcessorName,
         /// Whether it is paused from now on.
         paused: bool,
     },
     /// Deletes a processor, or the state that was kept of a deleted one.
     DeleteProcessor {
-        /// The processor.
         name: ProcessorName,
         /// Whether its state stays for a later processor of this name.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -213,21 +193,18 @@ pub enum Command {
     },
     /// Stores or removes a stream or a table of SQL.
     Declare {
-        /// Its name.
         name: TopicName,
         /// As JSON text, checked by the proposer; none removes it.
         declaration: Option<Arc<String>>,
     },
     /// The same for a function.
     DeclareFunction {
-        /// Its name.
         name: ModuleName,
         /// As JSON text, checked by the proposer; none removes it.
         declaration: Option<Arc<String>>,
     },
     /// Notes what has happened to the result in a topic, if that exists.
     MarkResult {
-        /// The topic.
         topic: TopicName,
         /// What has happened.
         #[serde(rename = "mark")]
@@ -244,7 +221,6 @@ pub enum Command {
     All(Vec<Command>),
     /// Gives a data directory its node id, the same one each time. The node is not live before it registers.
     AddNode {
-        /// The directory.
         directory: DirectoryId,
         /// Its addresses, rack and version.
         details: NodeDetails,
@@ -260,28 +236,23 @@ pub enum Command {
     },
     /// Replaces the listeners of a node that have a name. A registration cannot have them, because older nodes must read it.
     SetListeners {
-        /// The node.
         node: NodeId,
         /// `HOST:PORT` for Kafka clients, by the name of the listener.
         kafka: BTreeMap<String, String>,
     },
     /// Ends an incarnation, unless it has ended. The node leaves the in-sync sets, and other replicas lead.
     EndNode {
-        /// The node.
         node: NodeId,
-        /// The incarnation.
         incarnation: Incarnation,
     },
     /// Begins or stops moving all work away from a node.
     DrainNode {
-        /// The node.
         node: NodeId,
         /// Whether it is draining from now on.
         draining: bool,
     },
     /// Removes a dead or drained node for ever, with the replicas that it still has.
     RemoveNode {
-        /// The node.
         node: NodeId,
     },
     /// Elections and reassignments of the controller or of an operator.
@@ -296,7 +267,6 @@ pub enum Command {
     ChangeTrust(TrustChange),
     /// Lets a processor run with the permissions of another principal.
     SetProcessorOwner {
-        /// The processor.
         name: ProcessorName,
         /// Its new owner.
         owner: Principal,
@@ -305,7 +275,6 @@ pub enum Command {
     Audited {
         /// What the command does, and for whom.
         entries: Vec<Arc<AuditEntry>>,
-        /// The command.
         command: Box<Command>,
     },
     /// Reports that the audit topic has the entries before this number.
@@ -317,7 +286,6 @@ pub enum Command {
     ChangeTiers(Vec<TierEntry>),
     /// Publishes a table's metadata together with its positions, unless its row has changed.
     CommitTable {
-        /// The topic.
         topic: TopicId,
         /// The version of the row when the writer began.
         version: u64,
@@ -326,7 +294,6 @@ pub enum Command {
     },
     /// Names the user for whom a topic's table is written. Does nothing if the topic has no table.
     OwnTable {
-        /// The topic.
         name: TopicName,
         /// The user who has turned the table on.
         owner: Principal,
@@ -344,26 +311,22 @@ pub enum Command {
     ChangeRegistry(RegistryChange),
     /// Creates an inlet, or replaces it.
     PutInlet {
-        /// Its name.
         name: InletName,
         /// The whole row; checked by the proposer.
         inlet: Arc<InletImage>,
     },
     /// Deletes an inlet, if it exists.
     DeleteInlet {
-        /// Its name.
         name: InletName,
     },
     /// Creates, changes or deletes a mirror.
     ChangeMirror {
-        /// Its name.
         name: MirrorName,
         /// Checked by the proposer.
         change: MirrorChange,
     },
     /// Changes the members of a project. A project without members is removed.
     ChangeProject {
-        /// Its name.
         name: ProjectName,
         /// Those that do not exist are skipped.
         joined: Vec<ProjectMember>,
@@ -372,14 +335,12 @@ pub enum Command {
     },
     /// Creates the webhook of a queue, or replaces it.
     PutWebhook {
-        /// The queue.
         queue: GroupName,
         /// The whole row; checked by the proposer.
         webhook: Arc<WebhookImage>,
     },
     /// Deletes the webhook of a queue, if it has one.
     DeleteWebhook {
-        /// The queue.
         queue: GroupName,
     },
 }
@@ -392,17 +353,14 @@ pub enum Applied {
     Done,
     /// The block of producer ids begins with this one.
     ProducerIds {
-        /// The first id.
         first: ProducerId,
     },
     /// The processor is stored.
     Processor {
-        /// Whether it is new.
         is_new: bool,
     },
     /// The directory belongs to a node.
     Node {
-        /// Its id.
         id: NodeId,
     },
     /// The registration came from an old copy of the node's directory. Its replicas have left all lists; the node must stop.
@@ -414,9 +372,7 @@ pub enum Applied {
     },
     /// The schema is a version of its subject.
     Schema {
-        /// Its id.
         id: SchemaId,
-        /// The version.
         version: u32,
     },
 }
@@ -434,9 +390,7 @@ pub enum Refusal {
     /// The topic has another version.
     #[error("topic {name} is at version {version}")]
     VersionMismatch {
-        /// The topic.
         name: TopicName,
-        /// Its version.
         version: u64,
     },
     /// Too few or too many partitions.
@@ -454,7 +408,6 @@ pub enum Refusal {
     /// The module has no such version.
     #[error("module {name} has no version {version}")]
     NoModuleVersion {
-        /// The module.
         name: ModuleName,
         /// The number that no version has.
         version: u32,
@@ -462,9 +415,7 @@ pub enum Refusal {
     /// A topic's setting names a module that does not exist.
     #[error("{setting} names module {module}, which does not exist")]
     MissingModule {
-        /// The setting.
         setting: ModuleSetting,
-        /// The module.
         module: ModuleRef,
     },
     /// A step of a processor or a webhook names a module that does not exist.

@@ -31,7 +31,6 @@ struct Hop {
 
 impl Cycle {
     /// The field of the processor's document with which the cycle begins, as a JSON pointer.
-    #[must_use]
     pub fn pointer(&self, spec: &ProcessorSpec) -> String {
         let to = self.hops.first().map_or(&spec.sink, |first| &first.to);
         match spec.output_fields().into_iter().find(|(_, topic)| *topic == to) {
@@ -66,7 +65,6 @@ impl fmt::Display for Cycle {
 impl Image {
     /// The warning for a webhook or a processor whose outputs come back to its sources through replies. Such a cycle is allowed,
     /// because a server can end it, as with the last page of a list. The text has no name, because it goes to every reader.
-    #[must_use]
     pub fn reply_cycle_warning(&self, sources: &[&TopicName], outputs: BTreeSet<TopicName>) -> Option<String> {
         let replies: Vec<_> =
             self.webhooks.values().filter_map(|it| Some((&it.topic, &it.replies.as_ref()?.topic))).collect();

@@ -116,7 +116,6 @@ impl Command {
 
 impl RegistryChange {
     /// The features that a node needs to read it.
-    #[must_use]
     pub fn features(&self) -> Vec<Feature> {
         let of_fields = match self {
             Self::Register { schema, .. } | Self::Import { schema, .. } => used(&[
@@ -134,7 +133,6 @@ impl RegistryChange {
 
 impl ProcessorSpec {
     /// The features that a node needs to read it.
-    #[must_use]
     pub fn features(&self) -> Vec<DocumentFeature> {
         let kind = self.operator.as_ref().map(|operator| &operator.kind);
         let stateful = self.stateful();

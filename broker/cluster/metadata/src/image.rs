@@ -30,15 +30,12 @@ pub struct Image {
     pub cluster_id: ClusterId,
     /// The first producer id that belongs to no block yet.
     pub next_producer_id: ProducerId,
-    /// The nodes.
     pub nodes: Arc<Nodes>,
     /// Topics by name.
     pub topics: Topics,
     /// Deleted topics whose directories may still exist.
     pub deletions: BTreeMap<TopicId, TopicName>,
-    /// Modules by name.
     pub modules: SharedMap<ModuleName, Arc<ModuleImage>>,
-    /// Processors by name.
     pub processors: SharedMap<ProcessorName, Arc<ProcessorImage>>,
     /// The states of processors that have one, also of deleted ones whose state was kept.
     pub states: SharedMap<ProcessorName, Arc<StateImage>>,
@@ -84,10 +81,8 @@ pub struct Image {
     /// Webhooks by the names of their queues.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub webhooks: SharedMap<GroupName, Arc<WebhookImage>>,
-    /// Inlets by name.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub inlets: SharedMap<InletName, Arc<InletImage>>,
-    /// Mirrors by name.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub mirrors: SharedMap<MirrorName, Arc<MirrorImage>>,
     /// The members of each project.
@@ -179,7 +174,6 @@ pub struct ProcessorImage {
 
 impl Image {
     /// The image of a cluster without nodes and topics.
-    #[must_use]
     pub fn new(cluster_id: ClusterId) -> Self {
         Self {
             cluster_id,
@@ -236,27 +230,23 @@ impl Image {
     }
 
     /// A partition of one of this image's topics, if it has a log.
-    #[must_use]
     pub fn view<'a>(&'a self, topic: &'a TopicImage, partition: PartitionIndex) -> Option<RowView<'a>> {
         let row = topic.partitions.get(partition.0 as usize).filter(|row| row.stage != Stage::Dropped)?;
         Some(RowView { row, rules: topic.rules(), nodes: &self.nodes })
     }
 
     /// Whether the cluster has never had a second node.
-    #[must_use]
     pub fn was_always_alone(&self) -> bool {
         self.nodes.0.len() <= 1
     }
 
     /// Whether a topic that is created now [follows Confluent](TopicImage::follows_confluent).
-    #[must_use]
     pub fn new_topics_follow_confluent(&self) -> bool {
         self.nodes.has(Feature::WireFormat)
     }
 
     /// The format of a topic's records, also of one that a produce would create. Dead letters have the bytes of their source, so they
     /// have its format.
-    #[must_use]
     pub fn wire_format_of(&self, topic: &TopicName) -> WireFormat {
         let source = topic.as_str().strip_suffix(dead_letter::SUFFIX).and_then(|source| TopicName::new(source).ok());
         match source.iter().chain([topic]).find_map(|name| self.topics.get(name)) {
@@ -267,7 +257,6 @@ impl Image {
     }
 
     /// The stored interpreter with this digest.
-    #[must_use]
     pub fn interpreter(&self, digest: ModuleDigest) -> Option<&Arc<ModuleVersionImage>> {
         let interpreters = self.modules.get(&ModuleImage::interpreter_name())?;
         interpreters.version(interpreters.number_of(digest)?)
@@ -281,7 +270,6 @@ impl Image {
 
 impl TopicImage {
     /// The settings on which replication depends.
-    #[must_use]
     pub fn rules(&self) -> TopicRules {
         let [replication_factor, min_insync_replicas] =
             [REPLICATION_FACTOR, MIN_INSYNC_REPLICAS].map(|name| u32::try_from(self.config.get(name)?.as_u64()?).ok());
@@ -290,13 +278,11 @@ impl TopicImage {
     }
 
     /// Whether its `cleanup.policy` compacts it.
-    #[must_use]
     pub fn is_compacted(&self) -> bool {
         CleanupPolicy::of(&self.config).compact
     }
 
     /// Its `wire.format`.
-    #[must_use]
     pub fn wire_format(&self) -> WireFormat {
         let set = self.config.get(WireFormat::SETTING).and_then(Value::as_str).and_then(WireFormat::named);
         set.unwrap_or(if self.follows_confluent { WireFormat::Confluent } else { WireFormat::Legacy })
@@ -311,7 +297,6 @@ impl TopicImage {
     }
 
     /// All settings with the values in use. The defaults of replication are those of the first partition.
-    #[must_use]
     pub fn effective_config(&self) -> BTreeMap<String, Value> {
         let replicas = self.partitions.first().map_or(1, |row| row.replicas.len() - row.adding.len());
         let mut set = self.config.clone();
@@ -327,7 +312,6 @@ impl TopicImage {
     }
 
     /// The number of active partitions; they are the first ones.
-    #[must_use]
     pub fn active_count(&self) -> u32 {
         let active = self.partitions.iter().take_while(|partition| partition.stage == Stage::Active).count();
         u32::try_from(active).expect("at most PARTITIONS_MAX")
@@ -336,13 +320,11 @@ impl TopicImage {
 
 impl ModuleImage {
     /// The topic with the bytes of all modules of a cluster.
-    #[must_use]
     pub fn topic_name() -> TopicName {
         TopicName::new("__modules").expect("it is a valid name")
     }
 
     /// The module whose versions are the interpreters of scripts.
-    #[must_use]
     pub fn interpreter_name() -> ModuleName {
         ModuleName::new("__javascript").expect("it is a valid name")
     }

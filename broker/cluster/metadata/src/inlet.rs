@@ -45,7 +45,6 @@ pub enum InletLogin {
 
 impl InletImage {
     /// The idempotency key for an id of the inlet with this name. No other inlet has that key.
-    #[must_use]
     pub fn key_of(&self, name: &InletName, id: &str) -> String {
         format!("{name} {} {id}", self.created_at.0)
     }

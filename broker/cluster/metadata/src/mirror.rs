@@ -57,7 +57,6 @@ pub struct MirrorSpec {
 pub enum MirrorPassword {
     /// The URL had none.
     Unused,
-    /// The password.
     Secret(Secret),
     /// A backup has left it out. The mirror waits.
     Missing,
@@ -133,9 +132,7 @@ pub enum MirrorChange {
      {mirror}"
 )]
 pub struct MirroredTable {
-    /// The table.
     pub table: TopicName,
-    /// Its mirror.
     pub mirror: MirrorName,
     /// The rule, with its remedy.
     pub rule: String,
@@ -143,14 +140,12 @@ pub struct MirroredTable {
 
 impl MirrorImage {
     /// The settings of the topic of a new table. It has one partition.
-    #[must_use]
     pub fn table_config() -> BTreeMap<String, Value> {
         let least = least_settings().map(|(setting, value)| (setting.to_owned(), value.into()));
         least.into_iter().chain([("cleanup.policy".to_owned(), "compact".into())]).collect()
     }
 
     /// The name of its slot in PostgreSQL, which allows 63 characters of a-z 0-9 _. A restore keeps it.
-    #[must_use]
     pub fn slot(&self, name: &MirrorName) -> String {
         let plain = name.as_str().to_ascii_lowercase().replace(['.', '-'], "_");
         format!("levada_{plain:.32}_{:012x}", self.topic.0.as_u128() & 0xffff_ffff_ffff)
@@ -168,7 +163,6 @@ impl MirrorImage {
 
 impl Image {
     /// The mirror that has a table of this name.
-    #[must_use]
     pub fn mirror_of(&self, table: &TopicName) -> Option<(&MirrorName, &Arc<MirrorImage>)> {
         self.mirrors.iter().find(|(_, mirror)| mirror.tables.contains_key(table))
     }
@@ -182,7 +176,6 @@ impl Image {
     }
 
     /// What has happened to the topics of a mirror so far.
-    #[must_use]
     pub fn mirror_history(&self, mirror: &MirrorImage) -> MirrorHistory {
         // An election among the coordinators can lose a commit of which only some markers were written.
         let coordinators = TopicName::new("__transaction_state").expect("it is a valid name");
@@ -195,7 +188,6 @@ impl Image {
     }
 
     /// Why the commit records of a mirror cannot be trusted now, if so.
-    #[must_use]
     pub fn mirror_doubt(&self, mirror: &MirrorImage) -> Option<MirrorDoubt> {
         let now = self.mirror_history(mirror);
         let known = &mirror.copied_after;

@@ -127,7 +127,6 @@ impl Image {
     }
 
     /// What is wrong with the result of a processor, or of its whole query.
-    #[must_use]
     pub fn misfits_of(&self, name: &ProcessorName) -> BTreeSet<Misfit> {
         let stages = self.stages(name);
         let noted = stages.iter().filter_map(|stage| self.misfits.get(stage));
@@ -147,7 +146,6 @@ impl Image {
     }
 
     /// What a restore means for the result of a processor, with the remedy; none if it fits.
-    #[must_use]
     pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
         let misfits = self.misfits_of(name);
         let stages = self.stages(name);

@@ -20,7 +20,6 @@ const RECOVERY_PRODUCER_IDS: i64 = 1_000_000_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Registration {
-    /// The node.
     pub node: NodeId,
     /// From 1 on. The node has stored it before.
     pub incarnation: Incarnation,
@@ -68,11 +67,9 @@ pub enum NodeRefusal {
          or accept the loss with an unclean election (if no replica is live, first reassign the partition to live nodes)"
     )]
     LastCopy {
-        /// The node.
         node: NodeId,
         /// The first such topic.
         topic: TopicName,
-        /// Its partition.
         partition: PartitionIndex,
     },
 }

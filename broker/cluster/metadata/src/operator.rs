@@ -94,7 +94,6 @@ pub enum WindowShape {
 pub enum OperatorKind {
     /// The number of records.
     Count,
-    /// The sum.
     Sum(String),
     /// The smallest number.
     Min(String),
@@ -192,13 +191,11 @@ pub enum SinkKey {
     /// JSON with the group key and the bounds of the window; without a window, the group key.
     #[default]
     Window,
-    /// The group key.
     Group,
 }
 
 impl KeyPointers {
     /// All pointers, in order.
-    #[must_use]
     pub fn as_slice(&self) -> &[String] {
         match self {
             Self::One(pointer) => std::slice::from_ref(pointer),
@@ -208,7 +205,6 @@ impl KeyPointers {
     }
 
     /// Whether they point into the record's key.
-    #[must_use]
     pub fn is_of_key(&self) -> bool {
         matches!(self, Self::OfKey(_))
     }
@@ -216,7 +212,6 @@ impl KeyPointers {
 
 impl WindowShape {
     /// The name of its field in a document.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Tumbling { .. } => "tumbling",
@@ -244,7 +239,6 @@ impl OperatorSpec {
 
 impl OperatorKind {
     /// The name of its field in a document.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Count => "count",
@@ -263,7 +257,6 @@ impl OperatorKind {
     }
 
     /// A JSON pointer to the field of a document that has it.
-    #[must_use]
     pub fn field(&self) -> &'static str {
         match self {
             Self::Join { .. } => "/join",
@@ -276,7 +269,6 @@ impl OperatorKind {
     }
 
     /// A JSON pointer to the object of a document that names its [module](Self::module).
-    #[must_use]
     pub fn module_field(&self) -> &'static str {
         match self {
             Self::Sql { .. } => "/aggregate/sql/module",
@@ -295,7 +287,6 @@ impl OperatorKind {
     }
 
     /// Its module of the world `aggregator` or `stateful`, with its config.
-    #[must_use]
     pub fn module(&self) -> Option<(&ModuleRef, &str)> {
         match self {
             Self::Module { module, config }
@@ -306,7 +297,6 @@ impl OperatorKind {
     }
 
     /// The pointer to the number, if it is a built-in aggregate that reads one.
-    #[must_use]
     pub fn pointer(&self) -> Option<&str> {
         match self {
             Self::Sum(pointer) | Self::Min(pointer) | Self::Max(pointer) | Self::Avg(pointer) => Some(pointer),

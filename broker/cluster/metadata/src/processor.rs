@@ -44,7 +44,6 @@ pub struct ProcessorSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourceSpec {
-    /// The topic.
     pub topic: TopicName,
     /// Where it begins in partitions without a committed position.
     pub start: StartPosition,
@@ -77,7 +76,6 @@ pub enum SourceTime {
     Record,
     /// In the value.
     Json {
-        /// A JSON pointer.
         pointer: String,
         /// As [`ProcessorSpec::time_unit`].
         unit: Option<TimeUnit>,
@@ -88,7 +86,6 @@ pub enum SourceTime {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StartPosition {
-    /// At an offset.
     Offset(Offset),
     /// At the log start.
     #[default]
@@ -208,13 +205,11 @@ pub enum Guarantee {
 
 impl SourceSpec {
     /// A source without its own name, group key and time.
-    #[must_use]
     pub fn new(topic: TopicName, start: StartPosition) -> Self {
         Self { topic, start, name: None, group_by: None, timestamp: None }
     }
 
     /// The name by which a stateful module knows it.
-    #[must_use]
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(self.topic.as_str())
     }
@@ -222,13 +217,11 @@ impl SourceSpec {
 
 impl ProcessorSpec {
     /// The source that has this topic.
-    #[must_use]
     pub fn source(&self, topic: &TopicName) -> Option<&SourceSpec> {
         self.sources.iter().find(|source| source.topic == *topic)
     }
 
     /// Where the records of a source have their group key; none: it is their key.
-    #[must_use]
     pub fn group_by_of(&self, topic: &TopicName) -> Option<&KeyPointers> {
         match self.source(topic).and_then(|source| source.group_by.as_ref()) {
             None => self.operator.as_ref()?.group_by.as_ref(),
@@ -238,7 +231,6 @@ impl ProcessorSpec {
     }
 
     /// The JSON pointer to the time of a source's records, with its unit; none: it is their timestamp.
-    #[must_use]
     pub fn time_of(&self, topic: &TopicName) -> Option<(&str, Option<TimeUnit>)> {
         match self.source(topic).and_then(|source| source.timestamp.as_ref()) {
             None => Some((self.timestamp.as_deref()?, self.time_unit)),
@@ -248,7 +240,6 @@ impl ProcessorSpec {
     }
 
     /// Its stateful module.
-    #[must_use]
     pub fn stateful(&self) -> Option<&StatefulSpec> {
         match &self.operator.as_ref()?.kind {
             OperatorKind::Stateful(stateful) => Some(stateful),
@@ -263,7 +254,6 @@ impl ProcessorSpec {
     }
 
     /// The topics of the same outputs, each after the JSON pointer to its field.
-    #[must_use]
     pub fn output_fields(&self) -> Vec<(String, &TopicName)> {
         let steps = self.steps.iter().enumerate();
         let of_steps = steps.map(|(index, step)| (format!("/steps/{index}/transform"), step.outputs()));
@@ -282,7 +272,6 @@ impl ProcessorSpec {
     }
 
     /// Whether a topic is one of its [sinks](Self::sinks).
-    #[must_use]
     pub fn has_sink(&self, topic: &TopicName) -> bool {
         self.sink == *topic || self.named_outputs().any(|(_, output)| output == topic)
     }
@@ -293,13 +282,11 @@ impl ProcessorSpec {
     }
 
     /// The module of its aggregate, or its stateful module, with its config.
-    #[must_use]
     pub fn aggregator(&self) -> Option<(&ModuleRef, &str)> {
         self.operator.as_ref()?.kind.module()
     }
 
     /// The steps of the left and the right side of its join; empty without one.
-    #[must_use]
     pub fn join_steps(&self) -> [&[ProcessorStep]; 2] {
         match self.operator.as_ref().map(|operator| &operator.kind) {
             Some(OperatorKind::Join { steps: [left, right], .. }) => [left, right],
@@ -308,13 +295,11 @@ impl ProcessorSpec {
     }
 
     /// Whether it has an aggregate, a join, a table or a stateful module.
-    #[must_use]
     pub fn has_state(&self) -> bool {
         self.operator.is_some()
     }
 
     /// The topic for its late records.
-    #[must_use]
     pub fn late_topic(&self) -> Option<&TopicName> {
         self.operator.as_ref()?.late.as_ref()
     }
@@ -329,7 +314,6 @@ impl ProcessorSpec {
     }
 
     /// Its sinks, and the topics for its late records and its dead letters.
-    #[must_use]
     pub fn outputs(&self) -> BTreeSet<TopicName> {
         let letters = self.sources.iter().filter_map(|source| self.dead_letter_topic(&source.topic));
         letters.chain(self.sinks().chain(self.late_topic()).cloned()).collect()
@@ -342,7 +326,6 @@ impl ProcessorSpec {
     }
 
     /// The topics with the rules of its modules, each once.
-    #[must_use]
     pub fn rules_topics(&self) -> BTreeSet<&TopicName> {
         let of_stateful = self.stateful().and_then(|stateful| stateful.rules_topic.as_ref());
         self.all_steps().filter_map(ProcessorStep::rules_topic).chain(of_stateful).collect()
@@ -362,7 +345,6 @@ impl ProcessorSpec {
 
 impl ProcessorStep {
     /// Its module with its config, unless it is built in.
-    #[must_use]
     pub fn module(&self) -> Option<(&ModuleRef, &str)> {
         match self {
             Self::Transform { module, config }
@@ -374,7 +356,6 @@ impl ProcessorStep {
     }
 
     /// The topic with the rules of its module.
-    #[must_use]
     pub fn rules_topic(&self) -> Option<&TopicName> {
         match self {
             Self::TransformWithRules { rules_topic, .. } => Some(rules_topic),
@@ -384,13 +365,11 @@ impl ProcessorStep {
     }
 
     /// The outputs of its module, each after its name.
-    #[must_use]
     pub fn outputs(&self) -> &[(String, TopicName)] {
         if let Self::TransformWithOutputs { outputs, .. } = self { outputs } else { &[] }
     }
 
     /// Whether only nodes with [`TransformOutputs`](levada_model::Feature::TransformOutputs) can read it.
-    #[must_use]
     pub fn has_output_settings(&self) -> bool {
         matches!(self, Self::TransformWithOutputs { .. })
     }

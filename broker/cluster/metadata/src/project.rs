@@ -17,7 +17,6 @@ use crate::{Command, Image, MirrorChange, RebuildChange, RegistryChange};
 
 impl Image {
     /// Whether a definition exists. A queue always counts as existing, because only its coordinator knows it.
-    #[must_use]
     pub fn has_definition(&self, member: &ProjectMember) -> bool {
         let name = &member.name;
         match member.kind {

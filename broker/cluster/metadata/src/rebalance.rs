@@ -62,9 +62,7 @@ pub struct RebalanceProgress {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Move {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// Its replicas before.
     pub from: Vec<NodeId>,
@@ -126,13 +124,11 @@ impl Move {
 
 impl Image {
     /// The rebalance, while it runs.
-    #[must_use]
     pub fn running_rebalance(&self) -> Option<&Rebalance> {
         self.rebalance.as_deref().filter(|rebalance| rebalance.state == RebalanceState::Running)
     }
 
     /// How far the last rebalance is. `copied` says how many bytes a running move has copied.
-    #[must_use]
     pub fn rebalance_progress(&self, copied: &dyn Fn(&Move) -> u64) -> RebalanceProgress {
         let Some(rebalance) = &self.rebalance else { return RebalanceProgress::default() };
         if let RebalanceState::Done(progress) | RebalanceState::Cancelled(progress) = rebalance.state {
@@ -160,7 +156,6 @@ impl Image {
     }
 
     /// Why no move of a rebalance may begin, with the remedy. Repairs and drains come first, and change what is best.
-    #[must_use]
     pub fn rebalance_obstacle(&self) -> Option<String> {
         let mut unfit = self.nodes.members().map(|(node, _)| node).filter(|node| !self.nodes.accepts_work(*node));
         let node = unfit.find(|node| self.all_rows().any(|row| row.replicas.contains(node)))?;
@@ -171,7 +166,6 @@ impl Image {
     }
 
     /// What the controller should propose for the running rebalance. A move waits while a node that gets a copy is in `full`.
-    #[must_use]
     pub fn next_rebalance_change(&self, full: &[NodeId]) -> Option<RebalanceChange> {
         let Rebalance { number, ref moves, begun, .. } = *self.running_rebalance()?;
         if begun == moves.len() {

@@ -23,11 +23,9 @@ pub struct RebalancePlan {
 /// What a node has when all reassignments have ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeLoad {
-    /// Its replicas.
     pub replicas: u64,
     /// Those that are preferred leaders.
     pub leaders: u64,
-    /// Their bytes.
     pub bytes: u64,
 }
 
@@ -36,7 +34,6 @@ type Bundle<'a> = Vec<(&'a TopicName, &'a Arc<TopicImage>)>;
 
 impl Image {
     /// Plans a rebalance. The nodes in `full` get no copy. It may compute for some seconds.
-    #[must_use]
     pub fn plan_rebalance(&self, sizes: PartitionSizes<'_>, full: &[NodeId]) -> RebalancePlan {
         let bundles = self.bundles();
         let mut loads = Vec::new();

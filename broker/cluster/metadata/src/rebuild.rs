@@ -55,7 +55,6 @@ pub struct RebuiltStage {
 pub struct RebuiltResult {
     /// Its name in SQL.
     pub name: TopicName,
-    /// Its topic.
     pub topic: TopicName,
     /// The topic that the shadows use instead.
     pub hidden: TopicName,
@@ -114,7 +113,6 @@ pub enum RebuildChange {
     Finish {
         /// By shadow: where it continues in the real topics.
         positions: BTreeMap<ProcessorName, Vec<SourcePosition>>,
-        /// By topic.
         published: BTreeMap<TopicName, PublishedRows>,
     },
 }
@@ -170,7 +168,6 @@ impl RebuildChange {
 
 impl Rebuild {
     /// Whether it can only go forward.
-    #[must_use]
     pub fn is_publishing(&self) -> bool {
         matches!(self.phase, RebuildPhase::Overtaking | RebuildPhase::Copying)
     }
@@ -186,13 +183,11 @@ impl Rebuild {
     }
 
     /// The result that has this topic.
-    #[must_use]
     pub fn result(&self, topic: &TopicName) -> Option<&RebuiltResult> {
         self.results.iter().find(|result| result.topic == *topic)
     }
 
     /// The topic that its shadows use where their documents name this one; none if it is the same.
-    #[must_use]
     pub fn hidden_topic(&self, topic: &TopicName) -> Option<TopicName> {
         if let Some(result) = self.result(topic) {
             return Some(result.hidden.clone());
@@ -209,50 +204,42 @@ impl Image {
     }
 
     /// The running rebuild that creates, replaces or deletes a processor.
-    #[must_use]
     pub fn rebuild_of(&self, name: &ProcessorName) -> Option<&Arc<Rebuild>> {
         self.last_rebuild_of(name).filter(|rebuild| rebuild.phase != RebuildPhase::Failed)
     }
 
     /// The same, or the one that has failed.
-    #[must_use]
     pub fn last_rebuild_of(&self, name: &ProcessorName) -> Option<&Arc<Rebuild>> {
         self.rebuilds.values().find(|rebuild| rebuild.processors().any(|other| other == name))
     }
 
     /// The rebuild of which a processor is a shadow.
-    #[must_use]
     pub fn rebuild_of_shadow(&self, name: &ProcessorName) -> Option<&Arc<Rebuild>> {
         self.running_rebuilds().find(|rebuild| rebuild.shadows().any(|shadow| shadow == name))
     }
 
     /// Whether a processor is a hidden stage of a rebuild.
-    #[must_use]
     pub fn is_shadow(&self, name: &ProcessorName) -> bool {
         self.rebuild_of_shadow(name).is_some()
     }
 
     /// Whether a topic may have both old and new rows now.
-    #[must_use]
     pub fn is_publishing(&self, topic: &TopicName) -> bool {
         self.rebuilds.values().any(|rebuild| rebuild.is_publishing() && rebuild.result(topic).is_some())
     }
 
     /// The offset after the rows that the last rebuild has replaced. A stream that begins there has lost nothing.
-    #[must_use]
     pub fn first_offset(&self, topic: TopicId, partition: PartitionIndex) -> Offset {
         self.result_of(topic).map_or(Offset(0), |result| offset_in(&result.old_ends, partition))
     }
 
     /// The offset from which a partition of a table has all its current rows.
-    #[must_use]
     pub fn row_start(&self, topic: TopicId, partition: PartitionIndex) -> Offset {
         self.result_of(topic).map_or(Offset(0), |result| offset_in(&result.row_starts, partition))
     }
 
     /// Whether a rebuild has set this log start. A reader below it misses nothing, because all new records come after
     /// it.
-    #[must_use]
     pub fn is_rebuilt_start(&self, topic: TopicId, partition: PartitionIndex, log_start: Offset) -> bool {
         // The publisher moves the start before the last command of its rebuild stores the offset.
         let name = self.topics.by_id(topic).map(|(name, _)| name);
@@ -262,7 +249,6 @@ impl Image {
     }
 
     /// The processors that write what a processor reads.
-    #[must_use]
     pub fn writers_for(&self, reader: &ProcessorName) -> Vec<&ProcessorName> {
         let rebuild = self.rebuild_of_shadow(reader);
         let mut writers = Vec::new();
@@ -278,7 +264,6 @@ impl Image {
     }
 
     /// For a shadow: the image in which it and the other shadows of its rebuild have their final names.
-    #[must_use]
     pub fn as_seen_by_shadow(&self, name: &ProcessorName) -> Option<Self> {
         let rebuild = self.rebuild_of_shadow(name)?;
         let mut after = self.clone();

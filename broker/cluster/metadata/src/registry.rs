@@ -31,13 +31,11 @@ pub struct RegistryImage {
 pub struct SchemaImage {
     /// Its language.
     pub kind: SchemaType,
-    /// Its text.
     pub text: Arc<str>,
     /// The versions that it uses directly.
     pub references: Vec<SchemaReference>,
     /// The digest of its language, its normal form and its references.
     pub digest: ModuleDigest,
-    /// Its GUID.
     pub guid: SchemaGuid,
     /// Whether it is a JSON Schema or Protobuf that was stored with feature level 15. Only then does a JSON Schema keep its other rules
     /// if one cannot be checked, and do message indexes count no type that the text hides.
@@ -49,7 +47,6 @@ pub struct SchemaImage {
     pub checks_unevaluated: bool,
 }
 
-/// A subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SubjectImage {
@@ -63,7 +60,6 @@ pub struct SubjectImage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VersionImage {
-    /// Its schema.
     pub id: SchemaId,
     /// Whether it is deleted softly. Its records still decode.
     pub is_deleted: bool,
@@ -89,37 +85,31 @@ pub struct RegistrySettings {
 
 impl RegistryImage {
     /// Whether it has never had a schema or a setting.
-    #[must_use]
     pub fn is_unused(&self) -> bool {
         self.last_id == SchemaId(0) && self.subjects.is_empty() && self.settings == RegistrySettings::default()
     }
 
     /// The settings that a subject, or the registry, has itself.
-    #[must_use]
     pub fn own_settings(&self, subject: Option<&Subject>) -> RegistrySettings {
         subject.map_or(self.settings, |name| self.subjects.get(name).map(|row| row.settings).unwrap_or_default())
     }
 
     /// The same, completed with those of the registry.
-    #[must_use]
     pub fn settings_of(&self, subject: Option<&Subject>) -> RegistrySettings {
         self.own_settings(subject).or(self.settings)
     }
 
     /// A version of a subject, also a softly deleted one.
-    #[must_use]
     pub fn version(&self, subject: &Subject, number: u32) -> Option<VersionImage> {
         self.subjects.get(subject)?.versions.get(&number).copied()
     }
 
     /// The schema of the newest version of a subject that is not deleted.
-    #[must_use]
     pub fn latest(&self, subject: &Subject) -> Option<SchemaId> {
         Some(self.subjects.get(subject)?.live_versions().next_back()?.1)
     }
 
     /// The schema that a reference names, also if its version is deleted softly.
-    #[must_use]
     pub fn referenced(&self, reference: &SchemaReference) -> Option<&Arc<SchemaImage>> {
         self.schemas.get(&self.version(&reference.subject, reference.version)?.id)
     }
@@ -176,7 +166,6 @@ impl SubjectImage {
     }
 
     /// Whether one of its versions has this schema, also a softly deleted one.
-    #[must_use]
     pub fn has(&self, id: SchemaId) -> bool {
         self.versions.values().rev().any(|version| version.id == id)
     }

@@ -25,25 +25,20 @@ const ENTRY_BYTES: usize = 128;
 pub enum RegistryChange {
     /// Makes a schema the next version of a subject, unless a version that is not deleted has it.
     Register {
-        /// The subject.
         subject: Subject,
         /// It gets the id of a schema with the same digest, or else a new id.
         schema: Arc<SchemaImage>,
     },
     /// Stores a version of another registry, unless the subject has it.
     Import {
-        /// The subject.
         subject: Subject,
-        /// The schema.
         schema: Arc<SchemaImage>,
-        /// Its id.
         id: SchemaId,
         /// None means the next one.
         version: Option<u32>,
     },
     /// Deletes a version, or a subject with its settings.
     Delete {
-        /// The subject.
         subject: Subject,
         /// None means all.
         version: Option<u32>,
@@ -52,11 +47,9 @@ pub enum RegistryChange {
     },
     /// Replaces all settings except the mode. None means the default.
     Configure {
-        /// The subject.
         subject: Option<Subject>,
         /// The level.
         compatibility: Option<Compatibility>,
-        /// The policy.
         policy: Option<CompatibilityPolicy>,
         /// See [`RegistrySettings::normalize`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,7 +60,6 @@ pub enum RegistryChange {
     },
     /// Replaces the mode.
     SetMode {
-        /// The subject.
         subject: Option<Subject>,
         /// None means the default.
         mode: Option<RegistryMode>,
@@ -93,11 +85,8 @@ pub enum RegistryRefusal {
     /// This schema uses the version.
     #[error("schema {by} refers to version {version} of subject {subject}; first delete that schema in the same way")]
     Referenced {
-        /// The subject.
         subject: Subject,
-        /// The version.
         version: u32,
-        /// The schema.
         by: SchemaId,
     },
     /// A reference names no version, or a deleted one.
@@ -109,9 +98,7 @@ pub enum RegistryRefusal {
     /// The subject, or the registry, has this mode, and the change needs the other one.
     #[error("{} has the mode {mode}, and {}", scope(.subject.as_ref()), needs(*.needed))]
     Mode {
-        /// The subject.
         subject: Option<Subject>,
-        /// Its mode.
         mode: RegistryMode,
         /// The mode that allows the change.
         needed: RegistryMode,
@@ -139,7 +126,6 @@ pub enum RegistryRefusal {
 
 impl RegistryChange {
     /// The subject that it changes.
-    #[must_use]
     pub fn subject(&self) -> Option<&Subject> {
         match self {
             Self::Register { subject, .. } | Self::Import { subject, .. } | Self::Delete { subject, .. } => {
@@ -152,7 +138,6 @@ impl RegistryChange {
 
 impl SchemaImage {
     /// What it counts towards the limits of the registry and of a subject.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let references = self.references.iter().map(|it| ENTRY_BYTES + it.name.len() + it.subject.as_str().len());
         self.text.len() + references.sum::<usize>()
@@ -326,7 +311,6 @@ impl RegistryImage {
     }
 
     /// The schemas that a version has.
-    #[must_use]
     pub fn used_ids(&self, with_deleted: bool) -> BTreeSet<SchemaId> {
         let versions = self.subjects.values().flat_map(|subject| subject.versions.values());
         versions.filter(|version| with_deleted || !version.is_deleted).map(|version| version.id).collect()
@@ -352,7 +336,6 @@ impl RegistryImage {
     }
 
     /// What these subjects and their schemas count towards the registry's limit.
-    #[must_use]
     pub fn size_bytes_of(&self, is_meant: &dyn Fn(&Subject) -> bool) -> usize {
         let mut ids = BTreeSet::new();
         let mut bytes = 0;
@@ -364,7 +347,6 @@ impl RegistryImage {
     }
 
     /// The same for all subjects.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let schemas = self.schemas.values().map(|schema| ENTRY_BYTES + schema.size_bytes());
         schemas.chain(self.subjects.iter().map(|(name, row)| row_bytes(name, row))).sum()

@@ -20,7 +20,6 @@ pub(crate) struct NewReplicas<'a> {
 
 impl Image {
     /// The command to propose instead of this one: its new partitions are [spread](Command::Spread), if all nodes know that.
-    #[must_use]
     pub fn with_spread(&self, command: Command) -> Command {
         match command {
             _ if self.was_always_alone() || !self.nodes.has(Feature::Rebalances) => command,

@@ -102,7 +102,6 @@ pub enum ResultUpdate {
 
 impl ResultUpdate {
     /// What a node must know to read it.
-    #[must_use]
     pub fn feature(&self) -> Feature {
         match self {
             Self::Began(_) | Self::Add(Flaw::NewTopic) | Self::Remove(Flaw::NewTopic) => Feature::SourceStarts,
@@ -125,7 +124,6 @@ impl Command {
 
 impl SourceStart {
     /// The log start of a partition at that time.
-    #[must_use]
     pub fn offset(&self, partition: PartitionIndex) -> Offset {
         offset_in(&self.offsets, partition)
     }
@@ -133,19 +131,16 @@ impl SourceStart {
 
 impl Flaw {
     /// Whether its cause is in the sources, so that a rebuild of the result does not remove it.
-    #[must_use]
     pub fn is_of_sources(&self) -> bool {
         matches!(self, Self::LacksRecords | Self::CountedTwice)
     }
 
     /// Whether each row is right for the definition that has made it.
-    #[must_use]
     pub fn is_mixture(&self) -> bool {
         matches!(self, Self::MixedDefinitions | Self::MissingColumn(_))
     }
 
     /// What it means for a result, as the words after its name.
-    #[must_use]
     pub fn effect(&self) -> &'static str {
         match self {
             Self::DoubledRows => "has doubled rows",
@@ -158,7 +153,6 @@ impl Flaw {
     }
 
     /// The cause, and the remedy for the stream or table of this name.
-    #[must_use]
     pub fn advice(&self, result: &TopicName) -> String {
         if *self == Self::CountedTwice {
             return format!("{self}; to accept that, run levada dlq accept {result}");
@@ -205,7 +199,6 @@ impl Image {
     }
 
     /// The command that follows the creation of a topic, if a query has written an earlier topic of this name.
-    #[must_use]
     pub fn update_for_new_topic(&self, topic: &TopicName) -> Option<Command> {
         let update = ResultUpdate::Add(Flaw::NewTopic);
         let has_query = self.writers_of(topic).any(|writer| self.query_of(writer).is_some());
@@ -214,7 +207,6 @@ impl Image {
 
     /// The commands that go with the deletion of a topic. A query from before feature level 17 has not noted which
     /// topic it reads, so its rebuild could not tell a later topic of this name from it.
-    #[must_use]
     pub fn updates_for_deleted_topic(&self, name: &TopicName) -> Vec<Command> {
         let Some(topic) = self.topics.get(name) else { return Vec::new() };
         if !self.nodes.has(Feature::SourceStarts) {
@@ -229,20 +221,17 @@ impl Image {
     }
 
     /// The [`ResultImage::repeated_ends`] of a topic.
-    #[must_use]
     pub fn repeated_ends(&self, topic: &TopicName) -> &[(PartitionIndex, Offset)] {
         self.results.get(topic).map_or(&[], |result| &result.repeated_ends)
     }
 
     /// Whether a query was planned with an earlier definition of a view, a declaration or a function.
-    #[must_use]
     pub fn is_outdated(&self, query: &ProcessorName) -> bool {
         let result = self.processors.get(query).and_then(|last| self.results.get(&last.spec.sink));
         result.is_some_and(|result| result.outdated.contains(query))
     }
 
     /// How often a rebuild has replaced the rows of a topic.
-    #[must_use]
     pub fn rebuilds_of(&self, topic: &TopicName) -> u64 {
         self.results.get(topic).map_or(0, |result| result.rebuilds)
     }

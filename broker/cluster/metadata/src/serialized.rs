@@ -58,7 +58,6 @@ struct FormatOnly {
 
 impl Command {
     /// The serialized form.
-    #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(&CommandForm { format: self.format(), command: self }).expect("plain data has a JSON form")
     }
@@ -77,7 +76,6 @@ impl Command {
 }
 
 /// The serialized form of a command's result.
-#[must_use]
 pub fn encode_result(result: &Result<Applied, Refusal>) -> Vec<u8> {
     let result = match result {
         Ok(applied) => ResultKind::Applied(*applied),

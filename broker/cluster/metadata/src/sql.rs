@@ -77,7 +77,6 @@ pub struct AfterSpec {
 
 impl InputSpec {
     /// A JSON pointer to it in its document.
-    #[must_use]
     pub fn pointer(&self) -> String {
         format!("{}/inputs/{}", self.reader, self.index)
     }
@@ -113,7 +112,6 @@ impl SqlSpec {
 
 impl QuerySpec {
     /// The name of the query, and of its last stage.
-    #[must_use]
     pub fn name(&self) -> &ProcessorName {
         self.stages.last().expect("a query has a stage")
     }
@@ -121,13 +119,11 @@ impl QuerySpec {
 
 impl ProcessorSpec {
     /// None unless it is a materialized view.
-    #[must_use]
     pub fn view(&self) -> Option<&ViewSpec> {
         self.sql.view.as_ref()
     }
 
     /// Whether each record of this source replaces the row of its key.
-    #[must_use]
     pub fn reads_as_table(&self, topic: &TopicName) -> bool {
         let input = self.sql.inputs.iter().find(|input| input.topic == *topic);
         if input.is_none()
@@ -142,7 +138,6 @@ impl ProcessorSpec {
     }
 
     /// Whether any of its parts is SQL.
-    #[must_use]
     pub fn has_sql(&self) -> bool {
         !self.sql.is_unused()
             || self.steps.iter().any(|step| matches!(step, ProcessorStep::Select(_) | ProcessorStep::Call { .. }))
@@ -152,20 +147,17 @@ impl ProcessorSpec {
 
 impl Image {
     /// Whether a processor is a materialized view.
-    #[must_use]
     pub fn is_view(&self, name: &ProcessorName) -> bool {
         self.processors.get(name).is_some_and(|processor| processor.spec.view().is_some())
     }
 
     /// The query of which a processor is a stage, also if only its state was kept.
-    #[must_use]
     pub fn query_of(&self, name: &ProcessorName) -> Option<&QuerySpec> {
         let spec = self.processors.get(name).map(|processor| &processor.spec);
         spec.or_else(|| self.states.get(name).map(|state| &state.spec))?.sql.query.as_ref()
     }
 
     /// The processors that change together with this one, in order: the stages of its query, or itself alone.
-    #[must_use]
     pub fn stages(&self, name: &ProcessorName) -> Vec<ProcessorName> {
         let Some(query) = self.query_of(name) else { return vec![name.clone()] };
         // The name of a deleted stage without state is free for another processor.

@@ -67,11 +67,8 @@ pub struct StateLayout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourcePosition {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
-    /// The offset.
     pub next: Offset,
     /// The partition's epoch when the offset was reached. Earlier versions did not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -90,7 +87,6 @@ pub struct ResetImage {
 
 impl SourcePosition {
     /// The entry of a partition in a list.
-    #[must_use]
     pub fn find(all: &[Self], topic: TopicId, partition: PartitionIndex) -> Option<Self> {
         all.iter().find(|at| (at.topic, at.partition) == (topic, partition)).copied()
     }
@@ -98,49 +94,41 @@ impl SourcePosition {
 
 impl StateLayout {
     /// The name of a processor's change log.
-    #[must_use]
     pub fn change_log_name(processor: &ProcessorName) -> TopicName {
         internal_name(processor, "state")
     }
 
     /// The name of the topic with a processor's regrouped records.
-    #[must_use]
     pub fn groups_name(processor: &ProcessorName) -> TopicName {
         internal_name(processor, "groups")
     }
 
     /// The name of the topic to which a stage of a query writes for the next one.
-    #[must_use]
     pub fn rows_name(writer: &ProcessorName) -> TopicName {
         internal_name(writer, "rows")
     }
 
     /// The names of all internal topics that a processor can have.
-    #[must_use]
     pub fn topic_names(processor: &ProcessorName) -> [TopicName; 3] {
         [Self::change_log_name(processor), Self::groups_name(processor), Self::rows_name(processor)]
     }
 
     /// Whether a topic connects two stages of a query.
-    #[must_use]
     pub fn is_rows(topic: &TopicName) -> bool {
         topic.is_internal() && topic.as_str().rsplit('.').next() == Some("rows")
     }
 
     /// The topic that the operator tasks read.
-    #[must_use]
     pub fn input(&self) -> TopicId {
         self.groups.unwrap_or_else(|| self.positions[0].topic)
     }
 
     /// Says to which topic the offsets of the operator tasks belong: 0 for the source, 1 for the regrouped records.
-    #[must_use]
     pub fn input_version(&self) -> u32 {
         u32::from(self.groups.is_some())
     }
 
     /// The stored position of a partition.
-    #[must_use]
     pub fn position(&self, topic: TopicId, partition: PartitionIndex) -> Option<SourcePosition> {
         SourcePosition::find(&self.positions, topic, partition)
     }
@@ -149,7 +137,6 @@ impl StateLayout {
 impl StateImage {
     /// A JSON pointer to the first field of a document that does not fit this state. The version of a module may differ, and
     /// so may the config of a stateful module.
-    #[must_use]
     pub fn conflict(&self, next: &ProcessorSpec) -> Option<String> {
         let (Some(old), Some(new)) = (&self.spec.operator, &next.operator) else {
             return Some(self.spec.operator.as_ref().map_or("/aggregate", |old| old.kind.field()).to_owned());
@@ -188,7 +175,6 @@ impl StateImage {
 
 impl Image {
     /// The epoch of a processor's positions; 0 before its first reset or deletion.
-    #[must_use]
     pub fn reset_epoch(&self, name: &ProcessorName) -> u64 {
         self.resets.get(name).map_or(0, |reset| reset.epoch)
     }

@@ -33,9 +33,7 @@ pub struct StoreImage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FinishedBackup {
-    /// Its id.
     pub id: BackupId,
-    /// Its time.
     pub time: Timestamp,
     /// The size of its object.
     pub size_bytes: u64,
@@ -52,16 +50,13 @@ pub enum StoreChange {
     },
     /// Begins a backup, unless the store is taken over.
     AddBackup {
-        /// The store.
         store: StoreId,
         /// With a higher number than all own backups.
         id: BackupId,
     },
     /// Reports that a backup is stored.
     FinishBackup {
-        /// The store.
         store: StoreId,
-        /// The backup.
         backup: FinishedBackup,
     },
     /// Forgets the backups and deletions before an own backup, unless the store is taken over.
@@ -71,28 +66,24 @@ pub enum StoreChange {
     },
     /// Reports that another cluster uses the store.
     MarkTakenOver {
-        /// The store.
         store: StoreId,
         /// The generation of this cluster.
         generation: u64,
     },
     /// Makes this cluster the owner, without own backups.
     TakeOver {
-        /// The store.
         store: StoreId,
         /// The generation that it has claimed; higher than its last one.
         generation: u64,
     },
     /// Reports the result of a check or a sweep.
     ChangeHealth {
-        /// The store.
         store: StoreId,
         /// The result.
         change: HealthChange,
     },
     /// Keeps the objects of a topic that does not exist yet, for as long as the newest backup is kept.
     ReserveTopic {
-        /// The store.
         store: StoreId,
         /// A new id.
         topic: TopicId,
@@ -106,7 +97,6 @@ pub enum StoreChange {
 
 impl StoreImage {
     /// A store without own backups.
-    #[must_use]
     pub fn new(id: StoreId, generation: u64) -> Self {
         Self {
             id,
@@ -120,7 +110,6 @@ impl StoreImage {
     }
 
     /// The number of the newest own backup; 0 without one.
-    #[must_use]
     pub fn last_number(&self) -> u64 {
         self.backups.last().map_or(0, |id| id.number)
     }
@@ -163,7 +152,6 @@ impl StoreImage {
 
 impl Image {
     /// Whether the cluster has a store, and may publish objects there.
-    #[must_use]
     pub fn owns_store(&self) -> bool {
         self.store.as_ref().is_some_and(|store| !store.is_taken_over)
     }

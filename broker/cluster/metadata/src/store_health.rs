@@ -51,7 +51,6 @@ pub struct BadObject {
     pub cause: String,
 }
 
-/// What an object has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObjectKind {
@@ -61,7 +60,6 @@ pub enum ObjectKind {
     Manifest,
     /// Rows or metadata of a table.
     Table,
-    /// A module.
     Module,
     /// The metadata and offsets of a backup.
     Backup,
@@ -88,13 +86,11 @@ pub enum HealthChange {
 
 impl StoreHealth {
     /// The number of bad objects, also of those that it does not name.
-    #[must_use]
     pub fn bad_count(&self) -> u64 {
         self.bad.len() as u64 + self.last_check.map_or(0, |check| check.unlisted)
     }
 
     /// Whether it names an object as bad.
-    #[must_use]
     pub fn is_bad(&self, key: &str) -> bool {
         self.bad.iter().any(|bad| bad.key() == key)
     }
@@ -114,7 +110,6 @@ impl StoreHealth {
     }
 
     /// Whether nothing was reported yet.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -122,7 +117,6 @@ impl StoreHealth {
 
 impl HealthChange {
     /// The result of a check. `time` is none if it had only some topics.
-    #[must_use]
     pub fn checked(time: Option<Timestamp>, judged: Vec<String>, bad: &[BadObject]) -> Self {
         let (listed, unlisted) = bad.split_at(bad.len().min(BAD_OBJECTS_MAX));
         let whole = time.map(|time| WholeCheck { time, unlisted: unlisted.len() as u64 });
@@ -132,7 +126,6 @@ impl HealthChange {
 
 impl BadObject {
     /// Its name within its store.
-    #[must_use]
     pub fn key(&self) -> &str {
         self.path.split_once('/').map_or(&self.path, |(_, key)| key)
     }

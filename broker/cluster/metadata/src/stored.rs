@@ -22,7 +22,6 @@ pub struct StoredTopic {
     pub tiers: Vec<Arc<TierRow>>,
     /// Whether the table is on.
     pub has_table: bool,
-    /// The table.
     pub table: Arc<TableRow>,
     /// The user who has last turned the table on. None if that was done without logins, or below feature level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,15 +52,12 @@ pub struct TierRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TierEntry {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The epoch in which the proposer leads.
     pub leader_epoch: LeaderEpoch,
     /// The version of the row when the proposer began.
     pub version: u64,
-    /// The change.
     pub change: TierChange,
 }
 
@@ -119,7 +115,6 @@ pub struct TableCommit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TablePosition {
-    /// The partition.
     pub partition: PartitionIndex,
     /// The next offset to read.
     pub next: Offset,
@@ -129,7 +124,6 @@ pub struct TablePosition {
 
 impl TableRow {
     /// The committed position of a partition.
-    #[must_use]
     pub fn position(&self, partition: PartitionIndex) -> Option<TablePosition> {
         let positions = &self.commit.as_ref()?.positions;
         // Usually the list has all partitions in order.
@@ -176,31 +170,26 @@ impl StoredTopic {
 
 impl Image {
     /// Whether a topic has a tier.
-    #[must_use]
     pub fn has_tier(&self, topic: TopicId) -> bool {
         self.stored.get(&topic).is_some_and(|stored| stored.has_tier)
     }
 
     /// The row of a partition, while its topic has a tier.
-    #[must_use]
     pub fn tier(&self, topic: TopicId, partition: PartitionIndex) -> Option<&Arc<TierRow>> {
         self.stored.get(&topic).filter(|stored| stored.has_tier)?.tiers.get(partition.0 as usize)
     }
 
     /// The row of a topic's table, while it has one.
-    #[must_use]
     pub fn table(&self, topic: TopicId) -> Option<&Arc<TableRow>> {
         self.stored.get(&topic).filter(|stored| stored.has_table).map(|stored| &stored.table)
     }
 
     /// The user for whom a topic's table is written, if it has one.
-    #[must_use]
     pub fn table_owner(&self, topic: TopicId) -> Option<&Principal> {
         self.stored.get(&topic)?.table_owner.as_ref()
     }
 
     /// What the replicas of a partition must know of its tier. `topic` is one of this image.
-    #[must_use]
     pub fn tier_facts(&self, topic: &TopicImage, partition: PartitionIndex) -> TierFacts {
         let index = partition.0 as usize;
         let stored = self.stored.get(&topic.id);
@@ -217,14 +206,12 @@ impl Image {
     }
 
     /// Retention keeps the records of a partition from this offset on, because its table does not have them yet.
-    #[must_use]
     pub fn kept_from(&self, topic: TopicId, partition: PartitionIndex) -> Offset {
         let Some(table) = self.table(topic) else { return Offset(u64::MAX) };
         table.position(partition).map_or(Offset(0), |position| position.next)
     }
 
     /// Whether a topic has a tier or a table.
-    #[must_use]
     pub fn needs_store(&self) -> bool {
         self.stored.values().any(|stored| stored.has_tier || stored.has_table)
     }

@@ -22,13 +22,11 @@ pub struct Topics {
 
 impl Topics {
     /// The topic with this identity.
-    #[must_use]
     pub fn by_id(&self, id: TopicId) -> Option<(&TopicName, &Arc<TopicImage>)> {
         self.names.get(&id).map(|name| (name, &self.by_name[name]))
     }
 
     /// What all partitions together put on each node.
-    #[must_use]
     pub fn loads(&self) -> &Loads {
         &self.loads
     }

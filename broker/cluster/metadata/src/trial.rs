@@ -44,7 +44,6 @@ pub enum Rollback {
 
 impl TrialImage {
     /// Whether it has not ended at this time.
-    #[must_use]
     pub fn is_running(&self, now: Timestamp) -> bool {
         self.rollback.is_none() && now < self.ends_at
     }
@@ -52,7 +51,6 @@ impl TrialImage {
 
 impl ModuleImage {
     /// Its trial, if that has not ended at this time.
-    #[must_use]
     pub fn running_trial(&self, now: Timestamp) -> Option<&TrialImage> {
         self.trial.as_ref().filter(|trial| trial.is_running(now))
     }
@@ -68,7 +66,6 @@ impl ModuleImage {
 
 impl Image {
     /// Whether a module has this trial, and no command has changed it.
-    #[must_use]
     pub fn can_roll_back(&self, name: &ModuleName, trial: &TrialImage) -> bool {
         trial.rollback.is_none() && self.modules.get(name).is_some_and(|module| module.trial.as_ref() == Some(trial))
     }

@@ -15,7 +15,6 @@ pub const REPLICA_SETTINGS: [&str; 2] = [REPLICATION_FACTOR, MIN_INSYNC_REPLICAS
 
 impl Image {
     /// The commands after which each internal topic continues with as many failures as the quorum.
-    #[must_use]
     pub fn internal_topic_changes(&self, voters: usize) -> Vec<Command> {
         // A draining voter keeps its vote if no node can replace it, but its replicas must be able to leave.
         let factor = voters.min(self.staying_nodes()).saturating_sub(1) | 1;
@@ -27,7 +26,6 @@ impl Image {
     }
 
     /// Removes each replaced node that has no vote and no replica left. A node with a partition's last whole replica keeps that.
-    #[must_use]
     pub fn removals_of_replaced(&self, voters: &[NodeId]) -> Vec<Command> {
         let replaced = self.nodes.working().flat_map(|node| self.nodes.predecessors(node));
         let unused =
@@ -36,7 +34,6 @@ impl Image {
     }
 
     /// Why the cluster will not get in sync, or a node not get empty, until an operator acts. Each has its remedy.
-    #[must_use]
     pub fn obstacles(&self) -> Vec<String> {
         let draining = self.nodes.members().map(|(node, _)| node).filter(|node| self.nodes.is_draining(*node));
         let mut all: Vec<_> = draining.flat_map(|node| self.drain_obstacles(node)).flatten().collect();

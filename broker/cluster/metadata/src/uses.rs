@@ -40,8 +40,6 @@ pub enum ModuleUse {
 }
 
 impl ModuleSetting {
-    /// The setting's name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",

@@ -19,7 +19,6 @@ pub struct VersionNumbers {
 
 impl ModuleImage {
     /// The version of this number.
-    #[must_use]
     pub fn version(&self, number: u32) -> Option<&Arc<ModuleVersionImage>> {
         self.versions.get(self.index_of(number)?)
     }
@@ -32,19 +31,16 @@ impl ModuleImage {
     }
 
     /// The number of the version that has these bytes.
-    #[must_use]
     pub fn number_of(&self, digest: ModuleDigest) -> Option<u32> {
         self.numbered_versions().find(|(_, version)| version.digest == digest).map(|(number, _)| number)
     }
 
     /// The number that a new version gets.
-    #[must_use]
     pub fn next_number(&self) -> u32 {
         self.numbers.as_ref().map_or(self.versions.len() as u32, |numbers| numbers.last) + 1
     }
 
     /// Where a version with this number belongs in [`versions`](Self::versions).
-    #[must_use]
     pub fn index_of(&self, number: u32) -> Option<usize> {
         match &self.numbers {
             Some(numbers) => numbers.kept.binary_search(&number).ok(),
@@ -53,7 +49,6 @@ impl ModuleImage {
     }
 
     /// Whether a trial that runs at this time may return to the version.
-    #[must_use]
     pub fn may_roll_back_to(&self, number: u32, now: Timestamp) -> bool {
         self.running_trial(now).is_some_and(|trial| trial.previous == number)
     }

@@ -10,13 +10,11 @@ use crate::latency::LatencyCounters;
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds to it.
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
     /// The sum since the start.
-    #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -36,7 +34,6 @@ pub struct AppendCounters {
 pub struct PartitionCounters {
     /// Which topics they were just used for.
     pub active_topics: ActiveTopics,
-    /// Records appended.
     pub appended_records: Counter,
     /// Bytes of batches appended.
     pub appended_bytes: Counter,
@@ -54,7 +51,6 @@ pub struct PartitionCounters {
     pub mapped_bytes: Counter,
     /// Reads from the tail cache.
     pub tail_cache_hits: Counter,
-    /// Reads from files.
     pub file_reads: Counter,
     /// Segments that retention removed.
     pub segments_removed: Counter,

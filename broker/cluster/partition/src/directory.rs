@@ -122,7 +122,6 @@ impl WriteFailure for OpenError {
 
 impl LogDirectory {
     /// A directory without running log threads; [`start`](Self::start) starts them.
-    #[must_use]
     pub fn new(options: DirectoryOptions) -> Self {
         let open_files = Arc::new(AtomicUsize::new(0));
         let hangs = Arc::new(HangDetector::new(Duration::from_millis(options.timing.replica_lag_ms)));
@@ -250,7 +249,6 @@ impl LogDirectory {
     }
 
     /// The syncs of all its files and directories.
-    #[must_use]
     pub fn sync_stats(&self) -> SyncStats {
         self.syncs.stats()
     }
@@ -261,7 +259,6 @@ impl LogDirectory {
     }
 
     /// The storage, with its open files counted and its changes checked for hangs.
-    #[must_use]
     pub fn storage(&self) -> &Arc<dyn Storage> {
         &self.storage
     }
@@ -309,13 +306,11 @@ impl LogDirectory {
     }
 
     /// The counters of its partitions since the start.
-    #[must_use]
     pub fn counters(&self) -> &PartitionCounters {
         &self.counters
     }
 
     /// Bytes of all tail caches.
-    #[must_use]
     pub fn tail_cache_bytes(&self) -> usize {
         self.tail_budget.used_bytes()
     }
@@ -442,7 +437,6 @@ impl LogDirectory {
         &self.run_queue
     }
 
-    /// Starts the log threads.
     pub fn start(self: &Arc<Self>) -> LogThreads {
         LogThreads::start(self)
     }

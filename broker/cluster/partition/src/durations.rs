@@ -53,7 +53,6 @@ impl Durations {
     }
 
     /// The upper bound of each bucket in seconds, with the number of durations in it. The last bound is infinite.
-    #[must_use]
     pub fn buckets(&self) -> Vec<(f64, u64)> {
         BOUNDS.into_iter().zip(self.counts).collect()
     }

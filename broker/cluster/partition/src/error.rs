@@ -63,7 +63,6 @@ pub struct FenceError {
 
 impl FenceError {
     /// The error of a change that was not stored.
-    #[must_use]
     pub fn new(reason: impl Display) -> Self {
         Self { reason: reason.to_string().into(), possible: false }
     }

@@ -31,7 +31,6 @@ impl LatencyCounters {
     }
 
     /// The counts now.
-    #[must_use]
     pub fn snapshot(&self) -> Latencies {
         Latencies(self.0.iter().map(|count| count.load(Ordering::Relaxed)).collect())
     }
@@ -39,7 +38,6 @@ impl LatencyCounters {
 
 impl Latencies {
     /// The end of the bucket with the 99th percentile of the latencies since an earlier snapshot; none if there were none.
-    #[must_use]
     pub fn p99_since(&self, earlier: &Self) -> Option<Duration> {
         let mut counts = self.0.iter().zip(&earlier.0).map(|(now, before)| now - before);
         let total = counts.clone().sum::<u64>();

@@ -104,7 +104,6 @@ pub struct Partition {
 
 /// Everything needed to open a partition.
 pub struct PartitionSpec<'a> {
-    /// The topic.
     pub topic: TopicId,
     /// The number within the topic.
     pub index: PartitionIndex,

@@ -30,7 +30,6 @@ pub trait PeerCall: Serialize + DeserializeOwned {
 pub struct PeerRequest<C> {
     /// The caller. None only in calls that are allowed before joining.
     pub sender: Option<NodeId>,
-    /// The request.
     pub call: C,
     /// The raw bytes beside it.
     pub parts: Vec<Bytes>,

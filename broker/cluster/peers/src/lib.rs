@@ -87,7 +87,6 @@ pub enum PeerError {
 
 impl PeerError {
     /// Whether the other node may have run the call, or may still run it.
-    #[must_use]
     pub fn may_have_run(&self) -> bool {
         matches!(self, Self::MaybeSent(_) | Self::Unproved(_))
     }

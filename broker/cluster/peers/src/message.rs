@@ -27,7 +27,6 @@ impl PeerMessage {
     ///
     /// # Panics
     /// When a part has 4 GiB or more; the limits of requests are far below that.
-    #[must_use]
     pub fn into_chunks(self) -> Vec<Bytes> {
         let mut table = BytesMut::with_capacity((self.parts.len() + 2) * NUMBER_BYTES);
         for number in [self.parts.len() + 1, self.head.len()].into_iter().chain(self.parts.iter().map(Bytes::len)) {
@@ -37,7 +36,6 @@ impl PeerMessage {
     }
 
     /// The frame in one buffer.
-    #[must_use]
     pub fn encode(self) -> Bytes {
         self.into_chunks().concat().into()
     }

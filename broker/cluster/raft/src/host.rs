@@ -80,6 +80,5 @@ pub struct Stored {
     pub entries: Vec<Vec<u8>>,
     /// Which entries the state includes. None before the first write.
     pub applied: Option<Vec<u8>>,
-    /// The state.
     pub state: Arc<dyn State>,
 }

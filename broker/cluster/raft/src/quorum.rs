@@ -55,13 +55,11 @@ impl Quorum {
     }
 
     /// Whether the log says that no other node votes.
-    #[must_use]
     pub fn is_only_voter(&self, node: NodeId) -> bool {
         is_only_voter(&self.newest_members(), node.0)
     }
 
     /// The sets of voters in each of which a leader needs a majority: one, or during a change the old and the new one.
-    #[must_use]
     pub fn voter_sets(&self) -> Vec<Vec<NodeId>> {
         let members = self.newest_members();
         members.get_joint_config().iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect()
@@ -115,7 +113,6 @@ impl Quorum {
     }
 
     /// All that this node has applied, for [`begin_with_snapshot`](Self::begin_with_snapshot) at another node.
-    #[must_use]
     pub fn snapshot(&self) -> Vec<Bytes> {
         let Machine { progress, state } = self.member.machine();
         vec![encode(&progress).into(), state.encode().into()]
@@ -173,7 +170,6 @@ impl Quorum {
     }
 
     /// Counts the applied commands that named a revision. The published state includes them.
-    #[must_use]
     pub fn revision(&self) -> u64 {
         self.member.status.read(|status| status.machine.progress.revision)
     }
@@ -195,13 +191,11 @@ impl Quorum {
     }
 
     /// The leader, while this node has contact with it. For a short time, two nodes can each name themselves.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.member.status.read(|status| status.leader.map(NodeId))
     }
 
     /// The members, as of this node's state.
-    #[must_use]
     pub fn members(&self) -> Members {
         self.member.status.read(|status| {
             let members = status.machine.members();
@@ -214,7 +208,6 @@ impl Quorum {
     }
 
     /// At the leader: the members that respond and have almost all of the log, itself included.
-    #[must_use]
     pub fn caught_up(&self) -> BTreeSet<NodeId> {
         let Some(raft) = self.member.raft() else { return BTreeSet::new() };
         let metrics = raft.metrics().borrow().clone();

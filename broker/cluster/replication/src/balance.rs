@@ -71,7 +71,6 @@ struct Step {
 struct Checks(Cell<u64>);
 
 /// The best replicas for each of these partitions. Only nodes that accept work take part, and those in `full` get no copy.
-#[must_use]
 pub fn balance(nodes: &Nodes, full: &[NodeId], partitions: &[PartitionLoad]) -> Vec<Vec<NodeId>> {
     let ids: Vec<_> = nodes.working().collect();
     let mut search = Search::new(nodes, &ids, full, partitions);

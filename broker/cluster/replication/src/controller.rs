@@ -40,7 +40,6 @@ pub struct TopicRows<'a> {
 
 impl Controller {
     /// Begins at the controller's election.
-    #[must_use]
     pub fn new(timing: ClusterTiming) -> Self {
         Self {
             timing,
@@ -102,7 +101,6 @@ impl Controller {
     }
 
     /// Whether a later call of [`react`](Self::react) can find changes in the same image.
-    #[must_use]
     pub fn is_waiting(&self) -> bool {
         !self.dead_since.is_empty() || !self.preferred_since.is_empty()
     }
@@ -122,7 +120,6 @@ impl Controller {
 
 impl RowView<'_> {
     /// The first replica, if it could lead and does not.
-    #[must_use]
     pub fn preferred_candidate(&self) -> Option<NodeId> {
         let first = *self.row.replicas.first()?;
         (self.row.leader != Some(first) && self.row.isr.contains(&first) && self.nodes.accepts_work(first))
@@ -131,7 +128,6 @@ impl RowView<'_> {
 
     /// The replica that an unclean election makes the leader, if there is no leader. An unfinished copy is the last choice,
     /// and only if a reassignment replaces all old replicas. So an operator can give up a partition whose disks are all lost.
-    #[must_use]
     pub fn unclean_candidate(&self) -> Option<NodeId> {
         let Self { row, nodes, .. } = *self;
         let replaces_all = row.replicas.iter().all(|node| row.adding.contains(node) || row.removing.contains(node));

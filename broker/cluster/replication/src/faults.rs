@@ -94,7 +94,6 @@ impl PlantedFault {
 
     /// Whether this fault is planted on this thread.
     #[inline]
-    #[must_use]
     pub fn is_planted(self) -> bool {
         #[cfg(feature = "sim")]
         return PLANTED.get() == Some(self);

@@ -45,13 +45,11 @@ pub enum Cut {
 
 impl Follower {
     /// Begins to follow in the row's epoch.
-    #[must_use]
     pub fn new(row: &PartitionImage) -> Self {
         Self { epoch: row.leader_epoch, unclean: row.unclean, awaited: None }
     }
 
     /// The epoch in which it follows.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
@@ -68,7 +66,6 @@ impl Follower {
     }
 
     /// Decides the cut for an accepted response. The next fetch may find an earlier divergence.
-    #[must_use]
     pub fn cut(&self, divergence: Divergence, log: &FollowerLog) -> Cut {
         if PlantedFault::CutToHighWatermark.is_planted() {
             return Cut::To(log.high_watermark);
@@ -91,7 +88,6 @@ impl Follower {
 
     /// The high watermark after an accepted response with batches, also with none. No other response moves it: before a cut
     /// the log can have other records at the same offsets.
-    #[must_use]
     pub fn high_watermark(own: Offset, of_leader: Offset, safe_end: Offset) -> Offset {
         own.max(of_leader.min(safe_end))
     }

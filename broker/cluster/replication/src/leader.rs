@@ -43,7 +43,6 @@ pub struct Leader {
 pub struct Fetch {
     /// The follower.
     pub node: NodeId,
-    /// Its incarnation.
     pub incarnation: Incarnation,
     /// Rises with each request of this incarnation.
     pub serial: u64,
@@ -53,7 +52,6 @@ pub struct Fetch {
     pub from: Offset,
     /// The epoch of its last batch; none if its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Its high watermark.
     pub high_watermark: Offset,
 }
 
@@ -121,7 +119,6 @@ struct Progress {
 
 impl Leader {
     /// Begins to lead in the row's epoch. The caller syncs the log: else nothing makes its tail safe until the next append.
-    #[must_use]
     pub fn new(
         node: NodeId,
         view: RowView<'_>,
@@ -245,14 +242,12 @@ impl Leader {
     }
 
     /// Whether a follower should join or leave the in-sync set, or the start of the epoch should be stored.
-    #[must_use]
     pub fn wants_change(&self, now: Tick, timing: &ClusterTiming) -> bool {
         self.can_store_epoch_start()
             || self.followers.iter().any(|follower| follower.is_in_sync != self.belongs_in_sync(follower, now, timing))
     }
 
     /// Whether the leader may say that nothing is committed above its high watermark.
-    #[must_use]
     pub fn is_settled(&self, now: Tick, timing: &ClusterTiming) -> bool {
         let silent = self.followers.iter().filter(|follower| now.0 >= follower.fetched_at.0 + timing.contact_ms);
         let silent_in_sync = silent.clone().filter(|follower| follower.is_in_sync).count();
@@ -268,7 +263,6 @@ impl Leader {
     ///
     /// Before that, another replica may still have such records, and may lead next. A committed record of this epoch takes their
     /// place, as in Raft (Ongaro and Ousterhout 2014, section 5.4.2). An [`EpochStart`] in the row does the same without an offset.
-    #[must_use]
     pub fn is_final(&self) -> bool {
         self.epoch == LeaderEpoch(0)
             || self.high_watermark > self.election_end
@@ -281,25 +275,21 @@ impl Leader {
     }
 
     /// Whether enough replicas are in sync for `acks=all`.
-    #[must_use]
     pub fn has_minimum(&self) -> bool {
         self.in_sync_count() >= self.minimum
     }
 
     /// The size of the in-sync set, the leader included.
-    #[must_use]
     pub fn in_sync_count(&self) -> usize {
         1 + self.followers.iter().filter(|follower| follower.is_in_sync).count()
     }
 
     /// Compaction must keep the tombstones and markers at or above this offset.
-    #[must_use]
     pub fn compaction_bound(&self) -> Option<Offset> {
         self.followers.iter().filter_map(|follower| follower.from).min()
     }
 
     /// The epoch in which it leads.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }

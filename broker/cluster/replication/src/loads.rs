@@ -13,7 +13,6 @@ pub struct Loads(BTreeMap<NodeId, Load>);
 /// The load of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Its replicas.
     pub replicas: usize,
     /// The partitions whose preferred leader it is.
     pub leaders: usize,
@@ -21,7 +20,6 @@ pub struct Load {
 
 impl Loads {
     /// The load of a node.
-    #[must_use]
     pub fn of(&self, node: NodeId) -> Load {
         self.0.get(&node).copied().unwrap_or_default()
     }

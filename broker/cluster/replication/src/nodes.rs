@@ -62,7 +62,6 @@ pub enum Membership {
 
 impl Nodes {
     /// A node, also a removed one.
-    #[must_use]
     pub fn get(&self, node: NodeId) -> Option<&NodeImage> {
         self.0.get(&node)
     }
@@ -73,31 +72,26 @@ impl Nodes {
     }
 
     /// Whether the node exists and is not removed.
-    #[must_use]
     pub fn is_member(&self, node: NodeId) -> bool {
         self.get(node).is_some_and(|node| node.membership != Membership::Removed)
     }
 
     /// Whether the node's newest incarnation has not ended.
-    #[must_use]
     pub fn is_live(&self, node: NodeId) -> bool {
         self.live_incarnation(node).is_some()
     }
 
     /// The node's newest incarnation, if it has not ended.
-    #[must_use]
     pub fn live_incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.get(node).filter(|node| node.is_live).map(|node| node.incarnation)
     }
 
     /// Whether the node is draining.
-    #[must_use]
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.get(node).is_some_and(|node| node.membership == Membership::Draining)
     }
 
     /// Whether the node is live and not draining.
-    #[must_use]
     pub fn accepts_work(&self, node: NodeId) -> bool {
         self.get(node).is_some_and(|node| node.is_live && node.membership == Membership::Active)
     }
@@ -120,25 +114,21 @@ impl Nodes {
     }
 
     /// The member that has the address of a removed node.
-    #[must_use]
     pub fn successor(&self, removed: NodeId) -> Option<NodeId> {
         self.others_at_address_of(removed).min_by_key(|other| self.is_draining(*other))
     }
 
     /// Whether the node was removed, and a member has its address.
-    #[must_use]
     pub fn is_replaced(&self, node: NodeId) -> bool {
         !self.is_member(node) && self.successor(node).is_some()
     }
 
     /// The rack of a node.
-    #[must_use]
     pub fn rack(&self, node: NodeId) -> Option<&str> {
         self.get(node)?.details.rack.as_deref()
     }
 
     /// The lowest feature level of all members, also of dead ones.
-    #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         self.members()
             .map(|(_, node)| node.details.feature_level)
@@ -147,7 +137,6 @@ impl Nodes {
     }
 
     /// Whether the cluster may use a feature. Before its first node has joined, it has none.
-    #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         self.feature_level().has(feature)
     }

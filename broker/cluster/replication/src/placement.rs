@@ -34,7 +34,6 @@ struct Load {
 
 impl<'a> Placement<'a> {
     /// Begins with these loads.
-    #[must_use]
     pub fn new(nodes: &'a Nodes, all: &Loads) -> Self {
         let loads = nodes.members().map(|(node, _)| {
             (node, Load { replicas: all.of(node).replicas, leaders: all.of(node).leaders, ..Load::default() })

@@ -12,7 +12,6 @@ use crate::nodes::{FIRST_NODE, Nodes};
 pub struct PartitionImage {
     /// Whether it accepts writes, or has a log at all.
     pub stage: Stage,
-    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// Where a new log of this partition begins: after all offsets of an earlier, dropped one.
     pub start_at: Offset,
@@ -56,7 +55,6 @@ pub struct PartitionImage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EpochStart {
-    /// The leader's epoch.
     pub epoch: LeaderEpoch,
     /// The end of its log at its election.
     pub offset: Offset,
@@ -88,7 +86,6 @@ pub struct TopicRules {
 /// A row with all that it depends on. All three must come from the same image.
 #[derive(Clone, Copy, Debug)]
 pub struct RowView<'a> {
-    /// The partition.
     pub row: &'a PartitionImage,
     /// The settings of its topic.
     pub rules: TopicRules,
@@ -98,13 +95,11 @@ pub struct RowView<'a> {
 
 impl TopicRules {
     /// How many replicas a partition has if there are enough nodes.
-    #[must_use]
     pub fn factor(self) -> usize {
         self.replication_factor.unwrap_or(limits::REPLICATION_FACTOR_DEFAULT) as usize
     }
 
     /// How many of this number of replicas must be in sync.
-    #[must_use]
     pub fn minimum_of(self, replicas: usize) -> usize {
         self.min_insync_replicas.map_or(replicas.saturating_sub(1), |set| replicas.min(set as usize)).max(1)
     }
@@ -134,7 +129,6 @@ impl Default for PartitionImage {
 
 impl PartitionImage {
     /// A new partition. It has no records, so all its live replicas are in sync.
-    #[must_use]
     pub fn new(replicas: Vec<NodeId>, nodes: &Nodes) -> Self {
         // Before the first registration.
         if nodes.0.is_empty() {
@@ -146,19 +140,16 @@ impl PartitionImage {
     }
 
     /// How many replicas must be in sync for the high watermark to move. Those in `adding` do not raise it.
-    #[must_use]
     pub fn minimum(&self, rules: TopicRules) -> usize {
         rules.minimum_of(self.replicas.len() - self.adding.len())
     }
 
     /// The leader, unless its node is dead.
-    #[must_use]
     pub fn live_leader(&self, nodes: &Nodes) -> Option<NodeId> {
         self.leader.filter(|leader| nodes.is_live(*leader))
     }
 
     /// Whether a reassignment runs.
-    #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
@@ -169,19 +160,16 @@ impl PartitionImage {
     }
 
     /// Whether the replica is in sync or eligible.
-    #[must_use]
     pub fn has_committed(&self, node: NodeId) -> bool {
         self.isr.contains(&node) || self.eligible.contains(&node)
     }
 
     /// Whether another replica is in sync or eligible. If none is, this one must keep what it has.
-    #[must_use]
     pub fn can_resign(&self, node: NodeId) -> bool {
         self.isr.iter().chain(&self.eligible).any(|other| *other != node)
     }
 
     /// Whether a replica may discard its copy, which has neither led nor fetched in an epoch after `stopped_in`.
-    #[must_use]
     pub fn has_resigned(&self, node: NodeId, stopped_in: LeaderEpoch) -> bool {
         self.leader_epoch > stopped_in && !self.has_committed(node) && self.can_resign(node)
     }
@@ -189,7 +177,6 @@ impl PartitionImage {
 
 impl RowView<'_> {
     /// Whether this incarnation of the node is the leader.
-    #[must_use]
     pub fn is_led_by(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.row.leader == Some(node) && self.nodes.get(node).is_some_and(|node| node.incarnation == incarnation)
     }

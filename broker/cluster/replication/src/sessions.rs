@@ -43,7 +43,6 @@ struct Session {
 
 impl Sessions {
     /// Begins at the controller's election.
-    #[must_use]
     pub fn new(nodes: &Nodes, timing: ClusterTiming, now: Tick) -> Self {
         let sessions = live(nodes).map(|key| (key, Session { is_inherited: true, ..Session::default() })).collect();
         Self { timing, sessions, now }
@@ -73,7 +72,6 @@ impl Sessions {
     }
 
     /// The nodes to which the controller should try to connect.
-    #[must_use]
     pub fn suspects(&self) -> Vec<(NodeId, Incarnation)> {
         let limit_ms = MISSED_HEARTBEATS * self.timing.heartbeat_ms;
         let suspects =
@@ -82,7 +80,6 @@ impl Sessions {
     }
 
     /// The incarnations that should end.
-    #[must_use]
     pub fn dead(&self) -> Vec<(NodeId, Incarnation, DeathCause)> {
         // If no node can write, they stay leaders: clients can still read, and retention can free space.
         let has_writer = self.sessions.values().any(|session| !session.is_fenced);

@@ -35,19 +35,16 @@ pub struct StoredRange {
 
 impl TierFacts {
     /// Whether these facts are from an earlier image than `other`.
-    #[must_use]
     pub fn is_older_than(&self, other: &Self) -> bool {
         (self.version, self.leader_epoch) < (other.version, other.leader_epoch)
     }
 
     /// The offset after the last one that the store has.
-    #[must_use]
     pub fn stored_end(&self) -> Option<Offset> {
         self.stored.map(|stored| stored.end)
     }
 
     /// The offset below which a replica may remove its records, with or without local retention.
-    #[must_use]
     pub fn removable_end(&self, has_local_retention: bool) -> Offset {
         match self.stored {
             _ if !self.is_tiered => Offset(u64::MAX),
@@ -62,7 +59,6 @@ impl TierFacts {
 impl StoredRange {
     /// Whether a replica must drop its log and begin at `end` before it leads. Else it would give stored offsets to other records.
     /// `last_epoch` is the epoch that its log has before `end`, if it knows one.
-    #[must_use]
     pub fn replaces_log(&self, log_end: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
         let differs = last_epoch.zip(self.last_epoch).is_some_and(|(own, stored)| own != stored);
         (log_end < self.end || differs) && !PlantedFault::ShortLogLeads.is_planted()

@@ -15,13 +15,10 @@ const RECOVERY_EPOCHS: i32 = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RowChange<T> {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The version of the row from which the change was computed. With another version the entry is skipped.
     pub version: u64,
-    /// The change.
     pub change: T,
 }
 
@@ -29,7 +26,6 @@ pub struct RowChange<T> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IsrProposal {
-    /// The leader's epoch.
     pub epoch: LeaderEpoch,
     /// The new set, each member with the incarnation whose progress the leader knows (KIP-903). A leader that hands over
     /// names only its successor.
@@ -67,7 +63,6 @@ pub enum Departure {
 impl IsrProposal {
     /// The change to propose in its place, if the leader of an unclean election hands over. The successor can know more as
     /// committed, so that leader must not become eligible.
-    #[must_use]
     pub fn unclean_election(&self, row: &PartitionImage) -> Option<ReplicaChange> {
         let [(node, _)] = self.members[..] else { return None };
         (row.unclean == Some(self.epoch) && row.leader != Some(node)).then_some(ReplicaChange::ElectUnclean(node))
@@ -76,7 +71,6 @@ impl IsrProposal {
 
 impl RowView<'_> {
     /// An incarnation of a node has ended, and maybe a new one has begun. `nodes` shows that already.
-    #[must_use]
     pub fn depart(&self, node: NodeId, departure: Departure) -> Option<PartitionImage> {
         let has_lost = match departure {
             Departure::Intact => false,
@@ -95,7 +89,6 @@ impl RowView<'_> {
     }
 
     /// A leader's proposal. One with an unfit member changes no set, but raises the version, which ends it for the leader.
-    #[must_use]
     pub fn alter_isr(&self, version: u64, proposal: &IsrProposal) -> Option<PartitionImage> {
         let is_current = version == self.row.version || PlantedFault::OldAlterIsr.is_planted();
         if !is_current || proposal.epoch != self.row.leader_epoch {
@@ -117,7 +110,6 @@ impl RowView<'_> {
     }
 
     /// A replica gives up its copy. A new epoch begins, so that no leader counts what the replica has reported before.
-    #[must_use]
     pub fn resign(&self, version: u64, node: NodeId) -> Option<PartitionImage> {
         if version != self.row.version || !self.row.can_resign(node) {
             return None;
@@ -131,7 +123,6 @@ impl RowView<'_> {
     }
 
     /// A decision that was computed from this version of the row. The version does not cover the nodes, so they are checked here.
-    #[must_use]
     pub fn change_replicas(&self, version: u64, change: &ReplicaChange) -> Option<PartitionImage> {
         if version != self.row.version && !PlantedFault::OldChangeReplicas.is_planted() {
             return None;
@@ -161,7 +152,6 @@ impl RowView<'_> {
     }
 
     /// The minimum has changed. `rules` has the new one.
-    #[must_use]
     pub fn change_minimum(&self) -> PartitionImage {
         let mut next = self.finish(self.row.clone(), None);
         if PlantedFault::EligibleAfterLowerMinimum.is_planted() {
@@ -171,7 +161,6 @@ impl RowView<'_> {
     }
 
     /// A node leaves the cluster. The caller has checked [`PartitionImage::can_resign`].
-    #[must_use]
     pub fn remove_replica(&self, node: NodeId) -> Option<PartitionImage> {
         if !self.row.replicas.contains(&node) {
             return None;
@@ -189,7 +178,6 @@ impl RowView<'_> {
     }
 
     /// The cluster is founded again from one node, which leads with whatever it has.
-    #[must_use]
     pub fn recover(&self, node: NodeId) -> PartitionImage {
         let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
         // Webhooks may have sent ids. Keeping them unique is worth a result that only this version opens.

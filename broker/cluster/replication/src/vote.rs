@@ -7,7 +7,6 @@ use crate::faults::PlantedFault;
 /// What an entry of the metadata log means for the vote of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A command.
     Command,
     /// The first entry of a leader.
     TermStart,

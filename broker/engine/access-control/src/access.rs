@@ -80,7 +80,6 @@ pub struct Access {
 }
 
 /// A new token for [`AccessOptions::operator_token`].
-#[must_use]
 pub fn new_operator_token() -> Token {
     new_token(SecretKind::Token)
 }

@@ -49,7 +49,6 @@ pub enum NoPermit {
     /// The free ones are for other subjects of the principal's tickets.
     #[error("the subject {subject} has its share of the {what}, and the rest is in use or reserved for others")]
     SubjectShare {
-        /// The subject.
         subject: TicketSubject,
         /// What the permits are for.
         what: &'static str,
@@ -73,13 +72,11 @@ struct State {
 
 impl PermitPool {
     /// `what` names them in errors, such as "queries of this node".
-    #[must_use]
     pub fn new(limit: usize, what: &'static str) -> Self {
         Self(Arc::new(Shared { what, limit, state: Mutex::default() }))
     }
 
     /// The number of permits that are in use.
-    #[must_use]
     pub fn taken(&self) -> usize {
         self.0.state.lock().taken
     }
@@ -159,8 +156,6 @@ impl PermitPool {
 }
 
 impl Permit {
-    /// Who has it.
-    #[must_use]
     pub fn who(&self) -> &Principal {
         &self.who
     }

@@ -58,7 +58,6 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// A coordinator without any state.
-    #[must_use]
     pub fn new(options: CoordinatorOptions) -> Self {
         Self {
             options,
@@ -159,7 +158,6 @@ impl Coordinator {
     }
 
     /// When [`tick`](Self::tick) has pending work; none without timers. A new [`TopicsView::version`] is pending work, too.
-    #[must_use]
     pub fn next_due(&self) -> Option<Tick> {
         if !self.outdated_groups.is_empty() || !self.outdated_queues.is_empty() {
             return Some(Tick(0));
@@ -277,7 +275,6 @@ impl Coordinator {
         self.at_member(now, group, member, |group, ctx| group.commit(ctx, member, commits))
     }
 
-    /// A member leaves.
     pub fn leave(&mut self, now: Now, group: &GroupName, member: &MemberId) -> Step<Result<(), MemberError>> {
         self.at_member(now, group, member, |group, ctx| group.leave(ctx, member))
     }
@@ -332,7 +329,6 @@ impl Coordinator {
     }
 
     /// A number that changes whenever this transaction gets offsets; none before the first. A load may change it too.
-    #[must_use]
     pub fn last_pending_write(&self, producer: Producer) -> Option<u64> {
         self.producers.last_write(producer)
     }
@@ -411,19 +407,16 @@ impl Coordinator {
     }
 
     /// All groups, by name.
-    #[must_use]
     pub fn groups(&self) -> Vec<GroupSummary> {
         self.groups_after(None, usize::MAX)
     }
 
     /// One group; none if it does not exist.
-    #[must_use]
     pub fn group(&self, group: &GroupName) -> Option<GroupView> {
         self.groups.get(group).filter(|group| group.is_listed()).map(Group::describe)
     }
 
     /// When a member last fetched; none if it does not exist, or uses Kafka's classic protocol.
-    #[must_use]
     pub fn last_fetch(&self, group: &GroupName, member: &MemberId) -> Option<LastFetch> {
         self.groups.get(group)?.last_fetch(member)
     }
@@ -436,44 +429,37 @@ impl Coordinator {
 
     /// The committed offsets of a group by topic and partition, including the ends at which it started; none if the group does
     /// not exist.
-    #[must_use]
     pub fn committed(&self, group: &GroupName) -> Option<Vec<(TopicPartition, Committed)>> {
         let group = self.groups.get(group).filter(|group| group.is_listed())?;
         Some(group.committed().into_iter().collect())
     }
 
     /// The offsets of [`committed`](Self::committed), with their rates; empty if the group does not exist.
-    #[must_use]
     pub fn readings(&self, group: &GroupName, now: Timestamp) -> Vec<Reading> {
         self.groups.get(group).map(|group| group.readings(now)).unwrap_or_default()
     }
 
     /// The last commit of a group in one partition.
-    #[must_use]
     pub fn last_commit(&self, group: &GroupName, at: TopicPartition) -> Option<&Committed> {
         self.groups.get(group)?.last_commit(at)
     }
 
     /// The partitions that a member owns, without a heartbeat; none if the member does not exist.
-    #[must_use]
     pub fn owned_partitions(&self, group: &GroupName, member: &MemberId) -> Option<Vec<OwnedPartition>> {
         self.groups.get(group)?.owned_partitions_of(member)
     }
 
     /// What the next response to a member would be. Unlike a response, it reports no revocation and renews no session.
-    #[must_use]
     pub fn member_view(&self, group: &GroupName, member: &MemberId) -> Option<MemberView> {
         self.groups.get(group)?.view_of(member)
     }
 
     /// Whether the group has stored the [ends](TopicsView::ends) of a topic, so that no event reads them again.
-    #[must_use]
     pub fn has_start(&self, group: &GroupName, topic: TopicId) -> bool {
         self.groups.get(group).is_some_and(|group| group.has_start(topic))
     }
 
     /// Records with the whole state: what compaction leaves of the records of all steps.
-    #[must_use]
     pub fn records(&self) -> Vec<CoordinatorRecord> {
         let settings = self.settings.keys().map(|group| self.settings_record(group));
         let queues = self.queues.values().flat_map(Queue::all_records);
@@ -481,7 +467,6 @@ impl Coordinator {
     }
 
     /// What a backup has of all groups and queues, and of the names that have only settings.
-    #[must_use]
     pub fn saved_groups(&self) -> Vec<SavedGroup> {
         let unused = self.settings.keys().chain(self.queues.keys()).filter(|name| !self.groups.contains_key(name));
         let unused = unused.cloned().collect::<BTreeSet<_>>().into_iter();

@@ -18,13 +18,11 @@ pub enum JoinError {
     /// The group has too many members.
     #[error("the group has {limit} members already")]
     GroupFull {
-        /// The limit.
         limit: usize,
     },
     /// The subscriptions of the members would be too large.
     #[error("the subscriptions of the group's members would have more than {limit_bytes} bytes")]
     SubscriptionsFull {
-        /// The limit.
         limit_bytes: usize,
     },
 }
@@ -38,7 +36,6 @@ pub enum MemberError {
     /// A newer member has the same instance id.
     #[error("a newer member has the instance id {instance_id}")]
     FencedInstance {
-        /// The id.
         instance_id: InstanceId,
     },
 }
@@ -97,13 +94,11 @@ pub enum AddOffsetsError {
     /// Too many open transactions have offsets.
     #[error("{limit} transactions with offsets are open in this partition")]
     TooManyTransactions {
-        /// The limit.
         limit: usize,
     },
     /// Too many offsets belong to open transactions.
     #[error("at most {limit} offsets of open transactions fit in this partition")]
     TooManyOffsets {
-        /// The limit.
         limit: usize,
     },
 }
@@ -131,7 +126,6 @@ pub enum KafkaMemberError {
     /// A newer member has the same instance id.
     #[error("a newer member has the instance id {instance_id}")]
     FencedInstance {
-        /// The id.
         instance_id: InstanceId,
     },
     /// The member uses another generation: join again.
@@ -163,7 +157,6 @@ pub enum KafkaMemberError {
     /// The group has too many members.
     #[error("the group has {limit} members already")]
     GroupFull {
-        /// The limit.
         limit: usize,
     },
 }

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 /// A reader in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
-    /// The partition.
     pub at: TopicPartition,
     /// Its committed offset.
     pub next: Offset,
@@ -24,7 +23,6 @@ pub struct Reading {
 pub struct LogEnd {
     /// The moment.
     pub now: Timestamp,
-    /// The log start.
     pub start: Offset,
     /// The last stable offset.
     pub end: Offset,
@@ -96,7 +94,6 @@ impl CatchUp {
 
 impl LogEnd {
     /// The forecast for a reader. `retention` is none if the topic has no limit, and is not needed if the reader keeps up.
-    #[must_use]
     pub fn outlook(&self, reading: &Reading, retention: Option<&Retention>) -> Outlook {
         let next = reading.next.max(self.start);
         let lag = self.end.0.saturating_sub(next.0);

@@ -16,9 +16,7 @@ use crate::{Committed, CoordinatorRecord, Generation, QueueCounts, QueueOwner, S
 /// A group in a backup. The names of the fields are part of that format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedGroup {
-    /// Its name.
     pub name: GroupName,
-    /// Its committed offsets.
     pub offsets: Vec<(TopicPartition, Committed)>,
     pub(crate) starts: Vec<SavedStart>,
     pub(crate) session_timeout_ms: Option<u64>,
@@ -55,7 +53,6 @@ pub(crate) struct SavedStart {
 
 impl SavedGroup {
     /// A group without offsets and settings.
-    #[must_use]
     pub fn new(name: GroupName) -> Self {
         Self { name, offsets: Vec::new(), starts: Vec::new(), session_timeout_ms: None, assignor: None, queue: None }
     }

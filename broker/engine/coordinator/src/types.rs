@@ -132,7 +132,6 @@ pub struct Step<T> {
 /// An assignment to compute. The state machine does not do this, since it may take long.
 #[derive(Clone, Debug)]
 pub struct AssignTask {
-    /// The group.
     pub group: GroupName,
     /// Identifies the task when its result is returned.
     pub token: u64,
@@ -147,11 +146,9 @@ pub struct AssignTask {
 /// An assignor's result was invalid, so the built-in one replaced it for this generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignorFallback {
-    /// The generation.
     pub generation: Generation,
     /// The requested assignor.
     pub assignor: Arc<str>,
-    /// The reason.
     pub reason: String,
 }
 
@@ -211,7 +208,6 @@ pub struct NewMember {
 /// The response to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberView {
-    /// The member.
     pub member_id: MemberId,
     /// The group's generation.
     pub generation: Generation,
@@ -219,7 +215,6 @@ pub struct MemberView {
     pub owned_partitions: Vec<OwnedPartition>,
     /// When the coordinator takes the revoked partitions; none without any.
     pub revoke_deadline: Option<Tick>,
-    /// The member's state.
     pub state: MemberState,
     /// How often a waiting fetch must send a heartbeat, so that the coordinator does not remove the member.
     pub heartbeat_within_ms: u64,
@@ -228,9 +223,7 @@ pub struct MemberView {
 /// A partition that a member owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnedPartition {
-    /// The partition.
     pub partition: TopicPartition,
-    /// The topic's name.
     pub topic: TopicName,
     /// Identifies the ownership.
     pub epoch: AssignmentEpoch,
@@ -265,7 +258,6 @@ pub enum MemberState {
 /// A commit of one partition by a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberCommit {
-    /// The partition.
     pub partition: TopicPartition,
     /// The next offset to read. The engine has checked that it is not beyond the end.
     pub offset: Offset,
@@ -308,9 +300,7 @@ pub enum GroupState {
 /// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSummary {
-    /// The group.
     pub group: GroupName,
-    /// Its state.
     pub state: GroupState,
     /// The number of members.
     pub members: usize,
@@ -319,9 +309,7 @@ pub struct GroupSummary {
 /// The description of a group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupView {
-    /// Its state.
     pub state: GroupState,
-    /// Its generation.
     pub generation: Generation,
     /// The assignor in use; none for a group that never had a member.
     pub assignor: Option<Arc<str>>,
@@ -329,7 +317,6 @@ pub struct GroupView {
     pub fallback: Option<AssignorFallback>,
     /// By id.
     pub members: Vec<MemberSummary>,
-    /// By topic and partition.
     pub offsets: Vec<(TopicPartition, Committed)>,
 }
 
@@ -338,7 +325,6 @@ pub struct GroupView {
 pub struct MemberSummary {
     /// The member as it sees itself.
     pub view: MemberView,
-    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// The client's own name.
     pub client: String,

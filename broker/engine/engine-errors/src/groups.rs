@@ -49,7 +49,6 @@ pub enum GroupError {
     #[error("module {module}: {error}")]
     #[serde(skip)]
     AssignorConfig {
-        /// Which module.
         module: ModuleRef,
         /// What is wrong.
         error: ModuleConfigError,
@@ -63,7 +62,6 @@ pub enum GroupError {
     /// A newer member has this member's instance id.
     #[error("another member took over instance id {instance_id}")]
     FencedInstance {
-        /// The id.
         instance_id: InstanceId,
     },
     /// Nothing of a commit or rejection was accepted.
@@ -130,9 +128,7 @@ pub enum GroupError {
     NotEnoughReplicas {
         /// The topic of the dead letters.
         topic: TopicName,
-        /// Replicas in sync.
         in_sync: u32,
-        /// Replicas needed.
         needed: u32,
     },
     /// The records of a rejection are too large together; one alone never is.

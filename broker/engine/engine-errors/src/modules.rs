@@ -22,9 +22,7 @@ pub enum ModuleError {
     /// The module has no such version.
     #[error("module {name} has no version {version}")]
     NoVersion {
-        /// The module.
         name: ModuleName,
-        /// The version.
         version: u32,
     },
     /// The bytes are not a usable module.
@@ -33,12 +31,10 @@ pub enum ModuleError {
     /// The module does not have the world, or rejects the config.
     #[error("module {module}: {error}")]
     Config {
-        /// Which module.
         module: ModuleRef,
         /// What is wrong.
         error: ModuleConfigError,
     },
-    /// It is in use.
     #[error("module {name} is in use")]
     InUse {
         /// Which.
@@ -49,7 +45,6 @@ pub enum ModuleError {
     /// Uses name the version, or have a state that it wrote.
     #[error("module {module} is in use")]
     VersionInUse {
-        /// Which, with its version.
         module: ModuleRef,
         /// Its uses.
         by: Vec<ModuleUse>,
@@ -57,7 +52,6 @@ pub enum ModuleError {
     /// The version cannot be deleted for another reason.
     #[error("module {module} cannot be deleted: {reason}")]
     VersionNeeded {
-        /// Which, with its version.
         module: ModuleRef,
         /// Why, and what to do.
         reason: &'static str,
@@ -94,7 +88,6 @@ pub enum ModuleError {
     /// The version cannot take over the state of a processor. The active version stays.
     #[error("the version cannot take over the state of processor {processor}: {reason}")]
     StateConflict {
-        /// The processor.
         processor: ProcessorName,
         /// Why, and what to do.
         reason: String,
@@ -102,7 +95,6 @@ pub enum ModuleError {
     /// A processor works with the active version, and would fail with this one. The active version stays.
     #[error("processor {processor} would fail with this version: {reason}")]
     BreaksProcessor {
-        /// The processor.
         processor: ProcessorName,
         /// Why, and what to do.
         reason: String,
@@ -113,9 +105,7 @@ pub enum ModuleError {
     /// The activation cannot have a trial. The active version stays.
     #[error("version {version} of module {name} cannot have a trial: {reason}")]
     NoTrial {
-        /// The module.
         name: ModuleName,
-        /// The version.
         version: u32,
         /// Why, and what to do.
         reason: String,
@@ -123,7 +113,6 @@ pub enum ModuleError {
     /// A time limit is outside of what the operator allows.
     #[error("invalid value {ms} for {field}: expected {min} to {max}; the operator sets the maximum with --module-{}-max", field.replace('_', "-"))]
     TimeLimit {
-        /// Which limit.
         field: &'static str,
         /// Its value.
         ms: u64,

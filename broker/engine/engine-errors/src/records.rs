@@ -29,41 +29,31 @@ pub enum FetchError {
     /// The topic has no such partition.
     #[error("topic {topic} has no partition {partition}")]
     NoPartition {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionIndex,
     },
     /// Below the log start.
     #[error("offset {requested} is below the log start {log_start_offset}")]
     BelowStart {
-        /// The partition.
         partition: PartitionIndex,
-        /// The requested offset.
         requested: Offset,
         /// The first readable offset.
         log_start_offset: Offset,
     },
-    /// Beyond the end.
     #[error("offset {requested} is beyond the high watermark {high_watermark}")]
     BeyondEnd {
-        /// The partition.
         partition: PartitionIndex,
-        /// The requested offset.
         requested: Offset,
-        /// The end.
         high_watermark: Offset,
     },
     /// The positions belong to another topic, or to one of the same name that was deleted.
     #[error("the positions belong to another topic than {topic}, or to one of this name that was deleted")]
     OtherTopic {
-        /// The name.
         topic: TopicName,
     },
     /// The filter returned no usable result for the records.
     #[error("filter {module} failed{}: {fault}", .at.as_ref().map_or_else(String::new, |at| format!(" on {at}")))]
     Filter {
-        /// The filter.
         module: ModuleRef,
         /// The record on which it failed, if it is one; all records before it were returned.
         at: Option<Box<FilteredAt>>,
@@ -99,7 +89,6 @@ pub enum ColdReadError {
     /// The store is down or slow; a retry can succeed.
     #[error("the older records of partition {partition} cannot be read now: {reason}")]
     Unavailable {
-        /// The partition.
         partition: PartitionIndex,
         /// What happened, and what to do.
         reason: String,
@@ -107,7 +96,6 @@ pub enum ColdReadError {
     /// An object is missing, or has a wrong CRC.
     #[error("older records of partition {partition} cannot be read: {reason}")]
     Damaged {
-        /// The partition.
         partition: PartitionIndex,
         /// What happened, and what to do.
         reason: String,
@@ -153,11 +141,8 @@ impl QueryError {
 /// A record on which a filter fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilteredAt {
-    /// Its topic.
     pub topic: TopicName,
-    /// Its partition.
     pub partition: PartitionIndex,
-    /// Its offset.
     pub offset: Offset,
 }
 
@@ -267,7 +252,6 @@ pub enum StoreError {
 
 impl StoreError {
     /// The end of the log, if the partition has rejected the append because of its expected offset.
-    #[must_use]
     pub fn next_offset(&self) -> Option<Offset> {
         match self {
             Self::Partition(PartitionError::Rejected(AppendError::OffsetMismatch { next_offset })) => {
@@ -314,15 +298,12 @@ pub enum ProduceError {
     /// The topic has fewer replicas than `min.insync.replicas`, and `acks=all`.
     #[error("{in_sync} replicas are in sync, min.insync.replicas is {needed}")]
     NotEnoughReplicas {
-        /// Replicas in sync.
         in_sync: u32,
-        /// Replicas needed.
         needed: u32,
     },
     /// A batch is invalid.
     #[error("batch {index}: {detail}")]
     Batch {
-        /// Index of the batch.
         index: usize,
         /// What is wrong.
         detail: String,
@@ -365,7 +346,6 @@ pub enum ProduceError {
     /// The host has no room now for the module that is the topic's partitioner; try again.
     #[error("partitioner {module} has no room now: {busy}")]
     PartitionerBusy {
-        /// The partitioner.
         module: ModuleRef,
         /// Why.
         busy: ModuleBusy,
@@ -374,7 +354,6 @@ pub enum ProduceError {
     /// earlier, and it is not known which records. Try again.
     #[error("partitioner {module} failed for a request whose key was stored before: {fault}")]
     Partitioner {
-        /// The partitioner.
         module: ModuleRef,
         /// What happened.
         fault: ModuleCallError,
@@ -382,7 +361,6 @@ pub enum ProduceError {
     /// The topic's validator returned no usable result, so it is not known whether the records may be stored.
     #[error("validator {module} failed: {fault}")]
     Validator {
-        /// The validator.
         module: ModuleRef,
         /// The index in the request of the record on which it failed, if that is known.
         record: Option<usize>,
@@ -398,9 +376,7 @@ pub enum ProduceError {
         the state of their processors counts too; delete records or processors, shorten the retention, or let an operator raise the quota"
     )]
     StorageQuota {
-        /// The prefix.
         prefix: String,
-        /// The quota.
         max_bytes: u64,
     },
     /// A live node with a replica of one of the partitions is below its second watermark.
@@ -409,7 +385,6 @@ pub enum ProduceError {
         records; retry later, and let an operator delete records, shorten their retention, or enlarge the disk"
     )]
     DiskLow {
-        /// The node.
         node: NodeId,
     },
     /// The topic could not be created for the records.

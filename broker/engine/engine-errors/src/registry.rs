@@ -21,11 +21,8 @@ pub enum RegistryError {
          it first, in the same way: GET /schemas/ids/{by}/versions lists its versions"
     )]
     ReferencedByOthers {
-        /// The subject.
         subject: Subject,
-        /// The version.
         version: u32,
-        /// The schema.
         by: SchemaId,
     },
     /// The principal has its share of the registry.
@@ -37,9 +34,7 @@ pub enum RegistryError {
     /// The subject's level of compatibility forbids the schema.
     #[error("the schema is incompatible with subject {subject}, whose compatibility is {level}: {}", conflicts.join("; "))]
     Incompatible {
-        /// The subject.
         subject: Subject,
-        /// Its level.
         level: Compatibility,
         /// Each with its field and the remedy.
         conflicts: Vec<String>,

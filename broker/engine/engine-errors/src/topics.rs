@@ -43,17 +43,13 @@ pub enum TopicError {
     /// The topic has another version than the requested one.
     #[error("topic {name} is at version {version}")]
     VersionMismatch {
-        /// The topic.
         name: TopicName,
-        /// Its version.
         version: u64,
     },
     /// The topic has no such partition.
     #[error("topic {topic} has no partition {partition}")]
     NoPartition {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionIndex,
     },
     /// The same partition was named twice.
@@ -62,11 +58,9 @@ pub enum TopicError {
     /// Truncation beyond the end.
     #[error("offset {before} of partition {partition} is beyond its end {high_watermark}")]
     BeyondEnd {
-        /// The partition.
         partition: PartitionIndex,
         /// The requested offset.
         before: Offset,
-        /// Its high watermark.
         high_watermark: Offset,
     },
     /// The topic would be compacted, and has a record without a key.
@@ -75,9 +69,7 @@ pub enum TopicError {
          compacted; truncate the records without a key, or wait until retention removes them"
     )]
     Keyless {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionIndex,
         /// The offset of the partition's first such record.
         offset: Offset,
@@ -88,9 +80,7 @@ pub enum TopicError {
     /// A partition could not be compacted; its log is unchanged, and other partitions may be compacted.
     #[error("partition {partition} of topic {topic} could not be compacted: {reason}")]
     CompactionFailed {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionIndex,
         /// What happened.
         reason: String,
@@ -99,9 +89,7 @@ pub enum TopicError {
     /// compacted.
     #[error("partition {partition} of topic {topic} could not be compacted: {reason}")]
     Damaged {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionIndex,
         /// Which offsets, and what to do.
         reason: String,
@@ -109,7 +97,6 @@ pub enum TopicError {
     /// A setting names a module that does not exist, has another world, or rejects its config.
     #[error("{setting}: {error}")]
     Module {
-        /// The setting.
         setting: &'static str,
         /// What is wrong.
         error: Box<ModuleError>,

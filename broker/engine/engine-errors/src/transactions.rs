@@ -83,7 +83,6 @@ pub enum TransactionError {
     #[error("{topic}: {error}")]
     #[serde(skip)]
     Produce {
-        /// Their topic.
         topic: TopicName,
         /// The index in the request of the topic's first record.
         place: usize,
@@ -94,7 +93,6 @@ pub enum TransactionError {
     #[error("{topic}: {fault}")]
     #[serde(skip)]
     Append {
-        /// The topic.
         topic: TopicName,
         /// Why not.
         fault: Arc<StoreError>,

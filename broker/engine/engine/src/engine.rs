@@ -88,7 +88,6 @@ pub struct EngineOptions {
 impl EngineOptions {
     /// Options for tests, with the data directory `data`.
     #[cfg(feature = "sim")]
-    #[must_use]
     pub fn for_tests(storage: Arc<dyn Storage>, clock: Arc<dyn Clock>) -> Self {
         Self {
             storage,
@@ -190,7 +189,6 @@ impl Engine {
 
     /// Why the node is not [ready](Self::ready). A node that was ready has a reason again while other nodes only reject
     /// it.
-    #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
         self.parts.membership.waiting_for()
     }
@@ -209,13 +207,11 @@ impl Engine {
     }
 
     /// The directory with the logs of all partitions.
-    #[must_use]
     pub fn logs_dir(&self) -> PathBuf {
         self.parts.context.directory.logs_dir()
     }
 
     /// Whether writes are accepted.
-    #[must_use]
     pub fn health(&self) -> Health {
         if self.parts.context.is_closing() {
             return Health::Closing;
@@ -227,26 +223,21 @@ impl Engine {
     }
 
     /// This node's disk at the last measurement, about a second ago. None if its file system reports no size.
-    #[must_use]
     pub fn disk(&self) -> Option<DiskReport> {
         self.disk_of(self.node_id())
     }
 
     /// The disk of any node, as it was last reported to this one. None for a node that is silent, and for all others while one node
     /// has an older version.
-    #[must_use]
     pub fn disk_of(&self, node: NodeId) -> Option<DiskReport> {
         self.parts.context.disks.report_of(node)
     }
 
     /// The cluster's identity.
-    #[must_use]
     pub fn cluster_id(&self) -> ClusterId {
         self.parts.context.metadata.image().cluster_id
     }
 
-    /// This node.
-    #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.parts.context.node()
     }

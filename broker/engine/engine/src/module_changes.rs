@@ -39,7 +39,6 @@ pub(crate) use uploads::ModuleCode;
 /// A module of the registry.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModuleInfo {
-    /// Its name.
     pub name: ModuleName,
     /// The principal that uploaded its first version.
     pub owner: Principal,
@@ -68,7 +67,6 @@ pub struct ModuleVersionInfo {
     pub size_bytes: u64,
     /// Only of a script: the digest of its interpreter.
     pub interpreter: Option<ModuleDigest>,
-    /// Its worlds.
     pub worlds: Vec<ModuleWorld>,
     /// A JSON Schema of its config; none accepts every config.
     pub config_schema: Option<Value>,
@@ -79,7 +77,6 @@ pub struct ModuleVersionInfo {
 /// The result of an upload.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PutModule {
-    /// The module.
     pub module: ModuleInfo,
     /// The version that has these bytes.
     pub version: u32,

@@ -25,7 +25,6 @@ const OTHER_NODES_WAIT: Duration = Duration::from_secs(1);
 /// A version of a subject, with its schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundVersion {
-    /// The subject.
     pub subject: Subject,
     /// The number of the version.
     pub version: u32,

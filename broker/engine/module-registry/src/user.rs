@@ -98,13 +98,10 @@ impl ModuleUser {
     }
 
     /// Makes a seed differ from that of each other processor, webhook or validator.
-    #[must_use]
     pub fn own_seed(&self, seed: u64) -> u64 {
         self.by.as_ref().map_or(seed, |by| Seed(seed).with_bytes(by.to_string().as_bytes()).0)
     }
 
-    /// The principal.
-    #[must_use]
     pub fn who(&self) -> &Principal {
         &self.who
     }
@@ -174,7 +171,6 @@ impl ModuleUser {
     }
 
     /// For a job that also calls a version that [`run`](Self::run) does not know.
-    #[must_use]
     pub fn trace(&self, version: &Arc<dyn ModuleVersion>) -> Option<LogTrace> {
         let trace = LogTrace { topics: self.topics.clone()?, log: self.modules.traces.find(version) };
         let mut log = trace.log.lock();

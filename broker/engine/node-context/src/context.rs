@@ -104,7 +104,6 @@ impl Context {
         Self(Opaque::new(parts))
     }
 
-    /// This node.
     pub fn node(&self) -> NodeId {
         self.metadata.node()
     }

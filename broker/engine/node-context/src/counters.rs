@@ -17,9 +17,7 @@ pub struct Counters {
     pub records_rejected: Counter,
     /// Transactions that began.
     pub transactions_begun: Counter,
-    /// Transactions that committed.
     pub transactions_committed: Counter,
-    /// Transactions that aborted.
     pub transactions_aborted: Counter,
     /// Transactions that reached their time-out.
     pub transactions_timed_out: Counter,

@@ -25,7 +25,6 @@ const SCHEMAS_PART: usize = 4;
 /// The result of a read, with the offsets of the partition at the same moment.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The partition.
     pub partition: PartitionIndex,
     /// Stored batches with the records; the first may begin before `from`. With
     /// [`ReadCommitted`](levada_partition::Isolation::ReadCommitted) those of aborted transactions are left out.
@@ -46,13 +45,9 @@ pub struct Fetched {
     pub gaps: Vec<Damage>,
     /// The next offset to read.
     pub next_offset: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// The log start.
     pub log_start_offset: Offset,
-    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// Its part of the memory for reads, until its last record is dropped.
     pub held: Option<Arc<HeldBytes>>,
@@ -83,13 +78,11 @@ pub struct Filtered {
 
 impl Fetched {
     /// The size of the work of reading all its records.
-    #[must_use]
     pub fn unpacking_bytes(&self) -> usize {
         self.batches.iter().map(counting::unpacking_bytes).fold(0, usize::saturating_add)
     }
 
     /// The principal for whom it was read.
-    #[must_use]
     pub fn owner(&self) -> Principal {
         self.held.as_ref().map_or_else(Principal::broker, |held| held.budget().owner().clone())
     }
@@ -181,7 +174,6 @@ impl Fetched {
     }
 
     /// As [`take_records`](Self::take_records), but the batches stay.
-    #[must_use]
     pub fn records(&self) -> FetchedRecords {
         self.clone().take_records()
     }

@@ -33,7 +33,6 @@ const COPIED_PART: usize = 4;
 /// one.
 #[derive(Clone)]
 pub struct RecordFilter {
-    /// Which module.
     pub module: ModuleRef,
     extension: Arc<Extension<dyn Transform>>,
     modules: Arc<Modules>,

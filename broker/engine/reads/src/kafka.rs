@@ -42,7 +42,6 @@ pub struct KafkaFetch {
 /// What to read of one partition.
 #[derive(Clone, Debug)]
 pub struct KafkaFetchPartition {
-    /// The partition.
     pub address: PartitionAddress,
     /// The first offset.
     pub from: Offset,
@@ -57,11 +56,8 @@ pub struct KafkaFetched {
     pub mapped: Option<Bytes>,
     /// The first may begin before the requested offset, and the last may be a gap batch.
     pub batches: Vec<Batch>,
-    /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The log start.
     pub log_start_offset: Offset,
 }
 
@@ -209,13 +205,11 @@ async fn confirm(reads: &mut [Result<PartitionRead, KafkaReadError>], progress: 
 
 impl KafkaFetched {
     /// The bytes of all its batches, in order.
-    #[must_use]
     pub fn pieces(&self) -> Vec<Bytes> {
         self.mapped.iter().cloned().chain(Batch::pieces(&self.batches)).collect()
     }
 
     /// Whether it has no batch.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.mapped.is_none() && self.batches.is_empty()
     }

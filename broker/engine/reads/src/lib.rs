@@ -92,7 +92,6 @@ pub enum ReadForm {
 /// The offset of a partition for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeOffset {
-    /// The partition.
     pub partition: PartitionIndex,
     /// The first offset of the time or later; the end if there is none.
     pub offset: Offset,

@@ -14,9 +14,7 @@ use super::partition_reader::{PartitionReader, offset_for_time};
 /// A partition as a client knows it.
 #[derive(Clone, Debug)]
 pub struct PartitionAddress {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The request fails if the leader has another epoch.
     pub leader_epoch: Option<LeaderEpoch>,
@@ -44,7 +42,6 @@ pub enum OffsetQuery {
 /// The result of an [`OffsetQuery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// The offset.
     pub offset: Offset,
     /// The timestamp of the record; none for the ends of the log.
     pub timestamp: Option<Timestamp>,

@@ -26,7 +26,6 @@ const LEADER_WAIT: Duration = Duration::from_secs(1);
 /// Asks for an outline. Needs `Feature::Queues`.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ReadOutline {
-    /// The partition to read.
     pub partition: TopicPartition,
     /// The sender knows that offsets after this one are committed.
     pub from: Offset,

@@ -27,7 +27,6 @@ const PATIENT_WAIT: Duration = Duration::from_millis(500);
 /// A position in every partition of a topic, as in a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Positions {
-    /// The topic.
     pub topic_id: TopicId,
     /// Next offset to read, by partition.
     pub next: Vec<(PartitionIndex, Offset)>,
@@ -156,7 +155,6 @@ impl TopicReader {
     }
 
     /// The positions after everything that was returned.
-    #[must_use]
     pub fn positions(&self) -> Positions {
         self.0.positions().pop().expect("it has one topic")
     }
@@ -328,7 +326,6 @@ impl TopicsReader {
     }
 
     /// The positions after everything that was returned, for each topic.
-    #[must_use]
     pub fn positions(&self) -> Vec<Positions> {
         let topics = self.topics.iter().map(|topic| {
             let positions = self.set.positions().filter(|((id, _), _)| *id == topic.id());
@@ -366,25 +363,21 @@ impl TopicsReader {
     }
 
     /// Offsets between the positions and the ends, of all partitions together.
-    #[must_use]
     pub fn lag(&self) -> u64 {
         self.set.lag()
     }
 
     /// The memory for the reads of its principal, for records that the client gets in another way.
-    #[must_use]
     pub fn memory(&self) -> &ByteBudget {
         &self.set.memory
     }
 
     /// The number of records that the filter has dropped, each counted once.
-    #[must_use]
     pub fn dropped(&self) -> u64 {
         self.set.dropped()
     }
 
     /// Whether no record after the positions was removed.
-    #[must_use]
     pub fn is_whole(&self) -> bool {
         self.set.is_whole()
     }

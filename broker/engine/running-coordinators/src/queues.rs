@@ -34,7 +34,6 @@ pub use types::{
     ShareGroup, ShareOffset, SharePartition,
 };
 
-/// The queues.
 pub struct Queues {
     context: Arc<Context>,
     groups: Arc<Groups>,
@@ -122,7 +121,6 @@ impl Queues {
 }
 
 /// A random id for the locks of one holder.
-#[must_use]
 pub fn new_lock_id() -> LockId {
     let (high, low) = random_id().as_u64_pair();
     // Each half of a UUID has some fixed bits.

@@ -54,7 +54,6 @@ pub struct OpenTransactions {
     pub unread: usize,
 }
 
-/// The transactions.
 pub struct Transactions {
     context: Arc<Context>,
     groups: Arc<Groups>,

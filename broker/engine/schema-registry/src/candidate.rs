@@ -29,7 +29,6 @@ pub struct NewSchema {
 /// A schema to register or to look up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaRequest {
-    /// The schema.
     pub schema: NewSchema,
     /// Confluent's parameter `normalize`.
     pub normalize: bool,
@@ -46,8 +45,6 @@ pub struct Candidate {
 
 /// The references of these functions name versions by their numbers.
 impl NewSchema {
-    /// The request for it.
-    #[must_use]
     pub fn request(self, normalize: bool) -> SchemaRequest {
         SchemaRequest { schema: self, normalize }
     }
@@ -81,7 +78,6 @@ impl NewSchema {
     }
 
     /// Whether a stored schema is this one, in the same spelling.
-    #[must_use]
     pub fn is_spelled_as(&self, stored: &SchemaImage) -> bool {
         (self.kind, &self.text, &self.references) == (stored.kind, &stored.text, &stored.references)
     }
@@ -179,7 +175,6 @@ impl From<NewSchema> for SchemaRequest {
 impl Schemas {
     /// Why the subject's level of compatibility forbids a schema; nothing if it allows it. The schema is compared with `only`, or
     /// else with the versions that the level names. The result has the conflicts with one version, the newest that has any.
-    #[must_use]
     pub fn conflicts(
         &self,
         registry: &RegistryImage,

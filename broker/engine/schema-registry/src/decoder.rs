@@ -57,7 +57,6 @@ pub(crate) struct Found {
 /// The schema with which a part was decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decoded<'a> {
-    /// Its id.
     pub id: SchemaId,
     /// The full name of the Protobuf message.
     pub message: Option<&'a str>,
@@ -82,7 +81,6 @@ pub(crate) enum SchemaRules {
 
 impl Schemas {
     /// The decoder of a topic with this `schema.decode`; none if the topic has no schemas. It knows what this node knows now.
-    #[must_use]
     pub fn decoder(self: &Arc<Self>, topic: &TopicName, setting: DecodedSchemas) -> Option<Decoder> {
         let registry = self.registry();
         if registry.schemas.is_empty() {
@@ -121,7 +119,6 @@ impl Decoder {
     }
 
     /// The same for only these parts: the key and the value. None if it then decodes nothing.
-    #[must_use]
     pub fn only(mut self, parts: [bool; 2]) -> Option<Self> {
         for (scope, is_wanted) in self.scopes.iter_mut().zip(parts) {
             if !is_wanted {
@@ -133,7 +130,6 @@ impl Decoder {
 
     /// Whether it decodes the frames of this part.
     #[inline]
-    #[must_use]
     pub fn decodes(&self, part: RecordPart) -> bool {
         match &self.scopes[part as usize] {
             Scope::Off => false,
@@ -143,13 +139,11 @@ impl Decoder {
     }
 
     /// Whether the part may have this schema.
-    #[must_use]
     pub fn allows(&self, part: RecordPart, id: SchemaId) -> bool {
         self.allowed_id(part, SchemaKey::Id(id)).is_ok()
     }
 
     /// Whether the part may have the same schemas in the other decoder. Changes of other subjects do not count.
-    #[must_use]
     pub fn has_schemas_of(&self, other: &Self, part: RecordPart) -> bool {
         if self.wire_format != other.wire_format {
             return false;
@@ -167,7 +161,6 @@ impl Decoder {
     }
 
     /// Whether the other decoder gives the same results for the same topic.
-    #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         let mut scopes = self.scopes.iter().zip(&other.scopes);
         Arc::ptr_eq(&self.registry, &other.registry)
@@ -177,13 +170,11 @@ impl Decoder {
 
     /// The bytes of text that it has written, also for parts that then failed. A few stored bytes can mean megabytes, so a caller
     /// limits its work by this number.
-    #[must_use]
     pub fn work_bytes(&self) -> usize {
         self.work_bytes
     }
 
     /// Whether a record may name a schema that takes long to compile.
-    #[must_use]
     pub fn may_compile(&self) -> bool {
         let mut ids = Vec::new();
         for scope in &self.scopes {

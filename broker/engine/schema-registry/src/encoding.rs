@@ -155,13 +155,11 @@ impl Schemas {
 
 impl Encoding {
     /// Whether it asks for a schema for this part of any record.
-    #[must_use]
     pub fn names_schema(&self, part: RecordPart) -> bool {
         self.all[part as usize].is_some() || self.records.values().any(|own| own[part as usize].is_some())
     }
 
     /// The encoding for a request; none if it asks for no schema.
-    #[must_use]
     pub fn shared(self) -> Option<Arc<Self>> {
         (self != Self::default()).then(|| Arc::new(self))
     }

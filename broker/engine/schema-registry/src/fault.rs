@@ -9,7 +9,6 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the {part} {cause}")]
 pub struct SchemaFault {
-    /// The part.
     pub part: RecordPart,
     /// What is wrong with it.
     pub cause: SchemaCause,
@@ -24,7 +23,6 @@ pub enum SchemaCause {
     /// The topic does not decode this schema.
     #[error("names schema {key}, which is not in the subject {subject}: register it there, or set schema.decode=any")]
     NotInSubject {
-        /// The schema.
         key: SchemaKey,
         /// The topic's subject.
         subject: Subject,
@@ -41,7 +39,6 @@ pub enum SchemaCause {
     /// The stored schema does not compile.
     #[error("names schema {id}, which cannot be used: {error}")]
     Invalid {
-        /// The schema.
         id: SchemaId,
         /// Why not.
         error: InvalidSchema,
@@ -49,7 +46,6 @@ pub enum SchemaCause {
     /// The bytes or the JSON do not fit the schema.
     #[error("does not fit schema {id}: {mismatch}")]
     Mismatch {
-        /// The schema.
         id: SchemaId,
         /// Where, and how.
         mismatch: Mismatch,

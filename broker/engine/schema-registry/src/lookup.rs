@@ -91,7 +91,6 @@ impl Schemas {
 
 impl Purpose {
     /// The versions that count, from the newest.
-    #[must_use]
     pub fn versions(self, registry: &RegistryImage, subject: &Subject) -> Vec<(u32, SchemaId)> {
         let all = registry.subjects.get(subject).into_iter().flat_map(|row| row.versions.iter().rev());
         let counted = all.filter(|(_, it)| !it.is_deleted || self == Self::LookUp { with_deleted: true });

@@ -41,7 +41,6 @@ pub struct Schemas {
 
 impl Schemas {
     /// The schemas of these metadata.
-    #[must_use]
     pub fn new(metadata: Arc<dyn Metadata>) -> Self {
         let cache = Mutex::new(Cache::new(MemoryBudget::Schemas.bytes()));
         Self { metadata, cache, guids: Mutex::default(), missing: Mutex::default() }

@@ -31,7 +31,6 @@ struct Columns<'a> {
 impl Schemas {
     /// Adds the top-level fields of all [versions](value_versions) to the columns of `iceberg.schema`. The first type of a name
     /// decides. It may compile many schemas. For an older node, Connect's logical types get the columns of their stored form.
-    #[must_use]
     pub fn table_columns(
         &self,
         registry: &RegistryImage,
@@ -92,14 +91,12 @@ impl Columns<'_> {
 }
 
 /// The schemas of all versions of the subjects for a topic's values, from the oldest. Softly deleted ones count.
-#[must_use]
 pub fn value_versions(registry: &RegistryImage, topic: &TopicName) -> Vec<SchemaId> {
     let subjects = Subject::all_of(topic, RecordPart::Value).filter_map(|subject| registry.subjects.get(&subject));
     subjects.flat_map(|subject| subject.versions.values()).map(|version| version.id).collect()
 }
 
 /// Whether a column of this type takes all values of this shape.
-#[must_use]
 pub fn column_takes(column: ColumnType, shape: &Shape) -> bool {
     match (column, shape) {
         (_, Shape::Connect(connect)) if column_takes(column, &connect.stored) => true,
@@ -113,7 +110,6 @@ pub fn column_takes(column: ColumnType, shape: &Shape) -> bool {
 }
 
 /// The form in which a column of this type takes a logical type of Kafka Connect.
-#[must_use]
 pub fn wanted_by(column: ColumnType) -> Wanted {
     match column {
         ColumnType::DateTime | ColumnType::Date => Wanted::Time,

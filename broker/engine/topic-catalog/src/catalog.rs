@@ -28,7 +28,6 @@ use crate::routes::Routes;
 /// A coordinator that has missed more changes of topics checks all its groups.
 const CHANGES_KEPT: usize = 1_024;
 
-/// All topics.
 #[derive(Clone, Default)]
 pub struct Topics {
     by_name: SharedMap<TopicName, Arc<Topic>>,
@@ -132,7 +131,6 @@ impl Catalog {
         &self.routes
     }
 
-    /// All topics.
     pub fn topics(&self) -> Guard<Arc<Topics>> {
         self.topics.load()
     }
@@ -465,7 +463,6 @@ impl TopicState {
     }
 
     /// Whether a validator or `schema.required` reads each record before it is stored.
-    #[must_use]
     pub fn checks_records(&self) -> bool {
         self.validator.is_some() || self.config.schema_required != levada_model::RequiredSchemas::None
     }

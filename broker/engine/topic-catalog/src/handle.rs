@@ -214,7 +214,6 @@ impl PartitionHandle {
         self.view.read().has_ended
     }
 
-    /// Its topic.
     pub fn topic_id(&self) -> TopicId {
         self.topic
     }

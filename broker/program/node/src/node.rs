@@ -79,7 +79,6 @@ pub enum StartError {
     /// The Kafka listener did not start.
     #[error("cannot listen for Kafka clients on {address}: {error}; choose another address with --kafka-listen")]
     Kafka {
-        /// The address.
         address: SocketAddr,
         /// The error of the system.
         error: io::Error,
@@ -366,31 +365,26 @@ fn engine_options(
 
 impl Node {
     /// The address of the HTTP server, with the port that the system selected.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.server.address()
     }
 
     /// The address of the first Kafka listener, if there is one.
-    #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
         self.kafka.as_ref().map(KafkaListener::address)
     }
 
     /// All Kafka listeners, with the ports that the system selected.
-    #[must_use]
     pub fn kafka_endpoints(&self) -> &[KafkaEndpoint] {
         self.kafka.as_ref().map_or(&[], KafkaListener::endpoints)
     }
 
     /// The token with which a client logs in as `operator`, at this node and until it stops.
-    #[must_use]
     pub fn operator_token(&self) -> &Secret {
         &self.operator_token
     }
 
     /// The engine, once it is open.
-    #[must_use]
     pub fn engine(&self) -> Option<&Engine> {
         self.engine.get()
     }

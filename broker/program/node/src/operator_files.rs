@@ -27,13 +27,11 @@ pub struct OperatorFiles {
 
 impl OperatorFiles {
     /// The file with the token.
-    #[must_use]
     pub fn token_path(data_dir: &Path) -> PathBuf {
         data_dir.join(TOKEN_FILE)
     }
 
     /// Reads the files; none if they are missing, or this user may not read them.
-    #[must_use]
     pub fn read(data_dir: &Path) -> Option<Self> {
         // A start writes them in the other order. So a valid token never comes with the address of an earlier start.
         let token = Secret::new(fs::read_to_string(Self::token_path(data_dir)).ok()?.trim().to_owned());

@@ -125,7 +125,6 @@ impl Default for EngineSettings {
 
 impl NodeOptions {
     /// The defaults of a node with so much memory.
-    #[must_use]
     pub fn with_memory(memory_bytes: usize) -> Self {
         Self {
             data_dir: PathBuf::from("./levada-data"),
@@ -147,13 +146,11 @@ impl NodeOptions {
     }
 
     /// Whether the first produce to a topic creates it.
-    #[must_use]
     pub fn creates_topics(&self) -> bool {
         self.engine.auto_create_topics.unwrap_or(self.is_local())
     }
 
     /// Whether only programs on this machine can connect.
-    #[must_use]
     pub fn is_local(&self) -> bool {
         let kafka = self.kafka.endpoints();
         self.server.is_local()

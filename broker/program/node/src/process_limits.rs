@@ -124,7 +124,6 @@ pub(crate) fn memory_bytes() -> usize {
 }
 
 /// The memory that the process has now. None if the system does not report it.
-#[must_use]
 pub fn resident_bytes() -> Option<usize> {
     size_field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }

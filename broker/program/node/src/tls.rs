@@ -47,14 +47,12 @@ pub(crate) struct Tls {
 }
 
 /// The certificate that clients of a self-signed node have to trust.
-#[must_use]
 pub fn authority_file(data_dir: &Path) -> PathBuf {
     data_dir.join(FOLDER).join(AUTHORITY_FILE)
 }
 
 impl TlsSettings {
     /// Whether clients get TLS.
-    #[must_use]
     pub fn is_on(&self) -> bool {
         self.is_self_signed || self.certificate.is_some()
     }

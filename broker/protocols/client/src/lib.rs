@@ -4,6 +4,8 @@
 //! Payloads are bytes or JSON text, never parsed trees. Not here: the types and error codes of the interface (`levada-api`), and
 //! the command line.
 
+#![warn(missing_docs)]
+
 mod access;
 mod client;
 mod cluster;

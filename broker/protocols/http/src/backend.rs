@@ -26,8 +26,6 @@ pub struct Backend {
     pub tables: Arc<TableService>,
     /// The webhooks of queues.
     pub webhooks: Arc<WebhookService>,
-    /// Inlets.
     pub inlets: Arc<InletService>,
-    /// Mirrors.
     pub mirrors: Arc<MirrorService>,
 }

@@ -38,7 +38,6 @@ const MS: Duration = Duration::from_millis(1);
 pub struct OptionError {
     /// The option, as the command line names it.
     pub name: &'static str,
-    /// Its value.
     pub value: String,
     /// What is expected, or why the value is rejected.
     pub rule: String,
@@ -46,7 +45,6 @@ pub struct OptionError {
 
 impl OptionError {
     /// An error of this option.
-    #[must_use]
     pub fn new(name: &'static str, value: impl Display, rule: impl Into<String>) -> Self {
         Self { name, value: value.to_string(), rule: rule.into() }
     }
@@ -225,7 +223,6 @@ impl Default for ServerOptions {
 
 impl ServerOptions {
     /// Whether only programs on this machine can connect.
-    #[must_use]
     pub fn is_local(&self) -> bool {
         self.listen.ip().to_canonical().is_loopback()
     }

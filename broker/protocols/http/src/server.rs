@@ -40,7 +40,6 @@ pub enum StartError {
     /// The address cannot be listened on.
     #[error("cannot listen on {address}; choose another address with --listen, or port 0 for any free port")]
     Listen {
-        /// The address.
         address: SocketAddr,
         /// The error of the system.
         source: io::Error,
@@ -97,19 +96,16 @@ impl Server {
     }
 
     /// The address on which the server listens, with the port that the system selected.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// The transport with which this node calls the others.
-    #[must_use]
     pub fn peers(&self) -> Arc<dyn Peers> {
         self.peers.clone()
     }
 
     /// The cell for the engine that responds to other nodes. Set it before the engine joins them.
-    #[must_use]
     pub fn engine_for_peers(&self) -> Arc<SetOnce<Engine>> {
         self.state.engine_for_peers()
     }

@@ -188,7 +188,6 @@ impl AppState {
         self.0.limits
     }
 
-    /// The limits on modules.
     pub(crate) fn module_limits(&self) -> BodyLimits {
         self.0.module_limits
     }

@@ -28,13 +28,11 @@ pub struct SentRequest<R> {
 }
 
 impl TestClient {
-    /// Connects.
     pub async fn connect(address: SocketAddr) -> Self {
         Self::over(Stream::Plain(TcpStream::connect(address).await.expect("the broker listens")))
     }
 
     /// Uses an open connection, which may have TLS.
-    #[must_use]
     pub fn over(stream: Stream) -> Self {
         stream.tcp().set_nodelay(true).expect("the socket is open");
         Self { stream, last_id: 0 }
@@ -51,7 +49,6 @@ impl TestClient {
         self.receive(sent).await
     }
 
-    /// Sends a request.
     pub async fn send<R: ApiRequest>(&mut self, version: i16, request: &R) -> SentRequest<R> {
         self.last_id += 1;
         assert!(self.send_bytes(&Self::frame(version, self.last_id, request)).await, "the connection is open");
@@ -72,7 +69,6 @@ impl TestClient {
     }
 
     /// The whole frame of a request, with its length.
-    #[must_use]
     pub fn frame<R: ApiRequest>(version: i16, correlation_id: i32, request: &R) -> Vec<u8> {
         let mut header = Encoder::new(0, false);
         for value in [&0_i32 as &dyn Wire, &R::API.key, &version, &correlation_id, &"test".to_owned()] {

@@ -38,9 +38,7 @@ pub struct Api {
 
 /// The request of an API.
 pub trait ApiRequest: Wire + Default + Debug + PartialEq {
-    /// Its response.
     type Response: Wire + Default + Debug + PartialEq;
-    /// Its API.
     const API: &'static Api;
 }
 
@@ -115,7 +113,6 @@ impl RequestHeader {
 
 impl Api {
     /// Whether the messages of this version are flexible.
-    #[must_use]
     pub fn is_flexible(&self, version: i16) -> bool {
         self.flexible_from.is_some_and(|first| version >= first)
     }

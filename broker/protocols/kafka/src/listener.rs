@@ -59,19 +59,16 @@ impl KafkaListener {
     }
 
     /// Where it listens, with the ports that the system selected.
-    #[must_use]
     pub fn endpoints(&self) -> &[KafkaEndpoint] {
         &self.shared.options.endpoints
     }
 
     /// The address of the first endpoint.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.endpoints()[0].listen
     }
 
     /// Its metrics, which continue to change.
-    #[must_use]
     pub fn metrics(&self) -> Registry {
         self.shared.metrics.registry()
     }

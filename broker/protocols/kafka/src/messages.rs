@@ -3,8 +3,6 @@
 //! A field is declared as `name: Type [versions] null [versions] tag N = default`; the last three parts are optional. In
 //! a version without the field, a decoded message has the default, and an encoded message omits it.
 
-#![expect(missing_docs, reason = "the declarations are generated, and have the names of Kafka's protocol guide")]
-
 /// Declares the API of the `Request` and the `Response` beside it.
 macro_rules! api {
     ($name:ident, key $key:literal, versions $versions:expr, flexible $flexible:expr) => {

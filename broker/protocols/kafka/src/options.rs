@@ -39,7 +39,6 @@ pub struct KafkaEndpoint {
 pub struct AdvertisedAddress {
     /// A name or an IP address, without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 

@@ -76,7 +76,6 @@ pub fn bearer_token(message: &[u8]) -> Result<&str, SaslError> {
 }
 
 /// The last message of the server in SCRAM.
-#[must_use]
 pub fn scram_end(server_signature: &[u8]) -> String {
     format!("v={}", BASE64_STANDARD.encode(server_signature))
 }
@@ -101,7 +100,6 @@ impl ScramStart {
     }
 
     /// The server's response. `server_nonce` must be random, and have no comma.
-    #[must_use]
     pub fn challenge(self, server_nonce: &str, salt: &[u8], iterations: NonZeroU32) -> ScramChallenge {
         let nonce = format!("{}{server_nonce}", self.nonce);
         let message = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));

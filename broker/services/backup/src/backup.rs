@@ -34,7 +34,6 @@ const FURTHER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A backup that was just made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupMade {
-    /// Its id.
     pub id: BackupId,
     /// It has all records of tiered topics that were committed before this time, except in the partitions that are behind.
     pub time: Timestamp,

@@ -144,32 +144,27 @@ impl BackupService {
     }
 
     /// The state of the store according to this node's last calls. It makes no call.
-    #[must_use]
     pub fn store_state(&self) -> StoreState {
         let has_failed = self.engine.store().is_some_and(|store| store.root.failure().is_some());
         state_of(&self.engine.image(), has_failed, &self.health.known(), &self.engine.failed_uploads_here())
     }
 
     /// What checks and sweeps have found. It makes no call.
-    #[must_use]
     pub fn store_health(&self) -> StoreHealth {
         self.health.known()
     }
 
     /// The partitions of this node whose last upload has failed.
-    #[must_use]
     pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
         self.engine.failed_uploads_here()
     }
 
     /// The counts of this node's client for the store.
-    #[must_use]
     pub fn store_stats(&self) -> StoreStats {
         self.engine.store().map(|store| store.root.stats()).unwrap_or_default()
     }
 
     /// The time since the cluster's newest backup; none before the first.
-    #[must_use]
     pub fn backup_age(&self) -> Option<Duration> {
         schedule::backup_age(&self.engine)
     }

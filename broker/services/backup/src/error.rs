@@ -74,9 +74,7 @@ pub enum RestoreError {
     /// The URL has no store, or not the requested one, or several and none was requested.
     #[error("{}", explain_choice(url, *requested, found))]
     StoreChoice {
-        /// The URL.
         url: String,
-        /// The requested store.
         requested: Option<StoreId>,
         /// The stores that the URL has.
         found: Vec<StoreId>,
@@ -93,7 +91,6 @@ pub enum RestoreError {
     /// The backup, or objects that it needs, are missing or damaged.
     #[error("{}", explain_damage(*backup, bad))]
     Incomplete {
-        /// The backup.
         backup: BackupId,
         /// All such objects.
         bad: Vec<BadObject>,

@@ -27,7 +27,6 @@ const TEXT_BYTES_MAX: u64 = 1 << 30;
 /// Most calls that one listing, check or sweep makes at the same time.
 pub(crate) const CALLS_MAX: usize = 16;
 
-/// A backup.
 #[derive(Clone)]
 pub(crate) struct Backup {
     pub(crate) id: BackupId,
@@ -90,7 +89,6 @@ struct Header {
 }
 
 impl Backup {
-    /// Stores the backup.
     pub(crate) async fn put(self, store: &Store) -> Result<FinishedBackup, StoreError> {
         let id = self.id;
         let time = self.time;

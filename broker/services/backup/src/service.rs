@@ -27,7 +27,6 @@ pub struct BackupService {
 
 impl BackupService {
     /// The options must have passed their [check](BackupOptions::check).
-    #[must_use]
     pub fn new(engine: EngineHandle, options: BackupOptions) -> Self {
         Self {
             health: Arc::new(Health::new(engine.clone())),

@@ -44,7 +44,6 @@ pub struct Decoded {
 pub struct InletResponse {
     /// Its Content-Type.
     pub media: String,
-    /// Its body.
     pub body: Bytes,
 }
 
@@ -122,7 +121,6 @@ impl Decoder {
 
 impl InletResponse {
     /// Plain text.
-    #[must_use]
     pub fn text(text: String) -> Self {
         Self { media: TEXT.to_owned(), body: text.into() }
     }

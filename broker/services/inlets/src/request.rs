@@ -12,7 +12,6 @@ use crate::error::InletError;
 
 /// A request to an inlet. It has no `Debug`, so that its credentials reach no log.
 pub struct InletRequest {
-    /// Its method.
     pub method: Method,
     /// The whole address, as the sender knows it. It is empty once the credentials are removed.
     pub url: String,
@@ -20,15 +19,12 @@ pub struct InletRequest {
     pub path: String,
     /// Its query, without the question mark.
     pub query: String,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body.
     pub body: Bytes,
 }
 
 /// Where a request has a text.
 pub enum Place {
-    /// In a header.
     Header(HeaderName),
     /// In a query parameter.
     Query(String),
@@ -80,7 +76,6 @@ impl Place {
     }
 
     /// The text of a whole request at this place. An empty text counts as none.
-    #[must_use]
     pub fn in_request<'r>(&self, request: &'r InletRequest) -> Option<Cow<'r, str>> {
         let text = match self {
             // Unlike a lossy conversion, this keeps different ids different.
@@ -101,7 +96,6 @@ impl Place {
     }
 
     /// The text of a single value at this place.
-    #[must_use]
     pub fn in_value<'v>(&self, value: &'v [u8]) -> Option<Cow<'v, str>> {
         let Self::Value(pointer) = self else { return None };
         json::text(pointer.find(value)?).filter(|text| !text.is_empty())
@@ -110,7 +104,6 @@ impl Place {
 
 impl InletRequest {
     /// The request for a [`head`](Self::head) and a body; none if the head has another form.
-    #[must_use]
     pub fn from_head(head: &[u8], body: Bytes) -> Option<Self> {
         let mut lines = head.split(|byte| *byte == b'\n');
         let (method, target) = str::from_utf8(lines.next()?).ok()?.split_once(" /")?;
@@ -127,7 +120,6 @@ impl InletRequest {
 
     /// All but the body, for a dead letter: the line `METHOD /PATH?QUERY`, and a line for each header. Remove the
     /// credentials first.
-    #[must_use]
     pub fn head(&self) -> Bytes {
         let mut head = format!("{} /{}?{}", self.method, self.path, self.query).into_bytes();
         for (name, value) in &self.headers {
@@ -137,7 +129,6 @@ impl InletRequest {
     }
 
     /// Whether it only tests the address, and has nothing to store. Remove the credentials first.
-    #[must_use]
     pub fn is_address_test(&self) -> bool {
         self.method == Method::HEAD || (self.method == Method::GET && self.query.is_empty() && self.body.is_empty())
     }

@@ -25,7 +25,6 @@ pub struct InletService {
 pub struct OpenInlet {
     /// What it does with a request.
     pub settings: InletSettings,
-    /// Its decoder.
     pub decoder: Option<Decoder>,
     name: InletName,
     image: Arc<InletImage>,
@@ -35,7 +34,6 @@ pub struct OpenInlet {
 
 impl InletService {
     /// Opens no inlet: the first request does.
-    #[must_use]
     pub fn new(engine: EngineHandle) -> Self {
         Self { engine, open: RwLock::default() }
     }
@@ -75,7 +73,6 @@ impl InletService {
     }
 
     /// Whether this node knows an inlet with this name that accepts no request without its secret.
-    #[must_use]
     pub fn demands_secret(&self, name: &InletName) -> bool {
         self.engine.image().inlets.get(name).is_some_and(|inlet| inlet.login != InletLogin::Token)
     }
@@ -92,7 +89,6 @@ impl InletService {
     }
 
     /// The last deliveries at this node. It checks no permission.
-    #[must_use]
     pub fn deliveries_here(&self, name: &InletName) -> Vec<InletDelivery> {
         match (self.open.read().get(name), self.engine.image().inlets.get(name)) {
             (Some(inlet), Some(image)) if inlet.shares_deliveries_with(image) => inlet.recent.lock().all(),
@@ -101,7 +97,6 @@ impl InletService {
     }
 
     /// The health of the inlets that have got requests at this node, by their names. It checks no permission.
-    #[must_use]
     pub fn health_here(&self) -> BTreeMap<String, InletHealth> {
         let all = self.engine.image();
         let open = self.open.read();
@@ -113,7 +108,6 @@ impl InletService {
 
     /// The warnings for the ids that this node's replicas of the inlet's topic have forgotten early. It checks no
     /// permission.
-    #[must_use]
     pub fn forgotten_ids_here(&self, name: &InletName) -> Vec<String> {
         let topic = self.engine.image().inlets.get(name).and_then(|inlet| self.engine.topic(&inlet.topic));
         let Some(topic) = topic else { return Vec::new() };
@@ -145,14 +139,11 @@ impl InletService {
 }
 
 impl OpenInlet {
-    /// Its name.
-    #[must_use]
     pub fn name(&self) -> &InletName {
         &self.name
     }
 
     /// The topic that gets its records.
-    #[must_use]
     pub fn topic(&self) -> &TopicName {
         &self.image.topic
     }
@@ -173,7 +164,6 @@ impl OpenInlet {
     }
 
     /// The idempotency key for an id. No other inlet has that key.
-    #[must_use]
     pub fn key_of(&self, id: &str) -> String {
         self.image.key_of(&self.name, id)
     }

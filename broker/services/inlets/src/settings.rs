@@ -90,13 +90,11 @@ impl InletSettings {
     }
 
     /// Whether a body can have the secret.
-    #[must_use]
     pub fn has_secret_in_body(&self) -> bool {
         self.credentials.are_in_body()
     }
 
     /// The text of the response, if the request is a challenge.
-    #[must_use]
     pub fn answer_challenge(&self, request: &InletRequest) -> Option<String> {
         if let Some(expected) = &self.of_sender.challenge_pair
             && request.form_pairs().is_some_and(|mut pairs| pairs.any(|pair| pair == expected.as_bytes()))
@@ -112,7 +110,6 @@ impl InletSettings {
 
     /// The same for a request that is not verified. A challenge stores nothing, so it needs no signature. But a wrong
     /// signature fails, so that the user learns of a wrong secret at once.
-    #[must_use]
     pub fn answer_unsigned_challenge(&self, mut request: InletRequest) -> Option<String> {
         // A stranger gets no large response.
         if !self.credentials.lacks_signature(&request) || request.body.len() > INCOMING_BYTES_FREE {
@@ -123,7 +120,6 @@ impl InletSettings {
     }
 
     /// The query parameters with which `/values` would read this request.
-    #[must_use]
     pub fn options_for(&self, request: &InletRequest) -> Vec<(String, String)> {
         let mut options = self.options.clone();
         let Some(pointer) = &self.batch_pointer else { return options };

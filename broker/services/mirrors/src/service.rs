@@ -71,7 +71,6 @@ impl PeerCall for ReachMirror {
 
 impl MirrorService {
     /// The service starts and stops with the engine; see [`levada_engine::Engine::open_with_all`].
-    #[must_use]
     pub fn new(engine: EngineHandle, queries: Arc<QueryService>, allowed: AllowList) -> Arc<Self> {
         let runners = Arc::new(Runners { engine, queries, allowed });
         let service = Arc::new(Self { runners, all: Arc::new(Mutex::new(Some(BTreeMap::new()))) });
@@ -80,7 +79,6 @@ impl MirrorService {
     }
 
     /// The mirrors of this node, for the metrics page.
-    #[must_use]
     pub fn statuses_here(&self) -> Vec<(MirrorName, MirrorStatus)> {
         let image = self.runners.engine.image();
         image.mirrors.keys().filter_map(|name| Some((name.clone(), self.status_here(name)?))).collect()

@@ -73,7 +73,6 @@ pub fn to_steps(steps: &[levada_api::ProcessorStep]) -> Result<Vec<ProcessorStep
 }
 
 /// Parses `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`.
-#[must_use]
 pub fn named_start(text: &str) -> Option<StartPosition> {
     match text.split_once(':') {
         None if text == "earliest" => Some(StartPosition::Earliest),

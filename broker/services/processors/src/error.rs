@@ -36,9 +36,7 @@ pub enum ProcessorError {
         "processor {name} belongs to the query {query}: change it with CREATE OR REPLACE, or end it with TERMINATE"
     )]
     PartOfQuery {
-        /// The processor.
         name: ProcessorName,
-        /// Its query.
         query: ProcessorName,
     },
     /// A rebuild is in the way, needs a confirmation, or has failed. The text says what to do.
@@ -59,7 +57,6 @@ pub enum ProcessorError {
     /// A query of the state has a condition for windows.
     #[error("processor {name} has a stateful module, whose keys have no windows: leave out the parameter {parameter}")]
     WindowParameter {
-        /// The processor.
         name: ProcessorName,
         /// The name of the condition.
         parameter: String,

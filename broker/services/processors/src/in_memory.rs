@@ -159,7 +159,6 @@ impl MemoryRun {
 
     /// The inputs that each partition of a source needs. The table of a stream-table join is read twice, and its topic may be the
     /// stream's too.
-    #[must_use]
     pub fn roles(&self, topic: &TopicName) -> Vec<InputRole> {
         let state = self.operator.as_ref().map(|operator| operator.state.lock());
         let Some(join) = state.as_ref().and_then(|state| state.operator_plan.stream_table()) else {
@@ -390,7 +389,6 @@ impl MemoryRun {
     }
 
     /// Whether the next round could advance stream time, and must wait for the writers of the sources first.
-    #[must_use]
     pub fn needs_writers(&self) -> bool {
         self.operator.as_ref().is_some_and(|operator| operator.state.lock().clock.needs_writers(Instant::now()))
     }

@@ -13,7 +13,6 @@ pub fn make_local(tombstone: &mut Record) {
 }
 
 /// Whether a record is such a tombstone.
-#[must_use]
 pub fn is_local_tombstone(record: &CallRecord<'_>) -> bool {
     record.value.is_none() && record.last_header(HEADER).is_some()
 }

@@ -15,7 +15,6 @@ pub struct ProcessorOptions {
 
 impl ProcessorOptions {
     /// The defaults, with this memory.
-    #[must_use]
     pub fn new(memory_bytes: u64) -> Self {
         Self { memory_bytes, processors_max: PROCESSORS_MAX, standby_log_bytes: 16 << 20 }
     }

@@ -27,7 +27,6 @@ impl PageTimes {
     }
 
     /// Whether the records of a ticket's holder can reach one of the topics.
-    #[must_use]
     pub fn are_possible(&self) -> bool {
         self.are_possible
     }

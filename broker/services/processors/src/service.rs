@@ -37,13 +37,11 @@ pub struct ProcessorService {
 
 impl ProcessorService {
     /// `memory_bytes` is the most memory for the state of all processors.
-    #[must_use]
     pub fn new(engine: EngineHandle, memory_bytes: u64) -> Self {
         Self::with_options(engine, ProcessorOptions::new(memory_bytes))
     }
 
     /// The same with other options than the defaults.
-    #[must_use]
     pub fn with_options(engine: EngineHandle, options: ProcessorOptions) -> Self {
         let processors = Arc::new(Processors::new(engine.clone(), options));
         let reports = NodeReports::new(engine.clone(), processors.clone());
@@ -51,7 +49,6 @@ impl ProcessorService {
     }
 
     /// The engine below it, for a part of the node that stands above both.
-    #[must_use]
     pub fn engine(&self) -> &EngineHandle {
         &self.engine
     }
@@ -66,13 +63,11 @@ impl ProcessorService {
     }
 
     /// The most processors that this node lets the cluster have.
-    #[must_use]
     pub fn processors_max(&self) -> usize {
         self.processors.limit(&self.engine.image())
     }
 
     /// The time slices of a principal on the cores that queries and dry runs share.
-    #[must_use]
     pub fn slices(&self, who: &Principal) -> Slices {
         Slices::new(&self.processors.query_scheduler, who)
     }
@@ -98,7 +93,6 @@ impl ProcessorService {
     }
 
     /// Numbers for the metrics page.
-    #[must_use]
     pub fn stats(&self) -> ProcessorStats {
         let counters = &self.processors.counters;
         let (processor_state_bytes, processor_state_bytes_max) = self.processors.state_memory();

@@ -6,7 +6,6 @@ use parking_lot::Mutex;
 /// Numbers since the start, and current sizes. Counters only grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessorStats {
-    /// Processors.
     pub processors: u64,
     /// Processors that stopped because of an error.
     pub processors_failed: u64,

@@ -23,13 +23,11 @@ struct WholeCatalog<'a> {
 }
 
 /// What the columns of a stream or table mean, by the statement of its query.
-#[must_use]
 pub fn stored_meanings(image: &Image, name: &str) -> ColumnMeanings {
     WholeCatalog::new(image).earlier_meanings(name)
 }
 
 /// Whether an earlier release has planned the query of a stream or table wrongly.
-#[must_use]
 pub fn has_wrong_rows(image: &Image, name: &str) -> bool {
     own_query(image, name).is_some_and(|query| WholeCatalog::new(image).review(query).has_wrong_rows)
 }
@@ -42,7 +40,6 @@ pub(crate) fn stored_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
 }
 
 /// The cause and the remedy for each source that no longer has a column as the query reads it.
-#[must_use]
 pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
     let catalog = WholeCatalog::new(image);
     let sources: Vec<_> = query.reads.iter().filter_map(|name| catalog.declaration(name.as_str())).collect();

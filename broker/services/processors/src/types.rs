@@ -5,10 +5,8 @@ use levada_metadata::{QuerySpec, StartPosition};
 use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 
-/// A processor.
 #[derive(Clone, Debug)]
 pub struct ProcessorInfo {
-    /// Its name.
     pub name: ProcessorName,
     /// The principal whose permissions it has: the one that created it, unless an operator has named another.
     pub owner: Principal,
@@ -22,7 +20,6 @@ pub struct ProcessorInfo {
     pub is_view: bool,
     /// The rebuild of that query that runs, or that has failed.
     pub rebuild: Option<RebuildStatus>,
-    /// Its state.
     pub state: ProcessorState,
     /// What needs attention although it runs.
     pub warning: Option<String>,
@@ -36,9 +33,7 @@ pub struct ProcessorInfo {
 /// The part of a [`ProcessorInfo`] that the metric samples need.
 #[derive(Debug)]
 pub struct ProcessorProgress {
-    /// Its name.
     pub name: ProcessorName,
-    /// Its state.
     pub state: ProcessorState,
     /// As [`ProcessorInfo::tasks`].
     pub tasks: Vec<ProcessorTask>,
@@ -63,11 +58,8 @@ pub enum ProcessorState {
 /// The record because of which a processor stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedRecord {
-    /// Its topic.
     pub topic: TopicName,
-    /// Its partition.
     pub partition: PartitionIndex,
-    /// Its offset.
     pub offset: Offset,
     /// Its timestamp and the record; none if the stored batch cannot be read.
     pub record: Option<(Timestamp, Record)>,
@@ -76,7 +68,6 @@ pub struct FailedRecord {
 /// Why a task waits, as nodes report it to each other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProcessorWaiting {
-    /// The reason.
     pub(crate) reason: String,
     /// The record that is retried, if it is one.
     pub(crate) offset: Option<Offset>,
@@ -129,7 +120,6 @@ pub struct Omission {
 
 impl Omission {
     /// Whether the warning of the result's processor has this cause too.
-    #[must_use]
     pub fn is_named_in(&self, warning: &str) -> bool {
         self.own_cause.as_ref().is_some_and(|cause| warning.contains(cause))
     }

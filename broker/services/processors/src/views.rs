@@ -68,7 +68,6 @@ pub struct RowHash(u128);
 
 impl RowHasher {
     /// The first half of the SHA-256 of the seed and the bytes.
-    #[must_use]
     pub fn hash(self, row: &[u8]) -> RowHash {
         let digest = Sha256::new().chain_update(self.0.0.as_bytes()).chain_update(row).finalize();
         RowHash(u128::from_be_bytes(*digest.first_chunk().expect("it has 32 bytes")))

@@ -158,7 +158,6 @@ impl<'a> Catalog<'a> {
         self.image.declarations.keys().filter_map(|name| self.visible_declaration(name))
     }
 
-    /// The views, by name.
     pub(crate) fn views(&self) -> impl Iterator<Item = (&TopicName, View)> {
         self.image.declarations.keys().filter_map(|name| Some((name, self.visible_view(name)?)))
     }

@@ -79,7 +79,6 @@ pub enum QueryCause {
     /// The mirror cannot keep this table.
     #[error("{table} gets no changes from its database: {cause}")]
     MirrorTableFailed {
-        /// The table.
         table: TopicName,
         /// Why, and what to do.
         cause: String,

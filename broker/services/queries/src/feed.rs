@@ -96,7 +96,6 @@ impl Feeds {
     }
 
     /// A subscription that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the subscription has news.
-    #[must_use]
     pub fn subscribe(&self, topic: TopicId, who: &Principal, woken: &Arc<Notify>) -> Option<FeedSubscription> {
         Some(self.subscribe_routed(&self.engine.topic_by_id(topic)?, None, who, woken))
     }

@@ -102,13 +102,11 @@ impl SqlLines {
     }
 
     /// Whether they are those of a push query or a live query, which continue until the client leaves.
-    #[must_use]
     pub fn is_push(&self) -> bool {
         self.is_push && self.viewer.is_some()
     }
 
     /// Whether the rows come in versions.
-    #[must_use]
     pub fn is_live(&self) -> bool {
         matches!(self.viewer, Some(AnyViewer::Live(_)))
     }
@@ -121,13 +119,11 @@ impl SqlLines {
     }
 
     /// Whether the lines so far have the whole version of the last [`sync`](Self::sync).
-    #[must_use]
     pub fn is_synced(&self) -> bool {
         matches!(&self.viewer, Some(AnyViewer::Live(viewer)) if viewer.is_synced())
     }
 
     /// The topics that the query reads; none without a query.
-    #[must_use]
     pub fn topics(&self) -> &[TopicName] {
         self.viewer.as_ref().map_or(&[], |viewer| &viewer.permissions().topics)
     }

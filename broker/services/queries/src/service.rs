@@ -54,7 +54,6 @@ pub struct QueryService {
 pub struct QueryStats {
     /// The runs of bounded, push and live queries that have a viewer.
     pub running: u64,
-    /// Their viewers.
     pub viewers: u64,
     /// The shared runs that wait for a viewer.
     pub idle: u64,
@@ -70,7 +69,6 @@ pub struct QueryStats {
 
 impl QueryService {
     /// `memory_bytes` is the most memory for all queries and key indexes.
-    #[must_use]
     pub fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Arc<Self> {
         let indexes = Arc::new(KeyIndexes::new(processors.clone(), memory_bytes));
         let mirrors = Arc::new(Mirrors::new(processors.clone()));
@@ -102,7 +100,6 @@ impl QueryService {
     }
 
     /// The feeds of this node's topics, which event streams and subscriptions share with push queries.
-    #[must_use]
     pub fn feeds(&self) -> &Feeds {
         &self.feeds
     }
@@ -134,7 +131,6 @@ impl QueryService {
     }
 
     /// Numbers for the metrics page.
-    #[must_use]
     pub fn stats(&self) -> QueryStats {
         let (memory_bytes, memory_bytes_max) = self.indexes.memory.usage();
         let mut viewers: Vec<_> = self.runs.all.to_vec().iter().map(|run| run.usage().viewers as u64).collect();

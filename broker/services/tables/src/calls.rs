@@ -45,7 +45,6 @@ impl TableService {
     }
 
     /// The tables whose task runs on this node.
-    #[must_use]
     pub fn local_tables(&self) -> Vec<(TopicName, IcebergTable)> {
         let image = self.engine.image();
         let names = Vec::from_iter(self.running.lock().iter().flatten().map(|(_, running)| running.name.clone()));
@@ -58,13 +57,11 @@ impl TableService {
     }
 
     /// The part of [`TABLES_MEMORY_BYTES`](levada_model::limits::TABLES_MEMORY_BYTES) that is reserved now.
-    #[must_use]
     pub fn table_memory_bytes(&self) -> u64 {
         self.memory.used_bytes() as u64
     }
 
     /// The tables whose topics `who` may read, by name.
-    #[must_use]
     pub fn table_names(&self, who: &Principal) -> Vec<TopicName> {
         let engine = &self.engine;
         let image = self.engine.image();

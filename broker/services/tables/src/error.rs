@@ -18,7 +18,6 @@ pub enum CatalogError {
     /// The table has no commit yet, or none since its store has moved.
     #[error("the table {topic} has no metadata yet: {cause}")]
     NotReady {
-        /// Its topic.
         topic: TopicName,
         /// The error of its task, or that it starts.
         cause: String,

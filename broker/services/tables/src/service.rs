@@ -54,7 +54,6 @@ impl PeerCall for ReadTableWarning {
 
 impl TableService {
     /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
-    #[must_use]
     pub fn new(engine: EngineHandle) -> Self {
         Self { engine, memory: Memory::new(), running: Mutex::new(Some(BTreeMap::new())), followed: Mutex::default() }
     }

@@ -55,7 +55,6 @@ impl PeerCall for ReadWebhookError {
 
 impl WebhookService {
     /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
-    #[must_use]
     pub fn new(engine: EngineHandle, allowed: AllowedAddresses) -> Self {
         Self::with_endpoints(engine, allowed, open_http)
     }
@@ -66,7 +65,6 @@ impl WebhookService {
     }
 
     /// The numbers of the senders on this node, for the metrics page.
-    #[must_use]
     pub fn stats(&self) -> Vec<WebhookStats> {
         self.tasks.lock().iter().flatten().map(|(queue, task)| task.status.lock().stats(queue)).collect()
     }

@@ -18,7 +18,6 @@ const SLOW_REQUESTS: Duration = Duration::from_secs(5);
 /// The numbers of a webhook whose sender runs on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookStats {
-    /// Its queue.
     pub queue: GroupName,
     /// All requests, also those that got no connection.
     pub requests: u64,

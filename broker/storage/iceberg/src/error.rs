@@ -16,7 +16,6 @@ pub enum TableError {
          again"
     )]
     Damaged {
-        /// Its path.
         path: String,
         /// What is wrong.
         cause: String,

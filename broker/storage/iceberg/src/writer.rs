@@ -23,9 +23,7 @@ const ERRORS_MAX: usize = 5;
 /// Where a record is in its topic.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordPlace {
-    /// Its partition.
     pub partition: PartitionIndex,
-    /// Its offset.
     pub offset: Offset,
     /// The leader epoch of its batch.
     pub epoch: LeaderEpoch,

@@ -45,26 +45,22 @@ const NODE_BIT: i64 = 1 << 61;
 const NODE_PRODUCERS_KEPT: usize = 64;
 
 /// The id of a node's own producer with this random number.
-#[must_use]
 pub fn node_producer_id(number: u64) -> ProducerId {
     ProducerId(number.cast_signed() & (NODE_BIT - 1) | NODE_BIT)
 }
 
 /// Whether the id belongs to a node's own producer.
-#[must_use]
 pub fn is_of_node(id: ProducerId) -> bool {
     id.0 & (DERIVED_BIT | NODE_BIT) == NODE_BIT
 }
 
 /// The producer id for an idempotency key with this hash.
-#[must_use]
 pub fn derived_producer_id(hash: u64) -> ProducerId {
     let low = hash & (DERIVED_BIT.cast_unsigned() - 1);
     ProducerId(low.cast_signed() | DERIVED_BIT)
 }
 
 /// Whether the id belongs to an idempotency key.
-#[must_use]
 pub fn is_derived(id: ProducerId) -> bool {
     id.0 & DERIVED_BIT != 0
 }

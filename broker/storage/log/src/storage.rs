@@ -28,7 +28,6 @@ pub use sim::{CrashPlan, Fate, Pending, SimStorage};
 pub struct StorageError {
     /// What was attempted.
     pub operation: &'static str,
-    /// On which path.
     pub path: String,
     /// The error of the operating system.
     pub source: io::Error,
@@ -41,14 +40,12 @@ impl StorageError {
     }
 
     /// Whether no file descriptor was free (EMFILE, ENFILE): nothing is wrong with the disk, and it may pass.
-    #[must_use]
     pub fn is_out_of_files(&self) -> bool {
         let code = self.source.raw_os_error();
         [Errno::MFILE, Errno::NFILE].iter().any(|errno| code == Some(errno.raw_os_error()))
     }
 
     /// Whether the path leads to nothing that the broker may open. That says nothing about the disk, or about other files.
-    #[must_use]
     pub fn is_inaccessible(&self) -> bool {
         use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
         matches!(self.source.kind(), PermissionDenied | NotFound | IsADirectory | NotADirectory)
@@ -56,7 +53,6 @@ impl StorageError {
     }
 
     /// Whether a write found no space, by [`is_out_of_space`]. A failed sync does not count: it is not known what it lost.
-    #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         self.operation != "sync" && is_out_of_space(&self.source)
     }
@@ -78,7 +74,6 @@ impl<'de> Deserialize<'de> for StorageError {
 
 /// Whether space is missing: on the disk (ENOSPC), for this user (EDQUOT) or in this file (EFBIG). The disk works, and a
 /// retry may succeed later.
-#[must_use]
 pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
 }
@@ -111,7 +106,6 @@ pub trait Storage: Send + Sync + 'static {
     fn space(&self, dir: &Path) -> io::Result<DiskSpace>;
     /// Renames a file within its file system, replacing the target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory and all in it.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;

@@ -39,7 +39,6 @@ pub struct OptionsError(pub(crate) String);
 
 impl StoreError {
     /// Whether an object is missing or damaged, so that a retry does not help.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         !matches!(self, Self::Unavailable { .. })
     }

@@ -50,13 +50,11 @@ pub(crate) struct Manifest {
 impl Entry {
     /// When the newest record was appended, by its own time or the broker's, whichever is later. A timestamp in the future does not
     /// count. Retention judges segments by the same rule.
-    #[must_use]
     pub fn newest(&self, now: Timestamp) -> Timestamp {
         if self.largest_timestamp <= now { self.largest_timestamp.max(self.last_append) } else { self.last_append }
     }
 
     /// The size of an object's file.
-    #[must_use]
     pub fn file_bytes(&self) -> u64 {
         self.bytes + self.footer_bytes
     }

@@ -22,33 +22,26 @@ const VERSION_HINT: &str = "version-hint.text";
 pub enum Name {
     /// Batches, a manifest or a page.
     Tier {
-        /// The topic.
         topic: TopicId,
-        /// The partition.
         partition: PartitionIndex,
         /// The version of the row when the writer began.
         version: u64,
     },
     /// A file with data or metadata of a table.
     Table {
-        /// The topic.
         topic: TopicId,
         /// The version of the row when the writer began.
         version: u64,
     },
     /// The pointer to a table's metadata, for readers without a broker.
     VersionHint {
-        /// The topic.
         topic: TopicId,
     },
     /// An object in [`BACKUPS`].
     Backup {
-        /// Its id.
         id: BackupId,
-        /// Its kind.
         kind: BackupKind,
     },
-    /// A module.
     Module(ModuleDigest),
 }
 
@@ -74,49 +67,41 @@ impl BackupKind {
 }
 
 /// A new name for a file of a tier or table: `VERSION-RANDOM.extension`.
-#[must_use]
 pub fn file(version: u64, extension: &str) -> String {
     format!("{}.{extension}", stem(version))
 }
 
 /// A new `VERSION-RANDOM`, for a name whose ending is added later.
-#[must_use]
 pub fn stem(version: u64) -> String {
     format!("{version:020}-{}", random_id().simple())
 }
 
 /// The directory of a partition's objects.
-#[must_use]
 pub fn tier_directory(topic: TopicId, partition: PartitionIndex) -> String {
     format!("{TIER}/{topic}/{partition}")
 }
 
 /// The directory of a table, with `data` and `metadata` in it.
-#[must_use]
 pub fn table_directory(topic: TopicId) -> String {
     format!("{TABLES}/{topic}")
 }
 
 /// The object that names a table's newest metadata.
-#[must_use]
 pub fn version_hint(topic: TopicId) -> String {
     format!("{TABLES}/{topic}/metadata/{VERSION_HINT}")
 }
 
 /// A backup, floor or claim.
-#[must_use]
 pub fn backup(id: BackupId, kind: BackupKind) -> String {
     format!("{BACKUPS}/{id}.{}", kind.extension())
 }
 
 /// The bytes of a module.
-#[must_use]
 pub fn module(digest: ModuleDigest) -> String {
     format!("{MODULES}/{}.wasm", digest.hex())
 }
 
 /// Parses a name as the functions here write it. An object with any other name is not a broker's, and must stay.
-#[must_use]
 pub fn parse(key: &str) -> Option<Name> {
     match key.splitn(5, '/').collect::<Vec<_>>()[..] {
         [TIER, topic, partition, file] => {

@@ -111,25 +111,21 @@ impl ObjectBuilder {
     }
 
     /// The bytes of the batches.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes as usize
     }
 
     /// Whether it has no batch.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.end.is_none()
     }
 
     /// The first offset of the first batch.
-    #[must_use]
     pub fn base(&self) -> Option<Offset> {
         self.epochs.first().map(|first| first.offset)
     }
 
     /// The offset after the last batch.
-    #[must_use]
     pub fn end(&self) -> Option<Offset> {
         self.end
     }

@@ -66,7 +66,6 @@ impl StoreOptions {
     pub const CACHE_BYTES: usize = 256 << 20;
 
     /// The defaults for a URL.
-    #[must_use]
     pub fn new(url: StoreUrl) -> Self {
         Self { url, endpoint: None, region: None, credentials: Credentials::Env, cache_bytes: Self::CACHE_BYTES }
     }

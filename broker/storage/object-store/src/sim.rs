@@ -82,19 +82,16 @@ enum Plan {
 
 impl SimStore {
     /// An empty bucket without faults.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State { random: seed, ..State::default() })))
     }
 
     /// A new client, with a cache of its own.
-    #[must_use]
     pub fn root(&self) -> StoreRoot {
         self.root_with_cache(StoreOptions::CACHE_BYTES)
     }
 
     /// A new client with a cache of this size.
-    #[must_use]
     pub fn root_with_cache(&self, cache_bytes: usize) -> StoreRoot {
         StoreRoot::new(Box::new(self.clone()), "s3://sim".to_owned(), None, cache_bytes)
     }
@@ -105,13 +102,11 @@ impl SimStore {
     }
 
     /// Stops the next such call whose path contains `part`, before its effect.
-    #[must_use]
     pub fn pause_before(&self, call: Call, part: &str) -> Pause {
         self.pause(call, part, Plan::PauseBefore)
     }
 
     /// Stops the next such call whose path contains `part`, after its effect.
-    #[must_use]
     pub fn pause_after(&self, call: Call, part: &str) -> Pause {
         self.pause(call, part, Plan::PauseAfter)
     }
@@ -127,13 +122,11 @@ impl SimStore {
     }
 
     /// The paths of all objects, sorted.
-    #[must_use]
     pub fn paths(&self) -> Vec<String> {
         self.0.lock().objects.keys().cloned().collect()
     }
 
     /// The bytes of an object.
-    #[must_use]
     pub fn object(&self, path: &str) -> Option<Bytes> {
         self.0.lock().objects.get(path).cloned()
     }
@@ -163,7 +156,6 @@ impl SimStore {
     }
 
     /// How many such calls have begun.
-    #[must_use]
     pub fn calls(&self, call: Call) -> u64 {
         self.0.lock().calls[call as usize]
     }

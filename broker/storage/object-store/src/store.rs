@@ -68,13 +68,11 @@ impl StoreRoot {
     }
 
     /// The URL, without a final slash.
-    #[must_use]
     pub fn url(&self) -> &str {
         self.0.client.url()
     }
 
     /// The store with this id, whether it exists or not.
-    #[must_use]
     pub fn store(&self, id: StoreId) -> Store {
         Store { root: self.clone(), id }
     }
@@ -97,19 +95,16 @@ impl StoreRoot {
     }
 
     /// The error of the last read or the last write, if it found the store unavailable.
-    #[must_use]
     pub fn failure(&self) -> Option<StoreError> {
         self.0.client.failure()
     }
 
     /// The objects that calls have found bad, or have repaired. The caller removes those that it has checked.
-    #[must_use]
     pub fn sightings(&self) -> &Sightings {
         &self.0.client.sightings
     }
 
     /// The counts of this client.
-    #[must_use]
     pub fn stats(&self) -> StoreStats {
         StoreStats { cached_bytes: self.0.cache.bytes() as u64, ..self.0.client.stats() }
     }
@@ -122,33 +117,27 @@ impl fmt::Debug for StoreRoot {
 }
 
 impl Store {
-    /// Its id.
-    #[must_use]
     pub fn id(&self) -> StoreId {
         self.id
     }
 
     /// The client.
-    #[must_use]
     pub fn root(&self) -> &StoreRoot {
         &self.root
     }
 
     /// The absolute URL of an object or directory.
-    #[must_use]
     pub fn url_of(&self, key: &str) -> String {
         self.client().url_of(&self.path_of(key))
     }
 
     /// The error for an object whose content is invalid. The object is noted in the [sightings](StoreRoot::sightings).
-    #[must_use]
     pub fn damaged(&self, key: &str, cause: impl fmt::Display) -> StoreError {
         self.client().note_sighting(key, Sighting::Bad);
         StoreError::Damaged { url: self.url_of(key), cause: cause.to_string() }
     }
 
     /// The same for an object that does not exist.
-    #[must_use]
     pub fn missing(&self, key: &str) -> StoreError {
         self.client().note_sighting(key, Sighting::Bad);
         StoreError::Missing { url: self.url_of(key) }

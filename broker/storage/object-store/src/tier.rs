@@ -60,7 +60,6 @@ type Filter<'a> = &'a (dyn Fn(&Entry) -> bool + Sync);
 
 impl Store {
     /// The objects of a partition.
-    #[must_use]
     pub fn tier(&self, topic: TopicId, partition: PartitionIndex) -> Tier {
         Tier { store: self.clone(), owner: (topic, partition) }
     }
@@ -129,7 +128,6 @@ impl Tier {
     }
 
     /// The key of one of its files.
-    #[must_use]
     pub fn key_of(&self, name: &str) -> String {
         format!("{}/{name}", names::tier_directory(self.owner.0, self.owner.1))
     }

@@ -46,7 +46,6 @@ impl StoreUrl {
     }
 
     /// The path of a `file://` URL.
-    #[must_use]
     pub fn as_directory(&self) -> Option<&Path> {
         match &self.0 {
             Location::Directory(path) => Some(path),

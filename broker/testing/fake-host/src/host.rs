@@ -98,7 +98,6 @@ struct Configured {
 ///
 /// # Panics
 /// If `more` is not an object.
-#[must_use]
 pub fn module(worlds: &[&str], more: Value) -> Bytes {
     let mut document = json!({ "worlds": worlds });
     let more = more.as_object().expect("an object").clone();

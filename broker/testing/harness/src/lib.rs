@@ -8,8 +8,6 @@
 //!
 //! Not here: the host of native modules (`levada_fake_host`), and random transactions with their checks (`levada_history`).
 
-#![cfg_attr(feature = "engine", expect(missing_docs, reason = "a comment would only repeat the name of a short form"))]
-
 #[cfg(feature = "engine")]
 mod calls;
 #[cfg(feature = "engine")]

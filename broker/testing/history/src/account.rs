@@ -22,7 +22,6 @@ pub(crate) struct Account<'a> {
     pub(crate) settled: Option<At>,
 }
 
-/// A transaction.
 pub(crate) struct Transaction {
     pub(crate) life: Option<Life>,
     pub(crate) begun: At,

@@ -26,7 +26,6 @@ pub enum Refusal {
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The records.
     pub records: Vec<(Offset, Value)>,
     /// The offset at which the next read starts.
     pub next: Offset,

@@ -19,7 +19,6 @@ use outcomes::Outcomes;
 ///
 /// # Panics
 /// If the history is malformed: a response without a request, or a transaction that begins twice.
-#[must_use]
 pub fn check(events: &[Event]) -> Vec<Violation> {
     let account = Account::of(events);
     let contents = Contents::of(&account);

@@ -8,7 +8,6 @@ pub struct Dice(SplitMix);
 
 impl Dice {
     /// The sequence for a seed.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(SplitMix::new(seed))
     }

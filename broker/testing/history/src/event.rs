@@ -14,7 +14,6 @@ pub struct At(pub usize);
 /// One life of a producer: each start with its transactional id begins a new life with a higher number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
-    /// The producer.
     pub producer: u32,
     /// The number of this life.
     pub number: u32,
@@ -27,7 +26,6 @@ pub struct TransactionNumber(pub u64);
 /// The value of a record: its transaction and its number there. Each value is sent in only one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value {
-    /// The transaction.
     pub transaction: TransactionNumber,
     /// From 0, in the order of sending.
     pub number: u32,
@@ -36,7 +34,6 @@ pub struct Value {
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partition {
-    /// The topic.
     pub topic: TopicName,
     /// Its index in the topic.
     pub index: PartitionIndex,
@@ -58,7 +55,6 @@ pub struct Read {
     pub asked: At,
     /// The isolation level.
     pub view: View,
-    /// The partition.
     pub partition: Partition,
     /// The offset at which the read started.
     pub from: Offset,
@@ -84,9 +80,7 @@ pub struct Marks {
 pub struct OffsetFetch {
     /// When the request was sent.
     pub asked: At,
-    /// The group.
     pub group: GroupName,
-    /// The partition.
     pub partition: Partition,
     /// The committed offset, if there is one.
     pub offset: Option<Offset>,

@@ -18,19 +18,15 @@ impl History {
     }
 
     /// The index of the next event.
-    #[must_use]
     pub fn now(&self) -> At {
         At(self.0.lock().len())
     }
 
-    /// All events.
-    #[must_use]
     pub fn events(&self) -> Vec<Event> {
         self.0.lock().clone()
     }
 
     /// The violations in the history so far.
-    #[must_use]
     pub fn check(&self) -> Vec<Violation> {
         crate::check(&self.events())
     }

@@ -51,7 +51,6 @@ pub struct Workload<B> {
 
 impl<B: Broker> Workload<B> {
     /// A load that has not started.
-    #[must_use]
     pub fn new(broker: B, setting: Setting) -> Self {
         Self {
             broker,
@@ -65,17 +64,14 @@ impl<B: Broker> Workload<B> {
         }
     }
 
-    /// The broker.
     pub fn broker(&self) -> &B {
         &self.broker
     }
 
-    /// The history.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// The settings.
     pub fn setting(&self) -> &Setting {
         &self.setting
     }

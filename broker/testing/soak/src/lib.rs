@@ -6,13 +6,11 @@
 use std::ops::Range;
 
 /// The factor for the number of cases: `LEVADA_SOAK`, or 1.
-#[must_use]
 pub fn soak() -> u64 {
     number_in("LEVADA_SOAK").unwrap_or(1)
 }
 
 /// Whether `LEVADA_SOAK` is set. Tests that cannot grow by a factor then use their large input.
-#[must_use]
 pub fn is_soak() -> bool {
     number_in("LEVADA_SOAK").is_some()
 }
@@ -20,13 +18,11 @@ pub fn is_soak() -> bool {
 /// A count or a size: `quick` in `cargo test`, and `full` with `LEVADA_FULL` or `LEVADA_SOAK`.
 ///
 /// If a test has planted faults, `quick` must still find each of them.
-#[must_use]
 pub fn quick_or_full<T>(quick: T, full: T) -> T {
     if is_soak() || number_in("LEVADA_FULL").is_some_and(|number| number > 0) { full } else { quick }
 }
 
 /// The seeds of a test that usually has `count` of them.
-#[must_use]
 pub fn seeds(count: u64) -> Range<u64> {
     let first = number_in("LEVADA_FIRST_SEED").unwrap_or(0);
     first..first + count * soak()

@@ -32,7 +32,6 @@ pub enum CompilerPriority {
 }
 
 /// Runs the compiler's process: one task from the standard input to the standard output.
-#[must_use]
 pub fn run_compiler(priority: CompilerPriority) -> ExitCode {
     match run(priority) {
         Ok(Ok(())) => ExitCode::SUCCESS,

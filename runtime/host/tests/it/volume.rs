@@ -15,7 +15,6 @@ use uuid::Uuid;
 use crate::support::Bench;
 
 const CONFIG: &str = r#"{"at_least":500}"#;
-/// Records of one call.
 const CALL_RECORDS: u64 = 1_000;
 
 fn count() -> u64 {

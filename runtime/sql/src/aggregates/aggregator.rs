@@ -70,13 +70,11 @@ impl SqlAggregator {
     }
 
     /// Whether a call failed because of a limit of SQL.
-    #[must_use]
     pub fn is_too_large(error: &ModuleCallError) -> bool {
         matches!(error, ModuleCallError::Failed { reason } if reason.starts_with(TOO_LARGE))
     }
 
     /// The state of a group without rows, for a query that stores no accumulators. A module has no part in it.
-    #[must_use]
     pub fn new_state(&self) -> GroupState {
         GroupState::new(&self.plan.input.layout)
     }

@@ -148,13 +148,11 @@ impl AggregatePlan {
     }
 
     /// The features of its SQL.
-    #[must_use]
     pub fn needs(&self) -> Needs {
         self.0.input.decoder.needs
     }
 
     /// The names and types of the result.
-    #[must_use]
     pub fn columns(&self) -> &[(String, Type)] {
         &self.0.types
     }
@@ -163,7 +161,6 @@ impl AggregatePlan {
     ///
     /// # Panics
     /// Unless it gets a module for each call of one.
-    #[must_use]
     pub fn aggregator(&self, modules: impl IntoIterator<Item = Arc<dyn Aggregator>>) -> Arc<SqlAggregator> {
         let modules = Vec::from_iter(modules);
         assert_eq!(

@@ -64,7 +64,6 @@ impl Layout {
 
 impl GroupState {
     /// About the memory that it uses.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let sums = self.sums.iter().map(|sum| size_of_val(sum) + sum.heap_bytes());
         let lists = self.lists.iter().map(|list| size_of_val(list) + list.heap_bytes());

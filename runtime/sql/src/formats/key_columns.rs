@@ -12,7 +12,6 @@ pub struct KeyColumns(KeyLayout);
 
 impl KeyColumns {
     /// None if the key is not declared.
-    #[must_use]
     pub fn of(row: &ProcessorRow) -> Option<Self> {
         let layout = Layout::new(row).ok()?.key;
         layout.is_declared.then_some(Self(layout))
@@ -20,14 +19,12 @@ impl KeyColumns {
 
     /// Whether producers write one key in several ways, such as `7` and `{"id": 7}`. One version of a schema has only
     /// one way.
-    #[must_use]
     pub fn has_spellings(&self) -> bool {
         let is_plain = matches!(self.0.columns[..], [(_, Type::String | Type::Int | Type::BigInt)]);
         !self.0.has_schema() && (self.0.format == KeyFormatWord::Json || !is_plain)
     }
 
     /// A stored or decoded key as SQL writes it. None if it does not fit the columns.
-    #[must_use]
     pub fn respell(&self, key: &[u8]) -> Option<Vec<u8>> {
         let mut values = Vec::new();
         self.0.read(key, &mut values, &mut Doubts::Settled).ok()?;

@@ -33,7 +33,6 @@ impl ViewLayout {
     }
 
     /// The first column that a result lacks, or has with another type.
-    #[must_use]
     pub fn column_missing_in(&self, result: &[(&str, &Type)]) -> Option<&str> {
         // A declaration has the type `JSON` for NULL, so only the texts of the types are equal.
         let missing = self.columns.iter().find(|(name, sql_type)| {
@@ -51,14 +50,12 @@ impl ViewLayout {
 
     /// Whether the value of the key is a text. None unless the key is one `JSON` column, in which the number 7 and the
     /// text `"7"` have the same [`key`](Self::key).
-    #[must_use]
     pub fn has_text_key(&self, row: &str) -> Option<bool> {
         let [(_, Type::Json)] = &self.key[..] else { return None };
         Some(read_values(row, &self.key).is_ok_and(|values| values[0].is_json_string()))
     }
 
     /// The key columns of a row with their values, for a message.
-    #[must_use]
     pub fn describe_key(&self, row: &str) -> String {
         let values = read_values(row, &self.key).unwrap_or_default();
         let parts = self

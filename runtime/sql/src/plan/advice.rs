@@ -14,7 +14,6 @@ pub(super) const OR_LIVE: &str =
     ". Or write LIVE before the query in place of EMIT, which keeps its whole result up to date";
 
 /// Whether printed expressions, such as those in documents, may read the clock. A string with such a call counts too.
-#[must_use]
 pub fn reads_clock(printed: &str) -> bool {
     printed.match_indices("()").any(|(end, _)| {
         let before = printed[..end].trim_end_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
@@ -25,7 +24,6 @@ pub fn reads_clock(printed: &str) -> bool {
 /// For an aggregate with `column = ?`: the `CREATE TABLE` that keeps the groups of all values, and the query that reads those of one.
 /// None if the text is another statement, or has parameters that such a table cannot take. A push query that reads the clock gets
 /// its form with `LIVE`.
-#[must_use]
 pub fn table_for_parameters(text: &str) -> Option<String> {
     let statement = parse_statements(text).ok()?.pop()?;
     let query = statement.query()?;

@@ -25,7 +25,6 @@ pub(super) struct NoColumns;
 
 impl EarliestTime {
     /// The time for this value of `NOW()`.
-    #[must_use]
     pub fn at(&self, now: Timestamp) -> Option<Timestamp> {
         self.0.iter().filter_map(|limit| time_at(limit, now)).max()
     }

@@ -31,7 +31,6 @@ pub trait Catalog {
     fn is_materialized(&self, _name: &str) -> bool {
         false
     }
-    /// The topic.
     fn topic(&self, name: &str) -> Option<TopicFacts>;
     /// The streams, tables, views and topics that the user may know of.
     fn source_names(&self) -> Vec<String>;
@@ -61,7 +60,6 @@ pub trait Catalog {
 /// What the planner needs to know of a registered schema.
 #[derive(Clone, Debug)]
 pub struct SchemaFacts {
-    /// Its id.
     pub id: u32,
     /// Its language.
     pub kind: SchemaType,
@@ -108,7 +106,6 @@ pub struct TopicFacts {
 /// A stream or a table. The metadata store its JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
-    /// Its name.
     pub name: String,
     /// The topic that has its records.
     pub topic: String,
@@ -146,7 +143,6 @@ pub(super) struct OlderQuery {
 /// A function that a module computes. The metadata store its JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunctionDeclaration {
-    /// Its name.
     pub name: String,
     /// Whether the module has the world `aggregator`, and not `transform`.
     pub is_aggregate: bool,
@@ -177,9 +173,7 @@ pub struct FunctionScript {
 /// A column of a stream, a table or a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name.
     pub name: String,
-    /// Its type.
     pub sql_type: Type,
     /// Whether it is a part of the key.
     pub is_key: bool,
@@ -194,7 +188,6 @@ impl FunctionScript {
 
 impl FunctionDeclaration {
     /// The text of the module of a function in JavaScript. The lines of the body keep their numbers.
-    #[must_use]
     pub fn module_text(&self) -> Option<String> {
         let FunctionScript { names, is_strict, body } = self.script.as_ref()?;
         let returns = parse_type(&self.returns).unwrap_or(Type::Json);
@@ -205,7 +198,6 @@ impl FunctionDeclaration {
 
 impl Declaration {
     /// Whether it is a table.
-    #[must_use]
     pub fn is_table(&self) -> bool {
         self.row.kind == RowKindWord::Table
     }
@@ -221,7 +213,6 @@ impl Declaration {
     }
 
     /// Its first column outside the key that another declaration with columns lacks.
-    #[must_use]
     pub fn column_missing_in(&self, other: &Self) -> Option<String> {
         let others = other.columns().ok().filter(|columns| !columns.is_empty())?;
         let mut names = self.columns().ok()?.into_iter().filter(|column| !column.is_key).map(|column| column.name);

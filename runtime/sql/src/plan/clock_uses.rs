@@ -44,7 +44,6 @@ pub struct ClockUse {
 /// A column with times.
 #[derive(Clone)]
 pub struct ComparedColumn {
-    /// Its topic.
     pub topic: String,
     /// Its routes are [times](crate::RouteValue::time_ms).
     pub column: RoutingColumn,
@@ -68,20 +67,17 @@ pub enum GroupEffect {
 
 impl ClockUse {
     /// The value at this time, if that is a time.
-    #[must_use]
     pub fn time_ms(&self, now: Timestamp) -> Option<i64> {
         time_ms(&self.value.evaluate(&[], &mut Faults::new(now)), self.value.ty())
     }
 
     /// Whether the value differs between two times.
-    #[must_use]
     pub fn differs(&self, one: Timestamp, other: Timestamp) -> bool {
         let [one, other] = [one, other].map(|now| self.value.evaluate(&[], &mut Faults::new(now)));
         one.compare(&other).is_ne()
     }
 
     /// Whether the value changes in each of the seconds after this time.
-    #[must_use]
     pub fn changes_each_second(&self, now: Timestamp) -> bool {
         [now.0, now.0 + 1_000].into_iter().all(|ms| self.differs(Timestamp(ms), Timestamp(ms + 1_000)))
     }

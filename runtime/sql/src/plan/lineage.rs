@@ -9,7 +9,6 @@ use crate::types::Type;
 
 impl RoutingColumn {
     /// The column of a stage's source that becomes this column of its result, by the rule of [`term_at_source`].
-    #[must_use]
     pub fn passed_by(stage: &ProcessorDocument, name: &str, sql_type: &Type) -> Option<Self> {
         let name = name_at_source(Name::exact(name), stage)?;
         Self::unconverted(&stage.row.clone().unwrap_or_default(), name, sql_type)
@@ -18,7 +17,6 @@ impl RoutingColumn {
 
 /// For a term on the result of a stage, the same term on the stage's source: the rows that the first selects depend only on the records
 /// that the second selects. None unless the stage passes the term's column unchanged, and combines only rows with one value in it.
-#[must_use]
 pub fn term_at_source(term: &RoutingTerm, stage: &ProcessorDocument) -> Option<RoutingTerm> {
     let name = parse_expression(&term.column.to_string()).ok()?.as_column()?.clone();
     term.moved_to(&stage.row.clone().unwrap_or_default(), name_at_source(name, stage)?)

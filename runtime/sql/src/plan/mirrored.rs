@@ -16,7 +16,6 @@ const LENGTH_MODIFIER: i32 = 4;
 pub struct MirroredColumn {
     /// Its exact name.
     pub name: String,
-    /// Its type in SQL.
     pub sql_type: Type,
     /// The parts of a record's key have the order of their columns.
     pub is_key: bool,
@@ -68,7 +67,6 @@ impl Declaration {
     }
 
     /// Whether [`of_mirror`](Self::of_mirror) has made it. It stays so after its mirror is deleted.
-    #[must_use]
     pub fn is_mirrored(&self) -> bool {
         self.selected.as_ref().is_some_and(|selected| selected.is_mirrored)
     }

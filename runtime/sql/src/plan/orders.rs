@@ -66,7 +66,6 @@ pub(super) fn add_orders(plan: &mut QueryPlan) {
 
 impl ReadOrder {
     /// For each of the [halves](Rank::HALVES), the ranks of the rows that may pass `WHERE` with this value of `NOW()`.
-    #[must_use]
     pub fn ranks_at(&self, now: Timestamp) -> [RangeInclusive<Rank>; 2] {
         Rank::HALVES.map(|half| self.ranks(&self.allowed, &half, now).unwrap_or(Rank::LAST..=Rank::ALWAYS_READ))
     }

@@ -69,7 +69,6 @@ pub(super) fn add_ranges(plan: &mut QueryPlan) {
 
 impl TimeRange {
     /// The milliseconds for this value of `NOW()`. A limit that fails excludes nothing, so that the query warns of it.
-    #[must_use]
     pub fn at(&self, now: Timestamp) -> RangeInclusive<i64> {
         let mut least = i64::MIN;
         let mut greatest = i64::MAX;

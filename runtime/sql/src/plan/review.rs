@@ -26,7 +26,6 @@ pub struct Review {
 }
 
 /// `result` is what the query writes, and `documents` has the text of each stage. The catalog must have all sources.
-#[must_use]
 pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog: &dyn Catalog) -> Review {
     let is_insert = statement.get(.."INSERT".len()).is_some_and(|word| word.eq_ignore_ascii_case("INSERT"));
     let remedy = match is_insert {

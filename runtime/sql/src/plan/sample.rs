@@ -56,7 +56,6 @@ impl Sample {
     }
 
     /// The warnings for a query that reads these records.
-    #[must_use]
     pub fn check_query(&self, source: &QuerySource) -> Vec<String> {
         let mut warnings = self.unknown_fields(&source.name, &source.fields, &source.paths, true);
         warnings.extend(source.compared_key.as_ref().and_then(|row| self.wrong_keys(&source.name, row)));
@@ -64,7 +63,6 @@ impl Sample {
     }
 
     /// The warnings for a declaration over these records.
-    #[must_use]
     pub fn check_declaration(&self, Declaration { topic, row, .. }: &Declaration) -> Vec<String> {
         let Ok(Layout { columns, .. }) = Layout::new(row) else { return Vec::new() };
         let mut fields = Vec::new();

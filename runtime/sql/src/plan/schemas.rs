@@ -230,7 +230,6 @@ pub(super) fn add_to_sink(sink: &mut SinkRow, schemas: &WrittenSchemas) {
 
 impl Declaration {
     /// What its properties say about the schema of its keys or of its values.
-    #[must_use]
     pub fn named_schema(&self, part: RecordPart) -> NamedSchema {
         let NamedSchemas { key, value } = self.schemas.clone().unwrap_or_default();
         if part == RecordPart::Key { key } else { value }

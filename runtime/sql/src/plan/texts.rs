@@ -85,7 +85,6 @@ fn filter_terms(condition: &Expr) -> Vec<&Expr> {
 
 impl Declaration {
     /// The `CREATE` with its columns and formats, and without a query.
-    #[must_use]
     pub fn to_statement(&self) -> String {
         let source = if self.is_read_only { "SOURCE " } else { "" };
         let kind = if self.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
@@ -122,7 +121,6 @@ impl Declaration {
 
 impl FunctionDeclaration {
     /// Its `CREATE FUNCTION`.
-    #[must_use]
     pub fn to_statement(&self) -> String {
         if let Some(FunctionScript { names, is_strict, body }) = &self.script {
             let parameters: Vec<_> = names

@@ -68,7 +68,6 @@ pub enum Plan {
     InsertQuery {
         /// The stream.
         name: String,
-        /// Its topic.
         topic: String,
         /// What to run.
         query: PersistentQuery,
@@ -81,7 +80,6 @@ pub enum Plan {
         is_delete: bool,
         /// The stream or table.
         name: String,
-        /// Its topic.
         topic: String,
         /// What to write, in order.
         records: Vec<NewRecord>,
@@ -140,7 +138,6 @@ pub enum Plan {
 
 impl Plan {
     /// What the planner has found doubtful in its query.
-    #[must_use]
     pub fn warnings(&self) -> &[String] {
         match self {
             Self::Query(query) => &query.warnings,
@@ -156,7 +153,6 @@ impl Plan {
 /// A new view.
 #[derive(Clone, Debug)]
 pub struct ViewPlan {
-    /// Its name.
     pub name: String,
     /// The place of its name.
     pub span: Span,
@@ -273,7 +269,6 @@ pub struct Stage {
 /// A record to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecord {
-    /// Its key.
     pub key: Option<Vec<u8>>,
     /// None for a tombstone.
     pub value: Option<Vec<u8>>,
@@ -353,7 +348,6 @@ pub struct TopicRead {
 pub struct QuerySource {
     /// As it is declared, or the topic.
     pub name: String,
-    /// Its topic.
     pub topic: String,
     /// The place of the name.
     pub span: Span,

@@ -58,7 +58,6 @@ impl Names<'_> {
 
 impl FunctionDeclaration {
     /// For the parameters that a script gets in a form that can mislead it.
-    #[must_use]
     pub fn parameter_warnings(&self) -> Vec<String> {
         /// A double keeps any number with so many digits.
         const EXACT_DIGITS: u8 = 15;

@@ -39,7 +39,6 @@ pub fn normalize_columns(document: &mut ProcessorDocument) {
 }
 
 /// The columns that a document uses, and that a source now lacks, or has with another type or in another place.
-#[must_use]
 pub fn lost_columns(mut document: ProcessorDocument, source: &Declaration) -> Vec<String> {
     let declared = columns_of(&source.row);
     let mut lost = Vec::new();
@@ -62,7 +61,6 @@ pub fn lost_columns(mut document: ProcessorDocument, source: &Declaration) -> Ve
 }
 
 /// The column of a source that a column of the result only copies, and then the names of the fields within it.
-#[must_use]
 pub fn copied_path(stages: &[Stage], column: &str) -> Option<Vec<String>> {
     let mut path = vec![column.to_owned()];
     for Stage { document, .. } in stages.iter().rev() {

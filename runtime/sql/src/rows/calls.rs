@@ -62,13 +62,11 @@ impl RowCall {
     }
 
     /// The features of its SQL.
-    #[must_use]
     pub fn needs(&self) -> Needs {
         self.arguments.needs
     }
 
     /// The columns after it.
-    #[must_use]
     pub fn columns(&self) -> Columns {
         self.columns.clone()
     }

@@ -82,7 +82,6 @@ pub(super) struct Unread {
 
 impl Columns {
     /// A stream of JSON values with any fields.
-    #[must_use]
     pub fn open() -> Self {
         Self { named: Vec::new(), is_open: true, is_table: false, key: None, has_gaps: false }
     }
@@ -100,7 +99,6 @@ impl Columns {
     }
 
     /// The results of an aggregate: a table whose records have the key of their group or window.
-    #[must_use]
     pub fn of_aggregate(named: &[(String, Type)]) -> Self {
         Self { named: named.to_vec(), is_open: false, is_table: true, ..Self::open() }
     }
@@ -170,7 +168,6 @@ impl RowChain {
     }
 
     /// Begins with the JSON rows of an earlier step.
-    #[must_use]
     pub fn of_rows(columns: &Columns) -> Self {
         let mut chain = Self::new(columns.is_table, columns.key.clone());
         if columns.is_open {
@@ -204,7 +201,6 @@ impl RowChain {
     }
 
     /// The columns at the end of the chain.
-    #[must_use]
     pub fn columns(&self) -> Columns {
         let named = self.named().map(|column| (column.name.clone(), column.ty.clone())).collect();
         let is_open = self.spreads().next().is_some();

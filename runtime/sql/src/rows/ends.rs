@@ -14,7 +14,6 @@ use crate::types::Type;
 
 impl RowChain {
     /// Ends it with JSON rows. The key and the headers stay.
-    #[must_use]
     pub fn into_rows(self) -> RowProgram {
         self.into_objects(KeyEnd::Unchanged, GroupEnd::None)
     }

@@ -14,7 +14,6 @@ use crate::value::{Value, write_array};
 /// The rows of a batch, in the order of their records.
 #[derive(Debug, Default)]
 pub struct GroupRows {
-    /// The rows.
     pub list: Vec<GroupRow>,
     /// Their keys.
     pub bytes: Bytes,

@@ -96,7 +96,6 @@ impl RowJoin {
     }
 
     /// The columns of the joined rows.
-    #[must_use]
     pub fn columns(&self) -> Columns {
         self.columns.clone()
     }

@@ -46,7 +46,6 @@ pub struct RowOutput {
 /// A record that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowRejection {
-    /// Its offset.
     pub offset: Offset,
     /// The index of the step that failed, if it was one.
     pub step: Option<usize>,

@@ -169,7 +169,6 @@ impl Load {
 
 impl RowProgram {
     /// The features of its SQL.
-    #[must_use]
     pub fn needs(&self) -> Needs {
         self.needs
     }

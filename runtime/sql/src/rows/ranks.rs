@@ -32,7 +32,6 @@ impl Rank {
     pub const HALVES: [RangeInclusive<Self>; 2] = [Self(0)..=Self(TEXT - 1), Self(TEXT)..=Self::LAST];
 
     /// For a record that the column of a [`ReadOrder`](crate::plan::ReadOrder) has routed.
-    #[must_use]
     pub fn of_record(record: &RoutedRecord) -> Self {
         match record.sure_route() {
             Route::Value(value) => Self(value.0),

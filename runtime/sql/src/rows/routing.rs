@@ -31,7 +31,6 @@ use crate::value::{Failure, Value};
 /// A condition that each row must meet: a column has one of some values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutingTerm {
-    /// The column.
     pub column: RoutingColumn,
     /// Sorted, each once. NULL equals nothing, and so is left out.
     pub values: Vec<RouteValue>,
@@ -92,14 +91,12 @@ pub struct RoutedRecord {
 
 impl RoutingTerm {
     /// The first such term in the first condition on a topic. None if the document reads the topic in several ways.
-    #[must_use]
     pub fn of(document: &ProcessorDocument, topic: &str) -> Option<Self> {
         let [(row, [ProcessorStep::Select(step), ..])] = source_rows(document, topic)[..] else { return None };
         Self::in_condition(&parse_expression(step.condition.as_deref()?).ok()?, row)
     }
 
     /// Whether these keys alone show that no record with one of them meets the term.
-    #[must_use]
     pub fn excludes_keys(&self, topic: &TopicName, keys: &BTreeSet<String>) -> bool {
         if self.column.reads_value() || self.column.row().format.key.schema_type().is_some() {
             return false;
@@ -118,7 +115,6 @@ impl RoutingTerm {
     }
 
     /// The name of its column, if that is a plain one which `=` does not convert.
-    #[must_use]
     pub fn unconverted_name(&self) -> Option<String> {
         let Purpose::Equality(None) = self.column.0.purpose else { return None };
         Some(parse_expression(&self.column.0.text).ok()?.as_column()?.text.clone())
@@ -231,20 +227,17 @@ impl RoutingColumn {
     }
 
     /// How the records of its source are read.
-    #[must_use]
     pub fn row(&self) -> &ProcessorRow {
         &self.0.row
     }
 
     /// Whether the column needs the value of a record. If not, a broken value has the route of its key or its header.
-    #[must_use]
     pub fn reads_value(&self) -> bool {
         self.0.program.reader.value.is_some()
     }
 
     /// The routes of decoded records of one partition, in their order. A record that is missing there has [`Route::All`]. None if the
     /// batch is malformed or too large; its parts may succeed.
-    #[must_use]
     pub fn routes(&self, batch: &CallBatch) -> Option<Vec<RoutedRecord>> {
         let program = &self.0.program;
         let routes_tombstones = !self.reads_value() && !program.reader.is_table;
@@ -301,7 +294,6 @@ impl fmt::Debug for RoutingColumn {
 
 impl RoutedRecord {
     /// The route for a query that must not lose the warning about a doubtful value.
-    #[must_use]
     pub fn sure_route(&self) -> Route {
         if self.is_doubtful { Route::All } else { self.route }
     }
@@ -309,19 +301,16 @@ impl RoutedRecord {
 
 impl RouteValue {
     /// The milliseconds, if its column is that of a [`TimeRange`](crate::plan::TimeRange).
-    #[must_use]
     pub fn time_ms(self) -> i64 {
         self.0.cast_signed()
     }
 
     /// Another program gives a value the same bits only if it has the same [`hash_id`](Self::hash_id).
-    #[must_use]
     pub fn to_bits(self) -> u64 {
         self.0
     }
 
     /// Differs between programs that hash values differently.
-    #[must_use]
     pub fn hash_id() -> u64 {
         Self::of(Value::Int(0)).0
     }

@@ -86,7 +86,6 @@ impl RowProgram {
     }
 
     /// Whether its outputs are its inputs, so that it need not run.
-    #[must_use]
     pub fn is_identity(&self) -> bool {
         let ends = (&self.key, &self.value, &self.group, &self.time);
         self.steps.is_empty() && matches!(ends, (KeyEnd::Unchanged, ValueEnd::Unchanged, GroupEnd::None, None))

@@ -237,7 +237,6 @@ impl Parser<'_> {
     }
 }
 
-/// Prints a call.
 pub(super) fn print_call(
     f: &mut Formatter<'_>,
     name: &Name,

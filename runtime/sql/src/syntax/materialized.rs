@@ -20,7 +20,6 @@ enum Item {
 
 impl Statement {
     /// The `LIVE` query of a `CREATE MATERIALIZED VIEW`. Its places are those in the text of this statement.
-    #[must_use]
     pub fn view_query(&self) -> Option<Self> {
         let StatementKind::Create(create) = &self.kind else { return None };
         create.view_key.as_ref()?;

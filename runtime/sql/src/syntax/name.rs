@@ -58,13 +58,11 @@ pub struct Name {
 
 impl Name {
     /// The name for something that is known to have exactly this text.
-    #[must_use]
     pub fn exact(text: &str) -> Self {
         Self { text: text.to_owned(), is_quoted: needs_quotes(text), span: Span::default() }
     }
 
     /// Whether it is this word of the language, in any case.
-    #[must_use]
     pub fn is(&self, word: &str) -> bool {
         !self.is_quoted && self.text.eq_ignore_ascii_case(word)
     }
@@ -144,7 +142,6 @@ fn needs_quotes(text: &str) -> bool {
 }
 
 /// The name that the text is most likely a slip for: at most a third of its characters are wrong.
-#[must_use]
 pub fn closest<'a>(text: &str, names: &[&'a str]) -> Option<&'a str> {
     if text.len() > SUGGESTED_BYTES_MAX {
         return None;

@@ -94,7 +94,6 @@ impl Statement {
 }
 
 /// The statement of a persistent query with a property after `WITH`. It stays as it is if it has that property.
-#[must_use]
 pub fn with_property(text: &str, property: &str, value: &str) -> String {
     let kind = super::parse_statements(text).unwrap_or_default().pop().map(|statement| statement.kind);
     let (name, properties) = match &kind {
@@ -113,7 +112,6 @@ pub fn with_property(text: &str, property: &str, value: &str) -> String {
 }
 
 /// The `CREATE` with this number in its `PARTITIONS`, if it has that property.
-#[must_use]
 pub fn with_partitions(text: &str, count: u32) -> String {
     let kind = super::parse_statements(text).unwrap_or_default().pop().map(|statement| statement.kind);
     let mut text = text.to_owned();
@@ -126,7 +124,6 @@ pub fn with_partitions(text: &str, count: u32) -> String {
 }
 
 /// The statement with its `;`, which a last comment must not swallow.
-#[must_use]
 pub fn terminated(text: &str) -> String {
     let in_line = format!("{text};");
     if super::is_complete(&in_line) { in_line } else { format!("{text}\n;") }

@@ -147,7 +147,6 @@ pub(crate) struct Property {
 /// What `CREATE` does if the name is declared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfExists {
-    /// It fails.
     Fail,
     /// `OR REPLACE`.
     Replace,
@@ -157,7 +156,6 @@ pub enum IfExists {
 
 /// What a declaration is. It is printed as its keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "they are the keywords")]
 pub enum ObjectKind {
     Stream,
     Table,
@@ -168,7 +166,6 @@ pub enum ObjectKind {
 
 /// What `SHOW` lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "they are the keywords")]
 pub enum ShowKind {
     Streams,
     Tables,
@@ -194,7 +191,6 @@ pub struct RebuildStatement {
 
 /// What to do with a persistent query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "they are the keywords")]
 pub enum ControlAction {
     Pause,
     Resume,
@@ -203,7 +199,6 @@ pub enum ControlAction {
 
 impl Statement {
     /// Whether it is `SELECT`, `SHOW`, `DESCRIBE` or `EXPLAIN`.
-    #[must_use]
     pub fn returns_rows(&self) -> bool {
         self.is_query()
             || matches!(
@@ -216,31 +211,26 @@ impl Statement {
     }
 
     /// Whether it is `SELECT`.
-    #[must_use]
     pub fn is_query(&self) -> bool {
         matches!(self.kind, StatementKind::Select(_))
     }
 
     /// Whether it is `SELECT` with `EMIT`.
-    #[must_use]
     pub fn is_push_query(&self) -> bool {
         matches!(&self.kind, StatementKind::Select(query) if query.emit.is_some())
     }
 
     /// The statement after `EXPLAIN`.
-    #[must_use]
     pub fn explained(&self) -> Option<&Self> {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }
     }
 
     /// Whether it is `UPDATE`.
-    #[must_use]
     pub fn is_update(&self) -> bool {
         matches!(self.kind, StatementKind::Update { .. })
     }
 
     /// Whether it is `SET`.
-    #[must_use]
     pub fn is_set(&self) -> bool {
         matches!(self.kind, StatementKind::Set { .. })
     }

@@ -17,7 +17,6 @@ pub struct Expr {
 
 /// The forms of expressions.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the text of each form shows its fields")]
 pub enum ExprKind {
     /// `NULL`.
     Null,
@@ -76,7 +75,6 @@ pub enum ExprKind {
 
 /// An operator between two values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "`Operator::text` shows each")]
 pub enum Operator {
     Add,
     Subtract,
@@ -122,9 +120,7 @@ pub(crate) enum SelectItem {
 /// A column of a declaration.
 #[derive(Clone, Debug)]
 pub struct ColumnDefinition {
-    /// Its name.
     pub name: Name,
-    /// Its type.
     pub sql_type: Type,
     /// The part of a record that has it.
     pub role: ColumnRole,
@@ -133,7 +129,6 @@ pub struct ColumnDefinition {
 /// The part of a record that has a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ColumnRole {
-    /// The value.
     Value,
     /// `KEY`.
     Key,
@@ -185,19 +180,16 @@ macro_rules! children {
 
 impl Expr {
     /// The column that is known to have exactly this name.
-    #[must_use]
     pub fn column(name: &str, span: Span) -> Self {
         Self { kind: ExprKind::Column { source: None, name: Name { span, ..Name::exact(name) } }, span }
     }
 
     /// A call of the built-in function with this name.
-    #[must_use]
     pub fn call(function: &str, arguments: Vec<Self>, span: Span) -> Self {
         Self { kind: ExprKind::Call { name: Name { span, ..Name::exact(function) }, arguments, clauses: None }, span }
     }
 
     /// The name, if it is a column without a source.
-    #[must_use]
     pub fn as_column(&self) -> Option<&Name> {
         match &self.kind {
             ExprKind::Column { source: None, name } => Some(name),
@@ -220,7 +212,6 @@ impl Expr {
     }
 
     /// The expressions directly in it, in the order of the text.
-    #[must_use]
     pub fn children(&self) -> Vec<&Self> {
         children!(&self.kind, iter, values)
     }
@@ -238,7 +229,6 @@ impl Expr {
 
 impl Operator {
     /// How it is written.
-    #[must_use]
     pub fn text(self) -> &'static str {
         match self {
             Self::Add => "+",
@@ -304,7 +294,6 @@ impl Precedence {
 
 impl ColumnRole {
     /// Whether it is `KEY` or `PRIMARY KEY`.
-    #[must_use]
     pub fn is_key(&self) -> bool {
         matches!(self, Self::Key | Self::PrimaryKey)
     }

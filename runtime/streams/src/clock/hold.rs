@@ -150,13 +150,11 @@ impl<Time: ClockTime> TaskClock<Time> {
     }
 
     /// The time to which the records so far advance the shared stream time, when all are released.
-    #[must_use]
     pub fn shared_time(&self) -> Option<Timestamp> {
         self.hold.reached
     }
 
     /// Whether the hold has [begun](Self::begin_hold).
-    #[must_use]
     pub fn has_hold(&self) -> bool {
         !self.hold.tasks.is_empty()
     }
@@ -169,7 +167,6 @@ impl<Time: ClockTime> TaskClock<Time> {
     }
 
     /// Whether a task must still wait before it reads the history.
-    #[must_use]
     pub fn is_starting(&self) -> bool {
         self.hold.is_history && self.hold.age < HOLD
     }
@@ -180,7 +177,6 @@ impl<Time: ClockTime> TaskClock<Time> {
     }
 
     /// Whether the reader is still in its history.
-    #[must_use]
     pub fn is_history(&self) -> bool {
         self.hold.is_history
     }
@@ -225,19 +221,16 @@ impl<Time: ClockTime> TaskClock<Time> {
     }
 
     /// Whether a source has got a record within [`HOLD`].
-    #[must_use]
     pub fn has_active_source(&self) -> bool {
         self.hold.sources.iter().any(|source| self.hold.age < source.active_until)
     }
 
     /// Whether any operator task waits for a release.
-    #[must_use]
     pub fn holds_any(&self) -> bool {
         self.hold.latest().is_some()
     }
 
     /// Whether this operator task waits for a release.
-    #[must_use]
     pub fn holds(&self, task: PartitionIndex) -> bool {
         self.hold.tasks.get(task.0 as usize).is_some_and(|task| task.held.is_some())
     }

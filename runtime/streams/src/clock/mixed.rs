@@ -74,7 +74,6 @@ impl<Time: ClockTime> TaskClock<Time> {
     }
 
     /// Whether a source is mixed.
-    #[must_use]
     pub fn is_mixed(&self) -> bool {
         self.mixed.is_some()
     }
@@ -137,7 +136,6 @@ impl<Time: ClockTime> TaskClock<Time> {
 
 impl PendingRows {
     /// The earliest time that a row can have, also that of a silent task.
-    #[must_use]
     pub fn earliest(&self) -> Option<Timestamp> {
         self.tasks.iter().map(|(_, earliest)| *earliest).min()
     }

@@ -41,7 +41,6 @@ pub enum RoundStep {
 /// The sources whose ends a step notes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceSelection {
-    /// Each source.
     All,
     /// The tables of stream-table joins.
     JoinedTables,
@@ -91,7 +90,6 @@ impl RoundBounds {
 
 impl SourceSelection {
     /// Whether the step notes the end of a source.
-    #[must_use]
     pub fn includes(self, is_joined_table: bool) -> bool {
         match self {
             Self::All => true,
@@ -103,7 +101,6 @@ impl SourceSelection {
 
 impl<Time: ClockTime> RoundClock<Time> {
     /// A clock whose rounds have this order, and read the [delayed](SourceEnd::is_delayed) sources `delay` later than the others.
-    #[must_use]
     pub fn new(order: RoundOrder, delay: Duration) -> Self {
         Self {
             order,
@@ -136,19 +133,16 @@ impl<Time: ClockTime> RoundClock<Time> {
     }
 
     /// The next step of the round. None between two rounds.
-    #[must_use]
     pub fn next_step(&self) -> Option<RoundStep> {
         self.steps.first().copied()
     }
 
     /// Whether a round has begun, and has not ended.
-    #[must_use]
     pub fn is_in_round(&self) -> bool {
         !self.steps.is_empty()
     }
 
     /// Whether no round has come to its reading yet.
-    #[must_use]
     pub fn is_first_round(&self) -> bool {
         self.is_first
     }
@@ -183,13 +177,11 @@ impl<Time: ClockTime> RoundClock<Time> {
     }
 
     /// The result of this round's last wait for the writers, as it was [noted](Self::note_writers). None without a wait.
-    #[must_use]
     pub fn waited(&self) -> Option<(Time, PendingRows)> {
         self.waited.clone()
     }
 
     /// The part of a source that belongs to the round. Without rounds, that is all of the source.
-    #[must_use]
     pub fn bounds(&self, source: usize) -> RoundBounds {
         self.bounds.get(source).copied().unwrap_or(RoundBounds::ALL)
     }
@@ -206,7 +198,6 @@ impl<Time: ClockTime> RoundClock<Time> {
     }
 
     /// When the next delay is over, if the bounds of the last round have left out records that were noted.
-    #[must_use]
     pub fn delayed_until(&self) -> Option<Time> {
         let newest = self.delayed.newest()?;
         let has_waiting = newest.iter().zip(&self.bounds).any(|(end, bounds)| *end > bounds.end);

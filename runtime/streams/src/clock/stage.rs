@@ -27,7 +27,6 @@ pub struct StageClock<Time> {
 
 impl<Time: ClockTime> StageClock<Time> {
     /// Until the caller [notes a wait](Self::note_writers), a round is taken to have all rows of the writers.
-    #[must_use]
     pub fn new(now: Time) -> Self {
         Self {
             hold: Hold::of_stage(),
@@ -44,7 +43,6 @@ impl<Time: ClockTime> StageClock<Time> {
     }
 
     /// Whether a source is mixed.
-    #[must_use]
     pub fn is_mixed(&self) -> bool {
         self.is_mixed
     }
@@ -61,13 +59,11 @@ impl<Time: ClockTime> StageClock<Time> {
     }
 
     /// The earliest time of a row that the writers still had at the last wait.
-    #[must_use]
     pub fn earliest_pending(&self) -> Option<Timestamp> {
         self.waited.as_ref()?.1.earliest()
     }
 
     /// Whether the stage is still in its history.
-    #[must_use]
     pub fn is_history(&self) -> bool {
         self.hold.is_history
     }
@@ -78,7 +74,6 @@ impl<Time: ClockTime> StageClock<Time> {
     }
 
     /// Whether a round has begun, and has not ended.
-    #[must_use]
     pub fn is_in_round(&self) -> bool {
         self.is_in_round
     }
@@ -122,14 +117,12 @@ impl<Time: ClockTime> StageClock<Time> {
     }
 
     /// When the stage needs a round for its next release. None if no time waits.
-    #[must_use]
     pub fn release_due_at(&self) -> Option<Time> {
         // Releases share a round, and a writer that is behind must not be asked without a pause.
         Some(self.hold.seen_at? + self.time_to_ripen()?.max(HOLD_STEP))
     }
 
     /// Whether the next round could release a time, and must wait for the writers of mixed sources first.
-    #[must_use]
     pub fn needs_writers(&self, now: Time) -> bool {
         self.is_mixed && self.hold.seen_at.zip(self.time_to_ripen()).is_some_and(|(at, wait)| at + wait <= now)
     }

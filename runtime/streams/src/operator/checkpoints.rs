@@ -26,7 +26,6 @@ struct CheckpointHead {
 
 impl Operator {
     /// Whether it has a file. Without one, all groups stay in memory.
-    #[must_use]
     pub fn has_file(&self) -> bool {
         self.store.has_file()
     }
@@ -80,32 +79,27 @@ impl Operator {
     }
 
     /// An estimate of the memory that the state in the file would need, without the groups that are in memory.
-    #[must_use]
     pub fn evicted_bytes(&self) -> usize {
         self.store.evicted_bytes()
     }
 
     /// An estimate of the committed memory that only a checkpoint can free.
-    #[must_use]
     pub fn unsaved_bytes(&self) -> usize {
         self.store.unsaved_bytes()
     }
 
     /// The key and the memory of the largest group that the last checkpoint has written. Its entries do not count.
-    #[must_use]
     pub fn largest_saved_group(&self) -> Option<(&GroupKey, usize)> {
         self.store.largest_saved_group()
     }
 
     /// Whether the file has expired parts or dropped entries, which the next checkpoints remove.
-    #[must_use]
     pub fn file_has_garbage(&self) -> bool {
         self.store.has_garbage()
     }
 
     /// The first failure of the file. After it, each call that could give a wrong result fails, and the task must restore a new
     /// operator.
-    #[must_use]
     pub fn file_failure(&self) -> Option<&FileError> {
         self.store.file_failure()
     }

@@ -7,7 +7,6 @@ use crate::state::Progress;
 
 impl Operator {
     /// Whether a commit has anything to do. Idle time counts only if it has closed or removed a window.
-    #[must_use]
     pub fn has_changes(&self) -> bool {
         let now = &self.progress;
         let then = &self.committed;
@@ -74,19 +73,16 @@ impl Operator {
     }
 
     /// An estimate of the memory of the state, with the old values.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.store.memory_bytes()
     }
 
     /// An estimate of the old and new values since the last commit.
-    #[must_use]
     pub fn uncommitted_bytes(&self) -> usize {
         self.store.uncommitted_bytes()
     }
 
     /// The number of stored windows, panes, rows, keys or waiting records.
-    #[must_use]
     pub fn part_count(&self) -> usize {
         self.store.part_count()
     }

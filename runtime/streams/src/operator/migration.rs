@@ -33,7 +33,6 @@ struct Portion {
 
 impl Operator {
     /// The version of the accumulators; none before the first batch, and in a join or a table.
-    #[must_use]
     pub fn state_version(&self) -> Option<u32> {
         self.progress.state_version
     }

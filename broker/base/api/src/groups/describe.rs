@@ -44,7 +44,6 @@ pub enum GroupState {
 
 impl GroupState {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Empty => "empty",
@@ -71,7 +70,6 @@ pub enum MemberState {
 
 impl MemberState {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Assigning => "assigning",

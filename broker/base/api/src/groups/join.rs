@@ -57,7 +57,6 @@ pub struct JoinGroup {
 
 impl JoinGroup {
     /// A member that reads these topics, with defaults for everything else.
-    #[must_use]
     pub fn new(topics: Vec<String>) -> Self {
         Self {
             topics,
@@ -117,7 +116,6 @@ impl AssignorConfig {
     }
 
     /// The JSON text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         self.0.get()
     }

@@ -296,7 +296,6 @@ pub struct DryRunDifference {
 
 impl VerdictWord {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pass => "pass",

@@ -49,7 +49,6 @@ pub enum ModuleLogLevel {
 
 impl ModuleLogLevel {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Debug => "debug",

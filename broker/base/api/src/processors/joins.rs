@@ -103,7 +103,6 @@ impl JoinSide {
 
 impl ProcessorJoin {
     /// Whether it joins two tables, and the left rows name the keys of the right ones.
-    #[must_use]
     pub fn is_foreign_key(&self) -> bool {
         self.left.row.kind == RowKindWord::Table && self.left.on.is_some()
     }

@@ -264,7 +264,6 @@ pub struct SinkSchema {
 
 impl KeyFormatWord {
     /// The language of its schemas, if it has any.
-    #[must_use]
     pub fn schema_type(self) -> Option<SchemaType> {
         match self {
             Self::Avro => Some(SchemaType::Avro),
@@ -277,7 +276,6 @@ impl KeyFormatWord {
 
 impl ValueFormatWord {
     /// The language of its schemas, if it has any.
-    #[must_use]
     pub fn schema_type(self) -> Option<SchemaType> {
         match self {
             Self::Avro => Some(SchemaType::Avro),
@@ -290,13 +288,11 @@ impl ValueFormatWord {
 
 impl RowFormat {
     /// The languages of the schemas of keys and of values.
-    #[must_use]
     pub fn schema_types(self) -> [Option<SchemaType>; 2] {
         [self.key.schema_type(), self.value.schema_type()]
     }
 
     /// Whether keys, and whether values, are read as they are stored, although their topic could decode them.
-    #[must_use]
     pub fn reads_stored(self) -> [bool; 2] {
         [
             matches!(self.key, KeyFormatWord::Kafka | KeyFormatWord::Delimited | KeyFormatWord::None),
@@ -307,7 +303,6 @@ impl RowFormat {
 
 impl SinkRow {
     /// The schemas with which the engine encodes the JSON of keys and of values.
-    #[must_use]
     pub fn schemas(&self) -> [Option<SchemaChoice>; 2] {
         [&self.key_schema, &self.value_schema].map(|schema| schema.as_ref().map(SinkSchema::choice))
     }
@@ -315,7 +310,6 @@ impl SinkRow {
 
 impl SinkSchema {
     /// As a producer would name it.
-    #[must_use]
     pub fn choice(&self) -> SchemaChoice {
         SchemaChoice { id: Some(SchemaId(self.id)), message: self.message.clone() }
     }

@@ -241,7 +241,6 @@ pub struct ProcessorReset {
 
 impl ProcessorState {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",

@@ -193,13 +193,11 @@ pub enum ChangeAction {
 
 impl Assumed {
     /// Whether it has no change.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.has_only_processors() && self.processors.is_empty()
     }
 
     /// Whether it has no other change than `processors`.
-    #[must_use]
     pub fn has_only_processors(&self) -> bool {
         self.modules.is_empty() && self.schemas.is_empty() && self.topics.is_empty() && self.mirrored_tables.is_empty()
     }
@@ -208,7 +206,6 @@ impl Assumed {
 impl PlannedChange {
     /// The change from one whole document to another, both with their defaults. It names the members that differ, but
     /// no value.
-    #[must_use]
     pub fn between(kind: &str, name: &str, old: Option<&Value>, new: &Value) -> Self {
         let Some(old) = old else { return Self::new(ChangeAction::Create, kind, name) };
         let different = Self::different_members(old, new);
@@ -223,7 +220,6 @@ impl PlannedChange {
 
     /// The members in which two JSON objects differ, by name. A member that only one has is a difference, unless it is
     /// null.
-    #[must_use]
     pub fn different_members<'a>(old: &'a Value, new: &'a Value) -> Vec<&'a str> {
         let objects = [old, new].into_iter().filter_map(Value::as_object);
         let members: BTreeSet<_> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
@@ -231,7 +227,6 @@ impl PlannedChange {
     }
 
     /// A change without notes, which needs no confirmation.
-    #[must_use]
     pub fn new(action: ChangeAction, kind: &str, name: &str) -> Self {
         let [kind, name] = [kind, name].map(str::to_owned);
         Self { action, kind, name, notes: Vec::new(), repeats: Vec::new(), losses: Vec::new(), unresolved: Vec::new() }

@@ -6,7 +6,6 @@ use serde_json::value::RawValue;
 const DAY_MS: i64 = 86_400_000;
 
 /// The text of a value in a column of this type; none for NULL. Numbers keep their digits, and times are written for people.
-#[must_use]
 pub fn cell_text(value: &RawValue, sql_type: &str) -> Option<String> {
     let json = value.get();
     if json == "null" {
@@ -17,7 +16,6 @@ pub fn cell_text(value: &RawValue, sql_type: &str) -> Option<String> {
 }
 
 /// A text as a cell of CSV. A text that a spreadsheet would run as a formula gets a `'` in front, as OWASP advises.
-#[must_use]
 pub fn csv_cell(text: &str) -> String {
     let guard = if is_formula(text) { "'" } else { "" };
     // An empty text differs from NULL. Spreadsheets also split at semicolons and tabs.

@@ -71,7 +71,6 @@ impl SqlChunk {
     }
 
     /// The key of a table's row or deletion, as a JSON string with its quotes. The line must be from a chunk.
-    #[must_use]
     pub fn key_of(line: &[u8]) -> Option<&[u8]> {
         let rest = line.strip_prefix(KEYED_ROW_START).or_else(|| line.strip_prefix(DELETE_START))?;
         let mut end = 1;
@@ -82,19 +81,16 @@ impl SqlChunk {
     }
 
     /// Number of lines.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.ends.len()
     }
 
     /// Whether there is no line.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
     /// The type and the JSON of a line, without its line break.
-    #[must_use]
     pub fn get(&self, index: usize) -> Option<(SqlLineType, &[u8])> {
         let (line_type, end) = *self.ends.get(index)?;
         let start = index.checked_sub(1).map_or(0, |before| self.ends[before].1 + 1);
@@ -107,13 +103,11 @@ impl SqlChunk {
     }
 
     /// All lines as NDJSON.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.text
     }
 
     /// The same, without a copy.
-    #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         self.text
     }

@@ -307,7 +307,6 @@ impl TryFrom<SqlLineFields> for SqlLine {
 
 impl SqlChange {
     /// The value as text.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
@@ -319,7 +318,6 @@ impl SqlChange {
 
 impl SqlLine {
     /// What the line is.
-    #[must_use]
     pub fn line_type(&self) -> SqlLineType {
         match self {
             Self::Done(_) => SqlLineType::Done,

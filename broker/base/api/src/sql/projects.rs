@@ -23,25 +23,21 @@ pub enum Fate {
 
 impl ApplySql {
     /// Whether a definition belongs to the project of this request.
-    #[must_use]
     pub fn owns(&self, projects: &Projects, member: &ProjectMember) -> bool {
         self.project.as_ref().and_then(|name| projects.get(name)).is_some_and(|members| members.contains(member))
     }
 
     /// Whether `prune` has a prefix of this name.
-    #[must_use]
     pub fn prunes(&self, name: &str) -> bool {
         self.prune.iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// For a definition that the files lack.
-    #[must_use]
     pub fn fate_of(&self, projects: &Projects, member: &ProjectMember) -> Fate {
         self.fate_with(projects, member, self.prunes(&member.name))
     }
 
     /// The same, if the caller decides whether `prune` applies to it.
-    #[must_use]
     pub fn fate_with(&self, projects: &Projects, member: &ProjectMember, has_prefix: bool) -> Fate {
         let is_own = self.owns(projects, member);
         if self.forget.contains(&member.name) || self.other_project(projects, member).is_some() {
@@ -93,7 +89,6 @@ impl ApplySql {
 
 impl PlannedChange {
     /// For a definition whose fate is [`Fate::Unresolved`].
-    #[must_use]
     pub fn removed(kind: &str, name: &str) -> Self {
         let argument = if name.contains(' ') { format!("'{name}'") } else { name.to_owned() };
         let remedy = format!("--prune-removed deletes it, and --forget {argument} keeps it outside the project");

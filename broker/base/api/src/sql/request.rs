@@ -43,7 +43,6 @@ pub struct SqlRequest {
 
 impl SqlRequest {
     /// A request with only this text.
-    #[must_use]
     pub fn new(sql: impl Into<String>) -> Self {
         Self { sql: sql.into(), ..Self::default() }
     }

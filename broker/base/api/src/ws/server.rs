@@ -212,7 +212,6 @@ pub struct WsLimits {
 
 impl ServerFrame {
     /// The frame as text.
-    #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("a frame is plain data")
     }

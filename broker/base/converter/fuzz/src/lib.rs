@@ -18,7 +18,6 @@ const DETAIL_BYTES_MAX: usize = 4 << 10;
 
 /// An input with a valid schema.
 pub struct Checked {
-    /// The schema.
     pub schema: Schema,
     /// What it has encoded, without the id.
     pub encoded: Vec<Vec<u8>>,

@@ -35,7 +35,6 @@ impl ConfigSchema {
     }
 
     /// Whether the schema has a pattern such as `(?!a)`.
-    #[must_use]
     pub fn needs_backtracking(&self) -> bool {
         let mut patterns = self.graph.patterns(&self.graph.used()).into_iter();
         patterns.any(|text| matches!(Pattern::for_config(text), Ok(Pattern::Backtracking(_))))

@@ -23,7 +23,6 @@ const UNEVALUATED_REMEDY: &str = "; to turn this rule on, register a changed ver
 type Compiler = fn(&str, usize) -> Result<Pattern, Uncheckable>;
 
 pub(super) struct SchemaRules {
-    /// By node.
     pub(super) nodes: Vec<Prepared>,
     /// A sentence for each rule that is not checked.
     pub(super) gaps: Vec<String>,

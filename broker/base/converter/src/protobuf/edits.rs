@@ -55,7 +55,6 @@ enum Entry {
 impl Numbering {
     /// The same Protobuf schema, in a text whose descriptor and whose `message` blocks both give these indexes. Most texts stay as
     /// they are: only a map before a nested message makes a difference.
-    #[must_use]
     pub fn spell(self, text: &str) -> Cow<'_, str> {
         let tokens: Vec<_> = tokens(text).collect();
         let label = if tokens.get(2).is_some_and(|(_, syntax)| syntax.contains("proto3")) { "" } else { "optional " };

@@ -38,7 +38,6 @@ pub(super) struct MessageType {
     pub(super) name: String,
     pub(super) form: Form,
     pub(super) is_map_entry: bool,
-    /// Its message indexes.
     pub(super) indexes: Vec<i32>,
     pub(super) nested: Vec<usize>,
     /// In the order of the text, then the extensions.

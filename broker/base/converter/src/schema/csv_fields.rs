@@ -13,7 +13,6 @@ use crate::types::Message;
 impl Schema {
     /// What it says about the columns of a table. In a topic with the legacy format, a row that is stored without this knowledge keeps
     /// its names and the text of its key.
-    #[must_use]
     pub fn csv_schema(&self, message: Message, wire: WireFormat) -> CsvSchema {
         let is_legacy = wire == WireFormat::Legacy;
         let mut schema = CsvSchema::default();

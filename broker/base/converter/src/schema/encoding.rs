@@ -110,7 +110,6 @@ impl Schema {
 
     /// The payload in Avro's own form, if it is of the schema `bytes`. Confluent's serializers write such a payload without its
     /// length. None for all other schemas.
-    #[must_use]
     pub fn with_length(&self, bare: &[u8]) -> Option<Vec<u8>> {
         self.is_avro_bytes().then(|| {
             let mut payload = Vec::new();
@@ -121,7 +120,6 @@ impl Schema {
     }
 
     /// The reverse.
-    #[must_use]
     pub fn without_length<'a>(&self, mut payload: &'a [u8]) -> Option<&'a [u8]> {
         (self.is_avro_bytes() && read_zigzag(&mut payload) == Ok(payload.len() as i64)).then_some(payload)
     }

@@ -9,7 +9,6 @@ use crate::types::Message;
 
 impl Schema {
     /// As [`shape`](Self::shape), with [`Shape::Connect`] for each logical type.
-    #[must_use]
     pub fn connect_shape(&self, message: Message) -> Shape {
         if message == Message::default() { self.whole_shape(message) } else { self.shape(message) }
     }

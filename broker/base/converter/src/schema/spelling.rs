@@ -42,7 +42,6 @@ enum Forms<'a> {
 
 impl<'a> SoughtSchema<'a> {
     /// Prepares the comparisons.
-    #[must_use]
     pub fn new(schema: &'a Schema) -> Self {
         Self(match &schema.compiled {
             Compiled::Avro(_) => Forms::Avro(schema.resolved()),
@@ -59,7 +58,6 @@ impl<'a> SoughtSchema<'a> {
     }
 
     /// None if `stored` is another schema.
-    #[must_use]
     pub fn difference(&self, stored: &Schema) -> Option<Difference> {
         match (&self.0, &stored.compiled) {
             (Forms::Avro(resolved @ Some(_)), _) => (*resolved == stored.resolved()).then(Difference::default),
@@ -84,20 +82,17 @@ impl<'a> SoughtSchema<'a> {
 
 impl Schema {
     /// Whether it was given as a file descriptor of Protobuf.
-    #[must_use]
     pub fn was_descriptor(&self) -> bool {
         self.was_descriptor
     }
 
     /// Whether its message indexes are those of [`Numbering::Normalized`].
-    #[must_use]
     pub fn has_maps_last(&self) -> bool {
         self.protobuf().is_none_or(Protobuf::has_maps_last)
     }
 
     /// A better text for clients, if the stored text was printed from a descriptor, and hides a map that the indexes count. Releases
     /// below feature level 15 stored such texts.
-    #[must_use]
     pub fn corrected_text(&self) -> Option<String> {
         let is_printed = self.protobuf()?.normal_form == self.text.as_bytes();
         let spelled = Numbering::Descriptor.spell(&self.text);
@@ -105,7 +100,6 @@ impl Schema {
     }
 
     /// The text of an Avro schema with the types of its references written out. None if that has too many levels.
-    #[must_use]
     pub fn resolved(&self) -> Option<String> {
         if let Compiled::Avro(avro) = &self.compiled { avro::resolved(avro) } else { None }
     }

@@ -36,7 +36,6 @@ pub enum NativeAggregator {
 
 impl NativeAggregator {
     /// Creates the aggregator.
-    #[must_use]
     pub fn build(self) -> Arc<dyn Aggregator> {
         match self {
             Self::Count => Arc::new(Native(Count)),
@@ -49,7 +48,6 @@ impl NativeAggregator {
 
     /// The same, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far fewer of them.
     /// Both forms read each other's accumulators.
-    #[must_use]
     pub fn build_exact(self) -> Arc<dyn Aggregator> {
         match self {
             Self::Sum(pointer) => Arc::new(Native(ExactSum(Sum { pointer, worth: Worth::Total }))),

@@ -12,7 +12,6 @@ pub enum AssignmentError {
     /// The number of lists is not the number of members.
     #[error("the assignment has {got} lists for {expected} members")]
     Members {
-        /// The members.
         expected: usize,
         /// The lists.
         got: usize,
@@ -20,15 +19,12 @@ pub enum AssignmentError {
     /// The partition is not in the input.
     #[error("member {member} got {}, which does not exist", show(partition))]
     Unknown {
-        /// The member.
         member: MemberId,
-        /// The partition.
         partition: TopicPartition,
     },
     /// The topic is not in the input, for assignments that use indexes.
     #[error("member {member} got partitions of topic {place}; there are {topics} topics")]
     UnknownTopic {
-        /// The member.
         member: MemberId,
         /// The index of the topic.
         place: u32,
@@ -38,17 +34,13 @@ pub enum AssignmentError {
     /// The member does not subscribe to the topic.
     #[error("member {member} got {}, but does not subscribe to its topic", show(partition))]
     NotSubscribed {
-        /// The member.
         member: MemberId,
-        /// The partition.
         partition: TopicPartition,
     },
     /// The partition is assigned twice.
     #[error("{} was assigned to member {first} and to member {second}", show(partition))]
     Twice {
-        /// The partition.
         partition: TopicPartition,
-        /// The first member.
         first: MemberId,
         /// The second member, which may be the same.
         second: MemberId,
@@ -56,7 +48,6 @@ pub enum AssignmentError {
     /// A subscribed partition is not assigned.
     #[error("{} was not assigned", show(partition))]
     Missing {
-        /// The partition.
         partition: TopicPartition,
     },
 }

@@ -8,13 +8,9 @@ use super::CallSection;
 /// A record of a call, which borrows from its section.
 #[derive(Clone, Copy, Debug)]
 pub struct CallRecord<'a> {
-    /// The topic.
     pub topic: &'a TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
-    /// The offset.
     pub offset: Offset,
-    /// The timestamp.
     pub timestamp: Timestamp,
     /// The key, or none.
     pub key: Option<&'a [u8]>,
@@ -67,7 +63,6 @@ impl<'a> CallRecord<'a> {
 
     /// The value of the last header with this name.
     #[inline]
-    #[must_use]
     pub fn last_header(&self, name: &str) -> Option<&'a [u8]> {
         let mut at = 0;
         let mut found = None;
@@ -237,7 +232,6 @@ impl SectionWriter {
     }
 
     /// The section, as stored records of this partition.
-    #[must_use]
     pub fn finish(self, topic: TopicName, partition: PartitionIndex) -> CallSection {
         let (base_offset, base_timestamp) = self.base.unwrap_or_default();
         CallSection {

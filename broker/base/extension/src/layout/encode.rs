@@ -84,7 +84,6 @@ impl CallBatch {
 /// The records of a request that need a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys<'a> {
-    /// The topic.
     pub topic: &'a TopicName,
     /// The time and the random seed of the call.
     pub moment: Moment,
@@ -95,7 +94,6 @@ pub struct Keys<'a> {
 /// A record that needs a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRecord<'a> {
-    /// The timestamp.
     pub timestamp: Timestamp,
     /// The key, or none.
     pub key: Option<&'a [u8]>,
@@ -110,7 +108,6 @@ impl Keys<'_> {
     ///
     /// # Panics
     /// If there are more than `u32::MAX` records, or if a part of one is larger than 2 GiB.
-    #[must_use]
     pub fn encode(&self, fields: Fields) -> Vec<u8> {
         let parts = fields.intersection(Fields::KEY | Fields::VALUE | Fields::HEADERS | Fields::TIMESTAMP);
         let topic = self.topic.as_str();
@@ -147,7 +144,6 @@ impl Groups {
     ///
     /// # Panics
     /// If there are more than `u32::MAX` groups, accumulators or records, or if an accumulator is larger than 4 GiB.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![LAYOUT_VERSION, 0, 0, 0];
         bytes.extend_from_slice(&len_u32(self.groups.len()).to_le_bytes());

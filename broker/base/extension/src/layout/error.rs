@@ -72,7 +72,6 @@ pub enum ModuleResultError {
         item: usize,
         /// The part of the item.
         part: &'static str,
-        /// The code.
         code: u8,
     },
     /// A negative length other than -1.
@@ -82,7 +81,6 @@ pub enum ModuleResultError {
         item: usize,
         /// The part of the item.
         part: &'static str,
-        /// The length.
         length: i32,
     },
     /// An item is null.
@@ -116,7 +114,6 @@ pub enum ModuleResultError {
     Timestamp {
         /// Index in the result.
         item: usize,
-        /// The timestamp.
         timestamp: Timestamp,
     },
     /// The state of a key exceeds the limit of its processor.
@@ -130,7 +127,6 @@ pub enum ModuleResultError {
     /// A timer is beyond the range of times.
     #[error("the result sets the timer {}; expected milliseconds since 1970, at most 2^53 - 1", .timer.0)]
     TimerTooLate {
-        /// The timer.
         timer: Timestamp,
     },
     /// The event of a timer has set a timer that is not later, which would fire without end.
@@ -191,7 +187,6 @@ pub struct ModuleResultLimits {
     /// Bytes of the new parts of one record, and of one value of an aggregator. The target topic has its own limit for the
     /// whole record.
     pub record_bytes_max: usize,
-    /// Bytes of a reason.
     pub reason_bytes_max: usize,
     /// Bytes of an accumulator. Each use has its own lower limit.
     pub accumulator_bytes_max: usize,
@@ -199,7 +194,6 @@ pub struct ModuleResultLimits {
 
 impl ModuleResultLimits {
     /// What some use of a transform may allow. Each use then checks its own limit.
-    #[must_use]
     pub fn of_any_use() -> Self {
         Self { emitted_records_max: limits::MODULE_EMITTED_RECORDS_SETTING_MAX, ..Self::default() }
     }

@@ -111,7 +111,6 @@ pub fn decode_reactions(answer: String, events: &Events<'_>) -> Result<Vec<React
 }
 
 /// Encodes the states for `migrate`. Each is JSON text.
-#[must_use]
 pub fn encode_states(states: &[&[u8]]) -> String {
     format!("[{}]", String::from_utf8_lossy(&states.join(&b',')))
 }

@@ -25,7 +25,6 @@ pub enum JsonFormError {
     Record {
         /// The index of the record.
         place: usize,
-        /// The part.
         part: &'static str,
         /// The required format.
         wanted: &'static str,

@@ -33,7 +33,6 @@ pub enum ModuleLoadError {
         what: &'static str,
         /// The number in the module.
         got: u64,
-        /// The limit.
         max: u64,
     },
     /// The compiler used all its CPU time. The module may be valid.
@@ -48,13 +47,11 @@ pub enum ModuleLoadError {
     /// It lacks a required export, or exports none of the worlds.
     #[error("the module does not export {export}")]
     MissingExport {
-        /// The missing export.
         export: String,
     },
     /// An export has the wrong type.
     #[error("the module's export {export} has the wrong signature: {detail}")]
     Signature {
-        /// The export.
         export: String,
         /// The expected and the actual type.
         detail: String,
@@ -62,7 +59,6 @@ pub enum ModuleLoadError {
     /// It imports something that the host does not provide.
     #[error("the module imports {import}, which the host does not provide{}", import_remedy(.import))]
     Import {
-        /// The import.
         import: String,
     },
     /// It was stopped during its start.
@@ -70,7 +66,6 @@ pub enum ModuleLoadError {
     Stopped {
         /// What it did: `started` or `described itself`.
         during: &'static str,
-        /// The cause.
         cause: StopCause,
         /// A description.
         reason: String,
@@ -84,7 +79,6 @@ pub enum ModuleLoadError {
     /// The host has reached a limit, or its disk failed. The module may be valid.
     #[error("the host cannot load the module now: {reason}")]
     Host {
-        /// The reason.
         reason: String,
     },
 }
@@ -113,7 +107,6 @@ pub enum ModuleConfigError {
     /// The module was stopped during its setup.
     #[error("the module was stopped during its setup: {reason}")]
     Stopped {
-        /// The cause.
         cause: StopCause,
         /// A description.
         reason: String,
@@ -127,13 +120,11 @@ pub enum ModuleConfigError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{reason}")]
 pub struct ModuleBusy {
-    /// The reason.
     pub reason: String,
 }
 
 impl ModuleLoadError {
     /// Whether the host caused the failure, not the module.
-    #[must_use]
     pub fn is_hosts(&self) -> bool {
         matches!(self, Self::Host { .. })
     }

@@ -14,7 +14,6 @@ pub enum LogLevel {
     Info,
     /// A warning; standard error.
     Warn,
-    /// An error.
     Error,
 }
 
@@ -80,7 +79,6 @@ pub struct ModuleStats {
 pub struct HostUsage {
     /// Existing instances.
     pub instances: u64,
-    /// Their memory.
     pub memory_bytes: u64,
     /// The limit for their memory.
     pub memory_bytes_max: u64,

@@ -21,7 +21,6 @@ impl Script {
     pub const HEAD_BYTES: usize = HEAD_START.len() + "sha256:\n".len() + 2 * size_of::<ModuleDigest>();
 
     /// Reads the bytes of a version; none if it is no script.
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let rest = bytes.strip_prefix(HEAD_START.as_bytes())?;
         let (interpreter, text) = str::from_utf8(rest).ok()?.split_once('\n')?;
@@ -29,7 +28,6 @@ impl Script {
     }
 
     /// The bytes of its version.
-    #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         format!("{HEAD_START}{}\n{}", self.interpreter, self.text).into()
     }

@@ -21,38 +21,32 @@ pub struct JsonFilter {
 
 impl JsonFilter {
     /// A filter with conditions that must all be met.
-    #[must_use]
     pub fn new(pointer: JsonPointer, tests: Vec<JsonTest>) -> Self {
         Self { pointer, tests }
     }
 
     /// Whether a record with this value is kept.
-    #[must_use]
     pub fn keeps(&self, value: Option<&[u8]>) -> bool {
         self.keeps_found(value.and_then(|value| self.pointer.find(value)))
     }
 
     /// The path that the conditions are about.
-    #[must_use]
     pub fn pointer(&self) -> &JsonPointer {
         &self.pointer
     }
 
     /// Whether a record with this JSON text at the path is kept.
-    #[must_use]
     pub fn keeps_found(&self, found: Option<&str>) -> bool {
         self.tests.iter().all(|test| holds(test, found))
     }
 
     /// Whether a condition is about the value at the path, and not about its absence.
-    #[must_use]
     pub fn compares_values(&self) -> bool {
         !self.tests.contains(&JsonTest::Exists(false))
     }
 
     /// Whether this JSON text at the path is of a kind that can meet the conditions. If no record has one, the filter is
     /// probably mistyped.
-    #[must_use]
     pub fn can_compare(&self, found: Option<&str>) -> bool {
         let is_text = found.is_some_and(|found| found.starts_with('"'));
         self.tests.iter().all(|test| match test {
@@ -82,7 +76,6 @@ impl Transform for JsonFilter {
 }
 
 /// Whether JSON text is a number that a sum can use: one within the range of doubles, also in quotes.
-#[must_use]
 pub fn is_json_number(json: &str) -> bool {
     Number::from_json(json).is_some_and(Number::is_finite)
 }

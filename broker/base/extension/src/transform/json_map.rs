@@ -45,7 +45,6 @@ enum Node<'a> {
 impl JsonMap {
     /// A map that keeps the fields of `pick` (none: all fields), and then sets those of `set` in order. Missing objects on
     /// the path to a field are created. The caller limits the depth of the pointers.
-    #[must_use]
     pub fn new(pick: Option<Vec<JsonPointer>>, set: Vec<(JsonPointer, MappedValue)>) -> Self {
         let keeps_all = pick.is_none();
         let picked = pick.into_iter().flatten().map(|pointer| (pointer.clone(), MappedValue::Input(pointer)));

@@ -60,7 +60,6 @@ impl Default for ByteBudget {
 
 impl ByteBudget {
     /// At most `bytes_max`. Each user may always have `free_bytes`.
-    #[must_use]
     pub fn new(bytes_max: usize, free_bytes: usize) -> Self {
         let total = Arc::new(Total { bytes_max, free_bytes, ..Total::default() });
         Self { total, owner: Principal::broker(), of_principal: None, of_subject: None }
@@ -75,20 +74,17 @@ impl ByteBudget {
     }
 
     /// The principal whose memory this is. The work on that memory is its work too.
-    #[must_use]
     pub fn owner(&self) -> &Principal {
         &self.owner
     }
 
     /// A new user without any memory.
-    #[must_use]
     pub fn join(&self) -> HeldBytes {
         HeldBytes { budget: self.clone(), bytes: 0 }
     }
 
     /// A new user with up to `wanted` bytes. It gets `usual` bytes while they are free. It gets more only from the first half
     /// of the limit: half of what is left there. So large requests leave memory for small ones.
-    #[must_use]
     pub fn share(&self, wanted: usize, usual: usize) -> HeldBytes {
         let Total { used, bytes_max, free_bytes, .. } = &*self.total;
         let mut bytes = 0;
@@ -104,20 +100,17 @@ impl ByteBudget {
 
     /// Whether all users together exceed the limit, or those of the principal its share. Caches that free their own oldest
     /// entries use this after they have grown.
-    #[must_use]
     pub fn is_exceeded(&self) -> bool {
         let (own, allowed) = self.own_and_allowed(self.used_bytes());
         own > allowed
     }
 
     /// The limit.
-    #[must_use]
     pub fn bytes_max(&self) -> usize {
         self.total.bytes_max
     }
 
     /// The memory of all users.
-    #[must_use]
     pub fn used_bytes(&self) -> usize {
         self.total.used.load(Ordering::Relaxed)
     }
@@ -170,13 +163,11 @@ pub struct HeldBytes {
 
 impl HeldBytes {
     /// Its size.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The shared limit.
-    #[must_use]
     pub fn budget(&self) -> &ByteBudget {
         &self.budget
     }

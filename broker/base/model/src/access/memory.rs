@@ -67,13 +67,11 @@ impl MemoryBudget {
     }
 
     /// Its size in this process.
-    #[must_use]
     pub fn bytes(self) -> usize {
         self.of(PROCESS_BYTES.load(Ordering::Relaxed))
     }
 
     /// Its size in a process with so much memory.
-    #[must_use]
     pub fn of(self, memory_bytes: usize) -> usize {
         let (part, bytes_max) = match self {
             Self::Incoming => (8, limits::INCOMING_BYTES_MAX),

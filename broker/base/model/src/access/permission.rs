@@ -28,15 +28,11 @@ pub enum Operation {
 /// The object of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
-    /// One topic.
     Topic(&'a TopicName),
     /// One consumer group.
     Group(&'a GroupName),
-    /// One transactional id.
     TransactionalId(&'a TransactionalId),
-    /// One module.
     Module(&'a ModuleName),
-    /// One processor.
     Processor(&'a ProcessorName),
     /// The cluster as a whole.
     Cluster,
@@ -46,15 +42,12 @@ pub enum Resource<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceKind {
-    /// Topics.
     Topic,
     /// Consumer groups.
     Group,
     /// Transactional ids.
     TransactionalId,
-    /// Modules.
     Module,
-    /// Processors.
     Processor,
     /// The cluster as a whole.
     Cluster,
@@ -63,9 +56,7 @@ pub enum ResourceKind {
 /// The principal may not do an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub struct Denied {
-    /// The principal.
     pub principal: Principal,
-    /// The operation.
     pub operation: Operation,
     /// The kind of the resource.
     pub kind: ResourceKind,
@@ -111,11 +102,9 @@ pub enum DenialCause {
 }
 
 impl Operation {
-    /// All operations.
     pub const ALL: [Self; 6] = [Self::Describe, Self::Read, Self::Write, Self::Create, Self::Alter, Self::Delete];
 
     /// The name that users see.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Describe => "describe",
@@ -128,15 +117,12 @@ impl Operation {
     }
 
     /// Whether a permission for this operation allows the other one.
-    #[must_use]
     pub fn includes(self, other: Self) -> bool {
         self == other || (other == Self::Describe && self != Self::Create)
     }
 }
 
 impl<'a> Resource<'a> {
-    /// Its kind.
-    #[must_use]
     pub fn kind(self) -> ResourceKind {
         match self {
             Self::Topic(_) => ResourceKind::Topic,
@@ -149,7 +135,6 @@ impl<'a> Resource<'a> {
     }
 
     /// Its name; empty for the cluster.
-    #[must_use]
     pub fn name(self) -> &'a str {
         match self {
             Self::Topic(name) => name.as_str(),
@@ -163,12 +148,10 @@ impl<'a> Resource<'a> {
 }
 
 impl ResourceKind {
-    /// All kinds.
     pub const ALL: [Self; 6] =
         [Self::Topic, Self::Group, Self::TransactionalId, Self::Module, Self::Processor, Self::Cluster];
 
     /// The name that users see.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Topic => "topic",
@@ -181,7 +164,6 @@ impl ResourceKind {
     }
 
     /// A resource of this kind in a message, such as `topic orders`.
-    #[must_use]
     pub fn with_name(self, name: &str) -> String {
         if self == Self::Cluster { "the cluster".to_owned() } else { format!("{} {name}", self.as_str()) }
     }
@@ -189,7 +171,6 @@ impl ResourceKind {
 
 impl DenialCause {
     /// Whether the login is valid, and only a grant is missing.
-    #[must_use]
     pub fn lacks_grant(self) -> bool {
         matches!(self, Self::NoGrant | Self::GroupOfJwt | Self::GroupsExpired | Self::GroupsOfLastLogin)
     }
@@ -197,13 +178,11 @@ impl DenialCause {
 
 impl Denied {
     /// The rejection of an operation.
-    #[must_use]
     pub fn new(who: &Principal, operation: Operation, resource: Resource<'_>, cause: DenialCause) -> Self {
         Self { principal: who.clone(), operation, kind: resource.kind(), resource: resource.name().to_owned(), cause }
     }
 
     /// Whether the client has to log in (401), rather than get a permission (403).
-    #[must_use]
     pub fn needs_login(&self) -> bool {
         matches!(self.cause, DenialCause::NoLogin | DenialCause::Expired | DenialCause::Revoked)
     }

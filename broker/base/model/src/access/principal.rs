@@ -80,7 +80,6 @@ enum SerializedPrincipal {
 
 impl Login {
     /// Whether it adds nothing to the name, as for the owner of stored work.
-    #[must_use]
     pub fn is_name_alone(&self) -> bool {
         *self == Self::default()
     }
@@ -96,7 +95,6 @@ impl Principal {
     pub const RESERVED_NAMES: [&str; 3] = [ANONYMOUS, BROKER, OPERATOR];
 
     /// A principal that has logged in.
-    #[must_use]
     pub fn new(name: &str, login: Login, source: RequestSource) -> Self {
         let subject = login.ticket_subject.as_deref().map(|subject| TicketSubject::new(name, subject));
         let is_holder = subject.is_some() && login.ticket_topics.is_some();
@@ -105,76 +103,64 @@ impl Principal {
     }
 
     /// The principal with this stored name.
-    #[must_use]
     pub fn named(name: &str) -> Self {
         Self::new(name, Login::default(), RequestSource::default())
     }
 
     /// A client that has not logged in.
-    #[must_use]
     pub fn anonymous() -> Self {
         Self::named(ANONYMOUS)
     }
 
     /// The broker itself.
-    #[must_use]
     pub fn broker() -> Self {
         Self::named(BROKER)
     }
 
     /// A user who can read the data directory of a node.
-    #[must_use]
     pub fn operator() -> Self {
         Self::named(OPERATOR)
     }
 
     /// The name. Logs contain it.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0.name
     }
 
     /// The subject of its ticket.
-    #[must_use]
     pub fn subject(&self) -> Option<&TicketSubject> {
         self.0.subject.as_ref()
     }
 
     /// A text that differs for each principal, and for each subject of its tickets. Idempotency keys belong to it.
-    #[must_use]
     pub fn account(&self) -> &str {
         self.subject().map_or(self.as_str(), TicketSubject::account)
     }
 
     /// Whether it is a ticket's maker, from [`ticket_query`](Self::ticket_query) or [`ticket_write`](Self::ticket_write). What it
     /// reads is more than its client may see.
-    #[must_use]
     pub fn acts_for_ticket(&self) -> bool {
         self.0.subject.is_some() && self.0.maker.is_none()
     }
 
     /// The query of this name in its ticket, and the principal that runs that query.
-    #[must_use]
     pub fn ticket_query(&self, name: &str) -> Option<(&Self, Arc<TicketQuery>)> {
         let maker = self.0.maker.as_ref()?;
         self.read_login(|login| Some((maker, login.ticket_rights.as_ref()?.queries.get(name)?.clone())))
     }
 
     /// What its ticket may write to this topic, and the principal that writes it.
-    #[must_use]
     pub fn ticket_write(&self, topic: &TopicName) -> Option<(&Self, Arc<TicketWrite>)> {
         let maker = self.0.maker.as_ref()?;
         self.read_login(|login| Some((maker, login.ticket_rights.as_ref()?.writes.get(topic)?.clone())))
     }
 
     /// Whether the client has not logged in.
-    #[must_use]
     pub fn is_anonymous(&self) -> bool {
         self.as_str() == ANONYMOUS
     }
 
     /// Whether it is the operator or the broker, who need no grants.
-    #[must_use]
     pub fn has_all_permissions(&self) -> bool {
         matches!(self.as_str(), OPERATOR | BROKER)
     }
@@ -193,7 +179,6 @@ impl Principal {
     }
 
     /// Where its request comes from. Calls between nodes do not carry it.
-    #[must_use]
     pub fn source(&self) -> &RequestSource {
         &self.0.source
     }

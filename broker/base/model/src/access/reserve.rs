@@ -11,7 +11,6 @@ use crate::Principal;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{who} has {own} of the {limit} {what}, and the rest is in use or reserved for other principals")]
 pub struct ShareUsed {
-    /// The principal.
     pub who: Principal,
     /// What is limited, such as "queries of this node".
     pub what: &'static str,
@@ -22,19 +21,16 @@ pub struct ShareUsed {
 }
 
 /// Whether the reserve applies to a principal. It does not without logins, and the operator may use it.
-#[must_use]
 pub fn leaves_reserve(who: &Principal) -> bool {
     !who.is_anonymous() && !who.has_all_permissions()
 }
 
 /// The most that one principal may use, if the others leave so much. The last unit is for a principal that has none.
-#[must_use]
 pub fn share_of(left: usize) -> usize {
     (left - left.div_ceil(4)).max(left.min(1))
 }
 
 /// The most that one subject of tickets may use. Its principal may use `allowed`, and has `of_principal`, of which `own` are the subject's.
-#[must_use]
 pub fn share_of_subject(allowed: usize, of_principal: usize, own: usize) -> usize {
     share_of(allowed.saturating_sub(of_principal.saturating_sub(own)))
 }

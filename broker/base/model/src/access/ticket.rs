@@ -22,7 +22,6 @@ pub struct TicketRights {
     /// By their names.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub queries: BTreeMap<String, Arc<TicketQuery>>,
-    /// By their topics.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub writes: BTreeMap<TopicName, Arc<TicketWrite>>,
 }
@@ -51,7 +50,6 @@ pub struct TicketWrite {
     /// None: they have no key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// All their headers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
 }
@@ -63,19 +61,16 @@ impl TicketSubject {
     }
 
     /// The name for a ticket that is its own subject.
-    #[must_use]
     pub fn own_name(random: u64) -> String {
         format!("{OWN_PREFIX}{random:016x}")
     }
 
     /// Whether a name has the form of [`own_name`](Self::own_name), which no maker of a ticket may choose.
-    #[must_use]
     pub fn is_own_name(name: &str) -> bool {
         name.starts_with(OWN_PREFIX)
     }
 
     /// The name in the ticket.
-    #[must_use]
     pub fn name(&self) -> &str {
         self.0.split_once('\n').map_or("", |(_, name)| name)
     }

@@ -41,13 +41,11 @@ pub enum ClusterCause {
 
 impl ClusterError {
     /// An error of a request that had no effect.
-    #[must_use]
     pub fn new(cause: ClusterCause, message: String) -> Self {
         Self { cause, possible: false, message: message.into() }
     }
 
     /// The partition has no leader. The message names the command that shows which nodes to start.
-    #[must_use]
     pub fn no_leader(partition: PartitionIndex) -> Self {
         let message = format!(
             "partition {partition} has no leader, because no replica with all its records is alive; \
@@ -57,20 +55,17 @@ impl ClusterError {
     }
 
     /// The request has reached a node that does not lead the partition, or not any more.
-    #[must_use]
     pub fn leader_moved(partition: PartitionIndex) -> Self {
         Self::new(ClusterCause::LeaderMoved, format!("the leader of partition {partition} has changed; try again"))
     }
 
     /// The leader of the partition waits for its followers, to learn how far its log is committed.
-    #[must_use]
     pub fn leader_settling(partition: PartitionIndex) -> Self {
         let message = format!("the leader of partition {partition} waits for its followers; try again");
         Self::new(ClusterCause::LeaderSettling, message)
     }
 
     /// A [`ClusterCause::LeaderSettling`] during the search for an earlier attempt of a request.
-    #[must_use]
     pub fn not_final(partition: PartitionIndex) -> Self {
         let message = format!(
             "partition {partition} may have an earlier attempt of this request; to find out, its leader waits for its followers \
@@ -80,7 +75,6 @@ impl ClusterError {
     }
 
     /// The partition has `in_sync` replicas in sync, and `min.insync.replicas` is `needed`.
-    #[must_use]
     pub fn not_enough_replicas(partition: PartitionIndex, in_sync: usize, needed: usize) -> Self {
         let message = format!(
             "{in_sync} replicas of partition {partition} are in sync, min.insync.replicas is {needed}; \
@@ -90,7 +84,6 @@ impl ClusterError {
     }
 
     /// The node did not answer a call. The message ends with `reason`.
-    #[must_use]
     pub fn unreachable(node: NodeId, reason: &dyn Display) -> Self {
         Self::new(ClusterCause::NodeUnreachable, format!("node {node} cannot be reached: {reason}"))
     }

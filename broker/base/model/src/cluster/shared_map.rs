@@ -34,19 +34,16 @@ pub struct SharedEntries<'a, K, V> {
 
 impl<K, V> SharedMap<K, V> {
     /// The number of entries.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Whether it has no entries.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The entries, in order.
-    #[must_use]
     pub fn iter(&self) -> SharedEntries<'_, K, V> {
         SharedEntries { chunks: &self.chunks, place: 0 }
     }

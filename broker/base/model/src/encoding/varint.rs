@@ -78,7 +78,6 @@ pub fn put_signed(bytes: &mut impl BufMut, number: i64) {
 
 /// The number of bytes that [`put_signed`] appends.
 #[inline]
-#[must_use]
 pub fn signed_size(number: i64) -> usize {
     match zigzag(number) {
         ..0x80 => 1,
@@ -89,7 +88,6 @@ pub fn signed_size(number: i64) -> usize {
 
 /// The signed number that a result of [`take`] or [`read`] stands for.
 #[inline]
-#[must_use]
 pub fn signed(number: u64) -> i64 {
     (number >> 1).cast_signed() ^ -(number & 1).cast_signed()
 }

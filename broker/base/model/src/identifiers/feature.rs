@@ -188,19 +188,16 @@ pub struct OlderNode {
 
 impl FeatureLevel {
     /// The level with this number.
-    #[must_use]
     pub const fn new(number: u32) -> Self {
         Self(number)
     }
 
     /// Whether a node of this level knows the feature.
-    #[must_use]
     pub const fn has(self, feature: Feature) -> bool {
         self.0 >= feature.level()
     }
 
     /// For operators, and to compare two nodes.
-    #[must_use]
     pub const fn number(self) -> u32 {
         self.0
     }
@@ -222,7 +219,6 @@ impl Needs {
     }
 
     /// The first of the features with the highest level.
-    #[must_use]
     pub fn newest(self) -> Option<Feature> {
         self.0
     }

@@ -35,13 +35,11 @@ pub enum ModuleWorld {
 
 impl ModuleDigest {
     /// The digest of a module's bytes.
-    #[must_use]
     pub fn of(wasm: &[u8]) -> Self {
         Self(Sha256::digest(wasm).into())
     }
 
     /// The 64 hex digits without the prefix.
-    #[must_use]
     pub fn hex(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
@@ -90,7 +88,6 @@ impl From<ModuleDigest> for String {
 
 impl ModuleWorld {
     /// Its name in the API and in the WIT package.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",

@@ -211,7 +211,6 @@ name! {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ModuleRef {
-    /// Its name.
     pub name: ModuleName,
     /// The version, from 1; none means the active one.
     pub version: Option<u32>,
@@ -219,7 +218,6 @@ pub struct ModuleRef {
 
 impl ModuleRef {
     /// Reads `module:NAME` or `module:NAME@2`; none if the text is something else.
-    #[must_use]
     pub fn in_setting(text: &str) -> Option<Self> {
         Self::new(text.strip_prefix("module:")?).ok()
     }
@@ -265,7 +263,6 @@ impl From<ModuleRef> for String {
 
 impl MirrorName {
     /// The topic name whose permissions are those on the mirror. No such topic needs to exist.
-    #[must_use]
     pub fn as_topic(&self) -> TopicName {
         TopicName(self.0.clone())
     }
@@ -273,14 +270,12 @@ impl MirrorName {
 
 impl TopicName {
     /// The internal topic with the commit records of a mirror.
-    #[must_use]
     pub fn of_mirror(mirror: &MirrorName) -> Self {
         Self::new(&format!("{OF_MIRRORS}{mirror}")).expect("a mirror's name is short enough")
     }
 
     /// Whether the topic is one of the broker's own, such as `__consumer_offsets`. Users cannot produce to it.
     /// Other names may begin with `__`: tools for Kafka need such topics.
-    #[must_use]
     pub fn is_internal(&self) -> bool {
         INTERNAL_TOPICS.contains(&self.as_str())
             || [OF_PROCESSORS, OF_MIRRORS].iter().any(|start| self.as_str().starts_with(start))
@@ -289,13 +284,11 @@ impl TopicName {
 
 impl GroupName {
     /// The group with the positions of a processor.
-    #[must_use]
     pub fn of_processor(processor: &ProcessorName) -> Self {
         Self::new(&format!("{OF_PROCESSORS}{processor}")).expect("a processor's name is short enough")
     }
 
     /// Whether the group belongs to a processor. Users can see it, but only the broker changes it.
-    #[must_use]
     pub fn is_internal(&self) -> bool {
         self.as_str().starts_with(OF_PROCESSORS)
     }
@@ -303,38 +296,32 @@ impl GroupName {
 
 impl TransactionalId {
     /// The id of the transactions in which a processor writes the results of one source partition.
-    #[must_use]
     pub fn of_processor(processor: &ProcessorName, source: TopicId, partition: PartitionIndex) -> Self {
         let id = format!("{OF_PROCESSORS}{processor}.{}.{partition}", source.0.simple());
         Self::new(&id).expect("a processor's name is short enough")
     }
 
     /// The id of the transactions of a mirror.
-    #[must_use]
     pub fn of_mirror(mirror: &MirrorName) -> Self {
         Self::new(&format!("{OF_MIRRORS}{mirror}")).expect("a mirror's name is short enough")
     }
 
     /// Whether the id is that of a mirror.
-    #[must_use]
     pub fn is_of_mirror(&self) -> bool {
         self.as_str().starts_with(OF_MIRRORS)
     }
 
     /// The name of the processor, if the id is that of one of its tasks.
-    #[must_use]
     pub fn processor(&self) -> Option<&str> {
         self.as_str().strip_prefix(OF_PROCESSORS)?.rsplitn(3, '.').nth(2)
     }
 
     /// Whether the id is reserved for the broker.
-    #[must_use]
     pub fn is_internal(&self) -> bool {
         self.as_str().starts_with("__")
     }
 
     /// Whether the broker uses the id for transactions of one request.
-    #[must_use]
     pub fn is_of_requests(&self) -> bool {
         self.is_internal() && !self.as_str().starts_with(OF_PROCESSORS) && !self.is_of_mirror()
     }

@@ -34,7 +34,6 @@ pub enum DefinitionKind {
     Queue,
     /// The webhook of the queue with this name.
     Webhook,
-    /// An inlet.
     Inlet,
     /// One operation of a grant.
     Grant,
@@ -44,7 +43,6 @@ pub enum DefinitionKind {
 
 impl ProjectMember {
     /// It does not check the name.
-    #[must_use]
     pub fn new(kind: DefinitionKind, name: &str) -> Self {
         Self { kind, name: name.to_owned() }
     }

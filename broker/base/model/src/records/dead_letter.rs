@@ -86,7 +86,6 @@ pub struct DeadLetter {
 /// A record that its topic has refused, before it becomes a dead letter.
 #[derive(Clone, Debug)]
 pub struct RefusedRecord {
-    /// The record.
     pub record: Record,
     /// Why it was refused.
     pub reason: String,
@@ -106,7 +105,6 @@ pub enum RefusedOrigin {
 /// What a dead letter says about the delivery to an inlet from which it comes. Any producer can write it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InletOrigin {
-    /// The inlet.
     pub inlet: InletName,
     /// If the letter's value is the whole body: the method, the path and the headers of the request, without
     /// credentials.
@@ -119,7 +117,6 @@ pub struct InletOrigin {
 
 impl RefusedOrigin {
     /// The last headers of the dead letter.
-    #[must_use]
     pub fn into_headers(self) -> Vec<Header> {
         match self {
             Self::Inlet(origin) => origin.into_headers().collect(),
@@ -130,7 +127,6 @@ impl RefusedOrigin {
 
 impl InletOrigin {
     /// Parses the headers of a dead letter. None without [`ORIGINAL_INLET`].
-    #[must_use]
     pub fn parse(headers: &[Header]) -> Option<Self> {
         let added = last_added(headers);
         Some(Self {
@@ -160,7 +156,6 @@ impl InletOrigin {
 
 impl DeadLetter {
     /// Parses the headers of a record. None without [`ORIGINAL_TOPIC`].
-    #[must_use]
     pub fn parse(headers: &[Header]) -> Option<Self> {
         let added: Vec<_> = added_indexes(headers).into_iter().map(|index| headers[index].clone()).collect();
         Some(Self {
@@ -178,7 +173,6 @@ impl DeadLetter {
 }
 
 /// The headers with which a dead letter is sent back: the record's own, and a new [`REDRIVE_COUNT`].
-#[must_use]
 pub fn redriven_headers(headers: Vec<Header>, redrive_count: u32) -> Vec<Header> {
     let added = added_indexes(&headers);
     let headers = headers.into_iter().enumerate();
@@ -187,38 +181,32 @@ pub fn redriven_headers(headers: Vec<Header>, redrive_count: u32) -> Vec<Header>
 }
 
 /// The header [`REDRIVE_COUNT`].
-#[must_use]
 pub fn count_header(redrive_count: u32) -> Header {
     Header { name: REDRIVE_COUNT.to_owned(), value: Some(redrive_count.to_string().into()) }
 }
 
 /// Whether a dead letter has the headers of a [`RefusedRecord`], which no reader of its topic has got.
-#[must_use]
 pub fn was_never_stored(headers: &[Header]) -> bool {
     let names = last_added(headers).iter().map(|header| header.name.as_str());
     names.take_while(|name| ![ORIGINAL_INLET, ORIGINAL_REQUEST].contains(name)).eq([ERROR, ORIGINAL_TOPIC])
 }
 
 /// Whether the value of a dead letter is the body of a request, and not a record.
-#[must_use]
 pub fn is_whole_request(headers: &[Header]) -> bool {
     last_added(headers).iter().any(|header| header.name == ORIGINAL_REQUEST)
 }
 
 /// The [`RESET_EPOCH`] of a processor's dead letter.
-#[must_use]
 pub fn reset_epoch(headers: &[Header]) -> u64 {
     last_value(last_added(headers), RESET_EPOCH).unwrap_or_default()
 }
 
 /// The idempotency key with which an [`InletOrigin::part`] returns. `key` is that of the id.
-#[must_use]
 pub fn part_key(key: &str, part: usize) -> String {
     format!("{part}: {key}")
 }
 
 /// The group whose committed offsets keep the progress of redrives from a topic.
-#[must_use]
 pub fn redrive_group(topic: &str) -> String {
     format!("redrive.{topic}")
 }
@@ -235,7 +223,6 @@ pub fn topic_of(source: &TopicName) -> Result<TopicName, NameError> {
 ///
 /// The broker's headers are the last ones, each once. [`ERROR`] is the first of them, and [`ORIGINAL_TOPIC`] is always there.
 /// The record's own headers may have the same names.
-#[must_use]
 pub fn added_count<'a>(names: impl DoubleEndedIterator<Item = &'a str>) -> usize {
     let mut run: Vec<&str> = Vec::with_capacity(ADDED.len());
     for name in names.rev() {

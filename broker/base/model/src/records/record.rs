@@ -30,14 +30,12 @@ pub struct Record {
 
 impl Record {
     /// The size of key, value and headers together, which `max.message.bytes` limits.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|h| h.name.len() + h.value.as_ref().map_or(0, Bytes::len)).sum();
         self.key.as_ref().map_or(0, Bytes::len) + self.value.as_ref().map_or(0, Bytes::len) + headers
     }
 
     /// The key or the value.
-    #[must_use]
     pub fn part(&self, part: RecordPart) -> Option<&Bytes> {
         [&self.key, &self.value][part as usize].as_ref()
     }
@@ -51,7 +49,6 @@ impl Record {
     }
 
     /// The value of the last header that may have the frame of this part.
-    #[must_use]
     pub fn frame_header(&self, part: RecordPart) -> Option<&[u8]> {
         self.headers.iter().rfind(|header| header.name == part.frame_header())?.value.as_deref()
     }

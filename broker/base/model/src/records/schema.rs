@@ -147,9 +147,7 @@ impl WireFormat {
 /// A part of a record that can have a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordPart {
-    /// The key.
     Key,
-    /// The value.
     Value,
 }
 
@@ -159,9 +157,7 @@ pub enum RecordPart {
 pub struct SchemaReference {
     /// What the schema calls it: a type's name in Avro, the imported file in Protobuf, and the `$ref` in JSON Schema.
     pub name: String,
-    /// The subject.
     pub subject: Subject,
-    /// The version.
     pub version: u32,
 }
 
@@ -176,19 +172,16 @@ pub struct SchemaChoice {
 
 impl Compatibility {
     /// Whether readers with the new schema must be able to read old records.
-    #[must_use]
     pub fn is_backward(self) -> bool {
         matches!(self, Self::Backward | Self::BackwardTransitive | Self::Full | Self::FullTransitive)
     }
 
     /// Whether readers with an old schema must be able to read new records.
-    #[must_use]
     pub fn is_forward(self) -> bool {
         matches!(self, Self::Forward | Self::ForwardTransitive | Self::Full | Self::FullTransitive)
     }
 
     /// Whether all versions count.
-    #[must_use]
     pub fn is_transitive(self) -> bool {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
@@ -196,7 +189,6 @@ impl Compatibility {
 
 impl RequiredSchemas {
     /// Whether this part must fit a schema.
-    #[must_use]
     pub fn has(self, part: RecordPart) -> bool {
         matches!((self, part), (Self::Both, _) | (Self::Key, RecordPart::Key) | (Self::Value, RecordPart::Value))
     }
@@ -207,7 +199,6 @@ impl RecordPart {
     pub const BOTH: [Self; 2] = [Self::Key, Self::Value];
 
     /// The name of the header that may have the frame of this part.
-    #[must_use]
     pub fn frame_header(self) -> &'static str {
         match self {
             Self::Key => "__key_schema_id",
@@ -227,7 +218,6 @@ impl fmt::Display for RecordPart {
 
 impl Subject {
     /// `TOPIC-key` or `TOPIC-value`.
-    #[must_use]
     pub fn of(topic: &TopicName, part: RecordPart) -> Self {
         Self::new(&format!("{topic}-{part}")).expect("a subject may be 6 bytes longer than a topic's name")
     }
@@ -239,13 +229,11 @@ impl Subject {
     }
 
     /// The part of records that the subject describes. That is the value, unless its name ends with `-key`.
-    #[must_use]
     pub fn part(&self) -> RecordPart {
         if self.as_str().ends_with("-key") { RecordPart::Key } else { RecordPart::Value }
     }
 
     /// The topic whose permissions the subject has: its name without `-key` or `-value`, with `_` for forbidden characters.
-    #[must_use]
     pub fn topic(&self) -> TopicName {
         let name = self.as_str();
         let name = name.strip_suffix("-key").or_else(|| name.strip_suffix("-value")).unwrap_or(name);

@@ -55,7 +55,6 @@ pub enum ConfigError {
 
 impl ConfigError {
     /// The name of the wrong setting, as it was sent.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Unknown { name, .. } => name,
@@ -115,7 +114,6 @@ pub enum Compression {
 /// A module in a setting, with its config from another setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicModule {
-    /// The module.
     pub module: ModuleRef,
     /// Its config as JSON text, an object.
     pub config: String,
@@ -172,7 +170,6 @@ pub struct TopicConfig {
 
 /// A setting in the table.
 pub struct ConfigKey {
-    /// The name.
     pub name: &'static str,
     /// The allowed values, in words.
     pub rule: &'static str,
@@ -448,25 +445,21 @@ static KEYS: [ConfigKey; 34] = [
 
 impl ConfigKey {
     /// All settings, in order of name.
-    #[must_use]
     pub fn all() -> &'static [Self] {
         &KEYS
     }
 
     /// `ms` or `bytes`, if the value has a unit.
-    #[must_use]
     pub fn unit(&self) -> Option<&'static str> {
         self.name.rsplit('.').next().filter(|last| matches!(*last, "ms" | "bytes"))
     }
 
     /// Whether a topic can have a setting of this name: one of the table, or a [`KafkaSetting`].
-    #[must_use]
     pub fn is_known(name: &str) -> bool {
         Self::named(name).is_some() || KafkaSetting::named(name).is_some()
     }
 
     /// The feature without which a node rejects each value of this setting.
-    #[must_use]
     pub fn feature_of(name: &str) -> Option<Feature> {
         match name {
             WireFormat::SETTING => Some(Feature::WireFormat),
@@ -476,7 +469,6 @@ impl ConfigKey {
     }
 
     /// The value in use on a single node if the setting is not set.
-    #[must_use]
     pub fn default_value(&self) -> Value {
         (self.default)()
     }
@@ -506,7 +498,6 @@ impl ConfigKey {
 
 impl CleanupPolicy {
     /// The policy in use among these settings.
-    #[must_use]
     pub fn of(set: &BTreeMap<String, Value>) -> Self {
         let policy = set.get("cleanup.policy").and_then(Value::as_str).unwrap_or("delete");
         let [compact, delete] = ["compact", "delete"].map(|word| policy.split(',').any(|part| part == word));
@@ -568,7 +559,6 @@ impl TopicConfig {
     }
 
     /// All settings with the values in use.
-    #[must_use]
     pub fn effective(set: &BTreeMap<String, Value>) -> BTreeMap<String, Value> {
         let mut all = BTreeMap::new();
         for key in &KEYS {

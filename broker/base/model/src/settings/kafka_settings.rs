@@ -11,7 +11,6 @@ const NO_LIMIT: &str = "9223372036854775807";
 
 /// A topic setting that only Kafka has.
 pub struct KafkaSetting {
-    /// The name.
     pub name: &'static str,
     /// For a setting that promises a behaviour: the value that describes this broker. None for a setting that only tunes
     /// Kafka, which may have any value.
@@ -40,13 +39,11 @@ static SETTINGS: [KafkaSetting; 17] = [
 
 impl KafkaSetting {
     /// All of them, in order of name.
-    #[must_use]
     pub fn all() -> &'static [Self] {
         &SETTINGS
     }
 
     /// The setting of this name.
-    #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         SETTINGS.iter().find(|setting| setting.name == name)
     }

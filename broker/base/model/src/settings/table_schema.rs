@@ -48,7 +48,6 @@ pub enum ColumnType {
 pub struct TableColumn {
     /// The name of the member and of the column.
     pub name: String,
-    /// Its type.
     pub kind: ColumnType,
 }
 
@@ -130,7 +129,6 @@ impl TableSchema {
         self.columns.iter().find(|column| differs_only_by_case(&column.name, name))
     }
 
-    /// The columns.
     pub fn columns(&self) -> &[TableColumn] {
         &self.columns
     }

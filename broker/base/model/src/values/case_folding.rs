@@ -32,7 +32,6 @@ pub fn check_case_folding(pattern: &str) -> Result<(), String> {
 }
 
 /// At most so many characters are visited. None are for an invalid pattern.
-#[must_use]
 pub fn folded_chars(pattern: &str) -> usize {
     let Ok(tree) = ast::parse::Parser::new().parse(pattern) else { return 0 };
     let Ok(chars) = ast::visit(&tree, Classes::default());

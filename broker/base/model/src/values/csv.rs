@@ -19,7 +19,6 @@ pub struct Cell<'a> {
 /// What the schema that will encode the rows of a table says about its columns. The default says nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CsvSchema {
-    /// Its fields.
     pub fields: Vec<CsvField>,
     /// What the cells of a column without a field are.
     pub others: CellKind,
@@ -32,7 +31,6 @@ pub struct CsvSchema {
 pub struct CsvField {
     /// Its name in the schema.
     pub name: String,
-    /// What its cells are.
     pub kind: CellKind,
     /// How a row says that it has no value.
     pub absence: Absence,
@@ -68,7 +66,6 @@ pub enum CellKind {
 /// What a cell without a value becomes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Absence {
-    /// Null.
     #[default]
     Null,
     /// No member: the field cannot be null, but it is optional or has a default.
@@ -90,7 +87,6 @@ pub enum QuoteError {
 
 impl Cell<'_> {
     /// The same, without a reference to its row.
-    #[must_use]
     pub fn into_owned(self) -> Cell<'static> {
         Cell { text: self.text.into_owned().into(), is_quoted: self.is_quoted }
     }

@@ -27,7 +27,6 @@ impl Backoff {
     ///
     /// # Panics
     /// If `min` is zero or above `max`.
-    #[must_use]
     pub const fn new(min: Duration, max: Duration) -> Self {
         assert!(!min.is_zero() && min.as_nanos() <= max.as_nanos(), "the waits are from min to max");
         Self { min, max, failures: 0 }
@@ -45,7 +44,6 @@ impl Backoff {
     }
 
     /// The wait after this many failures in a row, for callers that count them. Zero without a failure.
-    #[must_use]
     pub fn wait_after(&self, failures: u32) -> Duration {
         let Some(doublings) = failures.checked_sub(1) else { return Duration::ZERO };
         2_u32.checked_pow(doublings).map_or(self.max, |factor| self.min.saturating_mul(factor).min(self.max))

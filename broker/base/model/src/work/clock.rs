@@ -129,7 +129,6 @@ pub struct ManualClock {
 
 impl ManualClock {
     /// A clock at `now`.
-    #[must_use]
     pub fn at(now: Timestamp) -> Self {
         Self { now: AtomicI64::new(now.0), tick: AtomicU64::new(0) }
     }

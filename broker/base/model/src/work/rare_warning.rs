@@ -13,7 +13,6 @@ pub struct RareWarning {
 
 impl RareWarning {
     /// Allows `count_max` warnings in each `period`.
-    #[must_use]
     pub fn new(count_max: u32, period: Duration) -> Self {
         Self { count_max, period, current: Mutex::new((Instant::now(), 0)) }
     }

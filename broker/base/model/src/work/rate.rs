@@ -26,13 +26,11 @@ impl Rate {
     pub const STOPPED: Self = Self { offsets: 0, span_ms: 1, patience_ms: 2 * RATE_STEP_MS };
 
     /// Offsets in a millisecond.
-    #[must_use]
     pub fn per_ms(self) -> f64 {
         self.offsets as f64 / self.span_ms as f64
     }
 
     /// Twice the longest time between two noted moves. A shorter pause is no stop.
-    #[must_use]
     pub fn patience_ms(self) -> u64 {
         self.patience_ms
     }
@@ -62,7 +60,6 @@ impl RateMeter {
     }
 
     /// The present rate; none if the offset has only just begun to move.
-    #[must_use]
     pub fn rate(&self, now: Timestamp) -> Option<Rate> {
         let patience_ms = self.patience_ms();
         match self.moves[..] {
@@ -76,7 +73,6 @@ impl RateMeter {
     }
 
     /// Whether the offset has passed `offset` so recently that a reader may not have reacted yet.
-    #[must_use]
     pub fn has_just_passed(&self, offset: Offset, now: Timestamp) -> bool {
         self.moves.iter().any(|(at, noted)| *noted <= offset && ms_between(*at, now) < Rate::STOPPED.patience_ms)
     }

@@ -8,7 +8,6 @@ impl SplitMix {
     const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
     /// The generator for a seed.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -27,7 +26,6 @@ impl SplitMix {
 
     /// Spreads each bit of a number over all bits. Two numbers never have the same result.
     #[inline]
-    #[must_use]
     pub fn mix(mut number: u64) -> u64 {
         number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

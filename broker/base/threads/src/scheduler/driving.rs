@@ -42,7 +42,6 @@ impl Scheduler {
     }
 
     /// Whether it [drives](Self::drive) the calling future.
-    #[must_use]
     pub fn is_driving(&self) -> bool {
         DRIVER.try_with(|(driver, _)| Arc::ptr_eq(&driver.0, &self.0)).unwrap_or(false)
     }

@@ -39,7 +39,6 @@ struct Search {
 
 impl Conflicts {
     /// Whether it is [`All`](Self::All), which needs no search.
-    #[must_use]
     pub fn is_all(&self) -> bool {
         *self == Self::All
     }

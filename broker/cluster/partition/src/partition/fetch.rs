@@ -14,7 +14,6 @@ pub type PartitionKey = (TopicId, PartitionIndex);
 /// The follower that sends a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fetcher {
-    /// Its node.
     pub node: NodeId,
     /// The registration of that node.
     pub incarnation: Incarnation,
@@ -31,7 +30,6 @@ pub struct FetchPosition {
     pub from: Offset,
     /// The epoch of its last batch; none if its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Its high watermark.
     pub high_watermark: Offset,
     /// Its local start.
     pub log_start: Offset,
@@ -54,9 +52,7 @@ pub enum FetchReply {
 /// The marks that a follower takes from its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderMarks {
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The log start.
     pub log_start: Offset,
     /// The local start, if it is above the log start.
     #[serde(default, skip_serializing_if = "Option::is_none")]

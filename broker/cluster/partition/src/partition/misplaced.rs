@@ -15,7 +15,6 @@ use crate::Partition;
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("partition {partition} is unavailable: {reason}")]
 pub struct PartitionUnavailable {
-    /// The partition.
     pub partition: PartitionIndex,
     /// What is wrong, and the remedy.
     pub reason: Arc<str>,

@@ -46,7 +46,6 @@ pub enum Acks {
 
 impl NewAppend {
     /// An append without conditions, whose records have keys. Its results are sent when it is committed.
-    #[must_use]
     pub fn new(batches: Vec<BatchBuf>, check: SequenceCheck) -> Self {
         Self {
             batches,

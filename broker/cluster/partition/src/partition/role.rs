@@ -21,7 +21,6 @@ pub(super) const SETTLE_WAIT: Duration = Duration::from_secs(1);
 /// What one image of the metadata says about a replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Assignment<'a> {
-    /// This node.
     pub node: NodeId,
     /// Its newest registration.
     pub incarnation: Incarnation,
@@ -29,7 +28,6 @@ pub struct Assignment<'a> {
     pub topic: &'a TopicName,
     /// The partition.
     pub view: RowView<'a>,
-    /// Its tier.
     pub tier: TierFacts,
 }
 

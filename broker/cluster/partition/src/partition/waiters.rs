@@ -74,7 +74,6 @@ impl WaitingReaders {
     }
 
     /// The number of waiting readers.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.0.lock().waiting.len()
     }

@@ -88,13 +88,11 @@ impl Comparison {
 
 impl Leader {
     /// Whether it compares its log with those of its followers. The caller must not append then.
-    #[must_use]
     pub fn is_comparing(&self) -> bool {
         self.comparison.is_some()
     }
 
     /// Whether a follower has committed records that this log lacks. The caller resigns if it can.
-    #[must_use]
     pub fn lacks_committed(&self) -> bool {
         self.lacks_until().is_some()
     }

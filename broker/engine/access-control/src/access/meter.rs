@@ -59,7 +59,6 @@ struct RecentUse {
 
 impl Meter {
     /// Whether the principal has a quota.
-    #[must_use]
     pub fn is_counting(&self) -> bool {
         self.principal.is_some()
     }
@@ -112,7 +111,6 @@ impl Meter {
     }
 
     /// The bytes that one read may return: at most those of one second. A larger debt would stop the principal's other readers.
-    #[must_use]
     pub fn limit_read(&self, max_bytes: usize) -> usize {
         let limit = self.subject.as_ref().or(self.principal.as_ref()).and_then(|it| it.quotas.get(Quota::BytesOut));
         limit.and_then(|limit| usize::try_from(limit.get()).ok()).map_or(max_bytes, |limit| limit.min(max_bytes))
@@ -120,7 +118,6 @@ impl Meter {
 
     /// The most bytes of one request of a subject: its share of one second. A larger debt would stop its principal, and the other
     /// subjects. None for any other client, and without that quota.
-    #[must_use]
     pub fn request_bytes_max(&self) -> Option<u64> {
         self.subject.as_ref()?.quotas.get(Quota::BytesIn).map(NonZeroU64::get)
     }

@@ -25,7 +25,6 @@ pub enum TallyKind {
     FrequentChange,
     /// A successful login.
     Login,
-    /// A login that failed.
     FailedLogin,
     /// An operation that was not allowed.
     Rejection,

@@ -92,27 +92,23 @@ impl fmt::Debug for GroupIndex {
 
 impl Coordinator {
     /// The first `count` groups after a name, in order.
-    #[must_use]
     pub fn groups_after(&self, after: Option<&GroupName>, count: usize) -> Vec<GroupSummary> {
         let later = self.groups.range::<GroupName, _>((after.map_or(Unbounded, Excluded), Unbounded));
         later.map(|(_, group)| group).filter(|group| group.is_listed()).take(count).map(Group::summary).collect()
     }
 
     /// The groups that have members.
-    #[must_use]
     pub fn groups_with_members(&self) -> Vec<GroupName> {
         self.index.with_members.iter().cloned().collect()
     }
 
     /// The groups that subscribe to a topic, or have stored something of it.
-    #[must_use]
     pub fn groups_of_topic(&self, name: &TopicName, id: TopicId) -> Vec<GroupName> {
         let with_members = self.index.with_members.iter().filter(|group| self.groups[*group].uses_topic(name, id));
         with_members.chain(self.index.by_topic.get(&id).into_iter().flatten()).cloned().collect()
     }
 
     /// The number of [groups](Self::groups), without the broker's own. Those never have members.
-    #[must_use]
     pub fn group_count(&self) -> usize {
         self.index.with_members.len() + self.index.counted
     }

@@ -59,19 +59,16 @@ impl Coordinator {
     }
 
     /// Whether the join or sync with this token will get a response. It will not if the coordinator was loaded again.
-    #[must_use]
     pub fn is_waiting(&self, group: &GroupName, token: u64) -> bool {
         self.groups.get(group).is_some_and(|group| group.is_waiting(token))
     }
 
     /// The member with this instance id.
-    #[must_use]
     pub fn member_of_instance(&self, group: &GroupName, instance: &InstanceId) -> Option<MemberId> {
         self.groups.get(group)?.member_of_instance(instance).cloned()
     }
 
     /// The principals of the member with this id, and of the member with this instance id, as far as they have one.
-    #[must_use]
     pub fn principals(
         &self,
         group: &GroupName,
@@ -87,7 +84,6 @@ impl Coordinator {
     }
 
     /// The regular expression whose topics the caller must pass with this heartbeat, if the topics have this version.
-    #[must_use]
     pub fn unmatched_pattern(&self, group: &GroupName, heartbeat: &ConsumerHeartbeat, version: u64) -> Option<String> {
         // A topic that the member no longer names may still match.
         let version = heartbeat.topics.is_none().then_some(version);
@@ -148,7 +144,6 @@ impl Coordinator {
     }
 
     /// The offsets of a group; empty if it does not exist.
-    #[must_use]
     pub fn kafka_offsets(&self, group: &GroupName) -> KafkaOffsets {
         self.groups.get(group).map(Group::kafka_offsets).unwrap_or_default()
     }
@@ -169,15 +164,12 @@ impl Coordinator {
         self.at(now, group, |group, _| group.delete_offsets(partitions))
     }
 
-    /// All groups, by name.
-    #[must_use]
     pub fn kafka_groups(&self) -> Vec<(GroupName, KafkaGroup)> {
         let listed = self.groups.iter().filter(|(_, group)| group.is_listed());
         listed.map(|(name, group)| (name.clone(), group.kafka_group())).collect()
     }
 
     /// One group with its members; none if it does not exist.
-    #[must_use]
     pub fn kafka_group(&self, group: &GroupName) -> Option<(KafkaGroup, Vec<KafkaMember>)> {
         let group = self.groups.get(group).filter(|group| group.is_listed())?;
         Some((group.kafka_group(), group.kafka_members()))

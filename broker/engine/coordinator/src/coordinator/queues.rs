@@ -212,7 +212,6 @@ impl Coordinator {
 /// What the engine reads and writes for queues.
 impl Coordinator {
     /// One entry for each partition of a scope. A partition wants an outline if its own is short, and it can open records.
-    #[must_use]
     pub fn wanted_outlines(&self, name: &GroupName, scope: &QueueScope) -> Vec<OutlineRequest> {
         self.existing_queue(name).map(|queue| queue.wanted_outlines(scope)).unwrap_or_default()
     }
@@ -250,13 +249,11 @@ impl Coordinator {
 
     /// Up to `most` dead records of each partition, so that an unreadable one does not stop the others; none if there are none.
     /// Store their letters only when the steps so far are durable.
-    #[must_use]
     pub fn dead_records(&self, name: &GroupName, most: u64) -> Option<DeadRecords> {
         self.dead_records_from(name, &BTreeMap::new(), most)
     }
 
     /// The same without the records before these offsets.
-    #[must_use]
     pub fn dead_records_from(
         &self,
         name: &GroupName,
@@ -281,19 +278,16 @@ impl Coordinator {
 /// Descriptions.
 impl Coordinator {
     /// Whether a queue has this name.
-    #[must_use]
     pub fn is_queue(&self, name: &GroupName) -> bool {
         self.existing_queue(name).is_some()
     }
 
     /// One queue; none if it does not exist.
-    #[must_use]
     pub fn queue(&self, name: &GroupName) -> Option<QueueView> {
         self.queues.get(name)?.view()
     }
 
     /// The first `count` queues after a name, in order.
-    #[must_use]
     pub fn queues_after(&self, after: Option<&GroupName>, count: usize) -> Vec<QueueView> {
         let later = self.queues.range::<GroupName, _>((after.map_or(Unbounded, Excluded), Unbounded));
         later.filter_map(|(_, queue)| queue.view()).take(count).collect()
@@ -308,13 +302,11 @@ impl Coordinator {
     }
 
     /// The settings of a name; none if it has neither a queue nor settings.
-    #[must_use]
     pub fn queue_config(&self, name: &GroupName) -> Option<&QueueConfig> {
         self.queues.get(name).map(Queue::config)
     }
 
     /// The Kafka clients of a queue, by id.
-    #[must_use]
     pub fn share_members(&self, name: &GroupName) -> Vec<ShareMember> {
         self.queues.get(name).map(Queue::members).unwrap_or_default()
     }

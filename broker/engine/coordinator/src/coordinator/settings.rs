@@ -35,7 +35,6 @@ impl Coordinator {
     }
 
     /// What [`set_assignor`](Self::set_assignor) has set.
-    #[must_use]
     pub fn assignor(&self, group: &GroupName) -> Option<Arc<str>> {
         self.settings.get(group)?.assignor.clone()
     }
@@ -50,13 +49,11 @@ impl Coordinator {
     }
 
     /// What [`set_session_timeout`](Self::set_session_timeout) has set.
-    #[must_use]
     pub fn session_timeout(&self, group: &GroupName) -> Option<u64> {
         self.settings.get(group)?.session_timeout_ms
     }
 
     /// The names that have settings, also those of a queue, in order.
-    #[must_use]
     pub fn configured_groups(&self) -> Vec<GroupName> {
         let of_queues = self.queues.iter().filter(|(_, queue)| !queue.config().set().is_empty()).map(|(name, _)| name);
         self.settings.keys().chain(of_queues).collect::<BTreeSet<_>>().into_iter().cloned().collect()

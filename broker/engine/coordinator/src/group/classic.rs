@@ -100,7 +100,6 @@ impl Group {
         }
     }
 
-    /// A member leaves.
     pub(crate) fn classic_leave(
         &mut self,
         ctx: &mut Context<'_>,

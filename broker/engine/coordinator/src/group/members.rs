@@ -14,7 +14,6 @@ use crate::timers::after;
 use crate::{JoinError, MemberView, NewMember, TopicsView};
 
 impl Group {
-    /// A member joins.
     pub(crate) fn join(
         &mut self,
         ctx: &mut Context<'_>,
@@ -225,9 +224,7 @@ fn uncount<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) {
 /// The last requests of a member.
 #[derive(Clone, Debug)]
 pub(super) struct Activity {
-    /// The last request.
     pub(super) last_request: Tick,
-    /// The last fetch.
     pub(super) last_fetch: Tick,
     /// The partitions that it must release.
     pub(super) revocations: BTreeMap<TopicPartition, Revocation>,

@@ -30,7 +30,6 @@ pub struct NewQueue {
 /// are part of the format of backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueOwner {
-    /// Its name.
     pub name: Arc<str>,
     /// The groups that its JWT had, each as `group:NAME`.
     pub groups: Vec<String>,
@@ -39,7 +38,6 @@ pub struct QueueOwner {
 /// Where a queue starts in a topic. Partitions that are not listed are read from their start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueStart {
-    /// The topic.
     pub topic: TopicName,
     /// The first offset of each partition, with the partition's leader epoch.
     pub offsets: Vec<(TopicPartition, Offset, LeaderEpoch)>,
@@ -89,9 +87,7 @@ pub struct QueueDelivery {
 /// Consecutive records of a delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveredRun {
-    /// Their partition.
     pub partition: TopicPartition,
-    /// Their offsets.
     pub offsets: Range<Offset>,
     /// The number of this delivery, from 1.
     pub delivery_count: u16,
@@ -131,7 +127,6 @@ pub enum Acknowledgement {
 /// What the holder of a lock does with records of one partition: all of it, or nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeAcknowledgements {
-    /// The partition.
     pub partition: TopicPartition,
     /// They do not overlap, and may have any size.
     pub ranges: Vec<(Range<Offset>, Acknowledgement)>,
@@ -143,9 +138,7 @@ pub type ReceiptAcknowledgement = (Vec<QueueReceipt>, Acknowledgement);
 /// Offsets that a read has passed without finding a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingRecords {
-    /// Their partition.
     pub partition: TopicPartition,
-    /// The offsets.
     pub offsets: Range<Offset>,
     /// Whether retention or damage has removed the records, and not compaction.
     pub is_lost: bool,
@@ -154,7 +147,6 @@ pub struct MissingRecords {
 /// How much a queue knows of a partition, and what more it wants to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutlineRequest {
-    /// The partition.
     pub partition: TopicPartition,
     /// The outline must start here.
     pub from: Offset,
@@ -197,7 +189,6 @@ pub struct Outline {
 /// Consecutive records of one batch that have the same key and time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutlineSpan {
-    /// Their offsets.
     pub offsets: Range<Offset>,
     /// Their part of the size of the batch.
     pub size_bytes: u64,
@@ -240,9 +231,7 @@ pub struct DeadRecords {
 /// Consecutive records that are dead for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadRun {
-    /// Their partition.
     pub partition: TopicPartition,
-    /// Their offsets.
     pub offsets: Range<Offset>,
     /// How often they were delivered.
     pub delivery_count: u16,
@@ -255,11 +244,8 @@ pub struct DeadRun {
 /// A finished record that returns from the dead letters to its queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReturnedRecord {
-    /// Its partition.
     pub partition: TopicPartition,
-    /// Its offset.
     pub offset: Offset,
-    /// Its size.
     pub size_bytes: u32,
     /// As in [`OutlineSpan`].
     pub key: Option<u64>,
@@ -298,9 +284,7 @@ pub struct ShareAssignment {
 /// A Kafka client that is a member of a queue. It has all partitions of its topics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareMember {
-    /// Its id.
     pub member_id: MemberId,
-    /// Its member epoch.
     pub epoch: Generation,
     /// The client's own name.
     pub client: String,
@@ -313,7 +297,6 @@ pub struct ShareMember {
 /// The description of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueView {
-    /// Its name.
     pub name: GroupName,
     /// The topic of its HTTP workers; none if only Kafka clients use it.
     pub topic: Option<TopicName>,
@@ -353,9 +336,7 @@ pub struct QueueCounts {
 /// The state of a queue in one partition. Its lag is `open`, plus the offsets from `next` to the partition's end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePartitionView {
-    /// The topic's name.
     pub topic: TopicName,
-    /// The partition.
     pub partition: TopicPartition,
     /// The oldest open record, or else `next`.
     pub start: Offset,

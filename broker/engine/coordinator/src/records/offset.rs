@@ -22,7 +22,6 @@ pub(crate) struct OffsetKey {
 /// The last committed offset of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OffsetRecord {
-    /// The offset.
     Committed(Committed),
     /// It expired at this time.
     Expired(Timestamp),

@@ -42,7 +42,6 @@ pub struct TransactionCoordinator {
 
 impl TransactionCoordinator {
     /// A coordinator without any state.
-    #[must_use]
     pub fn new(options: TransactionOptions) -> Self {
         Self {
             options,
@@ -115,7 +114,6 @@ impl TransactionCoordinator {
     }
 
     /// When [`tick`](Self::tick) has pending work; none without timers.
-    #[must_use]
     pub fn next_due(&self) -> Option<Tick> {
         self.due.next()
     }
@@ -179,7 +177,6 @@ impl TransactionCoordinator {
     }
 
     /// What the last [`init`](Self::init) of this id returned. It is not stored: after a load there is none.
-    #[must_use]
     pub fn last_start(&self, id: &TransactionalId) -> Option<Producer> {
         self.entries.get(id)?.last_start
     }
@@ -309,44 +306,37 @@ impl TransactionCoordinator {
 
     /// The transactional id of this producer, if the producer's previous transaction is still ending. A client may know its
     /// next producer from a response before a restart; it must wait for that end.
-    #[must_use]
     pub fn awaited(&self, producer_id: ProducerId, producer_epoch: ProducerEpoch) -> Option<&TransactionalId> {
         let id = self.producers.get(&producer_id)?;
         self.entries[id].is_ending_before(Producer { id: producer_id, epoch: producer_epoch }).then_some(id)
     }
 
     /// Whether this producer id belongs to one of the transactional ids.
-    #[must_use]
     pub fn knows_producer(&self, producer_id: ProducerId) -> bool {
         self.producers.contains_key(&producer_id)
     }
 
     /// The transactional id to which this producer id belongs.
-    #[must_use]
     pub fn id_of_producer(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
         self.producers.get(&producer_id)
     }
 
     /// Whether the broker itself uses this producer, for transactions of one request.
-    #[must_use]
     pub fn is_internal(&self, producer_id: ProducerId) -> bool {
         self.id_of_producer(producer_id).is_some_and(TransactionalId::is_internal)
     }
 
     /// The number of ids with an open or ending transaction.
-    #[must_use]
     pub fn open_count(&self) -> usize {
         self.open
     }
 
     /// The open or ending transaction of this id, with at most `partitions_max` of its partitions.
-    #[must_use]
     pub fn transaction(&self, id: &TransactionalId, partitions_max: usize) -> Option<TransactionView> {
         self.entries.get(id)?.view(&self.options, partitions_max)
     }
 
     /// At most `limit` ids with an open or ending transaction, in order, after `after`.
-    #[must_use]
     pub fn open_ids(&self, after: Option<&TransactionalId>, limit: usize) -> Vec<TransactionalId> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let entries = self.entries.range::<TransactionalId, _>((from, Bound::Unbounded));
@@ -355,7 +345,6 @@ impl TransactionCoordinator {
 
     /// Records with the whole state: what compaction leaves of the records of all steps.
     /// An id with reserved participants can be ahead of its last record.
-    #[must_use]
     pub fn records(&self) -> Vec<CoordinatorRecord> {
         self.entries.values().filter_map(|entry| entry.stored_record()).collect()
     }

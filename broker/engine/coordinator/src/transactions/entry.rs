@@ -188,7 +188,6 @@ impl Entry {
         self.record.producer
     }
 
-    /// A transaction begins.
     pub(super) fn begin(
         &mut self,
         ctx: &mut Context<'_>,

@@ -14,7 +14,6 @@ pub enum InitError {
         /// The maximum.
         max: u64,
     },
-    /// The id is reserved.
     #[error("transactional ids that begin with __ are reserved for the broker")]
     ReservedId,
     /// The producer that wants a new epoch is not the newest one.
@@ -23,7 +22,6 @@ pub enum InitError {
     /// There are too many ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
     TooManyIds {
-        /// The limit.
         limit: usize,
     },
     /// Call again with an unused producer id.
@@ -60,7 +58,6 @@ pub enum TransactionError {
     /// The transaction has ended or is ending.
     #[error("the transaction was {}", .outcome)]
     TransactionEnded {
-        /// The outcome.
         outcome: TransactionOutcome,
     },
 }
@@ -74,13 +71,11 @@ pub enum AddError {
     /// It has too many partitions.
     #[error("a transaction has at most {limit} partitions")]
     TooManyPartitions {
-        /// The limit.
         limit: usize,
     },
     /// It has too many groups.
     #[error("a transaction has the offsets of at most {limit} groups")]
     TooManyGroups {
-        /// The limit.
         limit: usize,
     },
 }
@@ -94,7 +89,6 @@ pub enum EndError {
     /// The response is too large to be stored.
     #[error("a stored response has at most {limit} bytes")]
     AnswerTooLarge {
-        /// The limit.
         limit: usize,
     },
 }
@@ -108,7 +102,6 @@ pub enum ExecuteError {
     /// There are too many ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
     TooManyIds {
-        /// The limit.
         limit: usize,
     },
     /// Call again with an unused producer id.

@@ -13,7 +13,6 @@ use thiserror::Error;
 pub struct TransactionHandle {
     /// The coordinator's partition of `__transaction_state`.
     pub coordinator: PartitionIndex,
-    /// The producer id.
     pub producer_id: ProducerId,
     /// The epoch of the transaction's records. Its markers have a higher one.
     pub producer_epoch: ProducerEpoch,

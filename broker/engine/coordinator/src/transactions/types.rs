@@ -94,9 +94,7 @@ pub enum Progress<T> {
 /// A producer id, with the epoch in which its next transaction may begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Producer {
-    /// The id.
     pub id: ProducerId,
-    /// The epoch.
     pub epoch: ProducerEpoch,
 }
 
@@ -119,7 +117,6 @@ pub struct WriteMarkers {
     pub producer_epoch: ProducerEpoch,
     /// The epoch of the coordinator.
     pub coordinator_epoch: i32,
-    /// The outcome.
     pub outcome: TransactionOutcome,
     /// Where to write them.
     pub participants: Participants,
@@ -132,7 +129,6 @@ pub struct BodyDigest(pub [u8; 32]);
 /// The start of a transaction of one request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Executing {
-    /// It has begun.
     Begun(TransactionHandle),
     /// An earlier request was done; this is its response.
     Replayed(#[serde(with = "levada_model::base64_bytes")] Bytes),
@@ -141,11 +137,8 @@ pub enum Executing {
 /// An open or ending transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionView {
-    /// Its transactional id.
     pub transactional_id: TransactionalId,
-    /// Its handle.
     pub transaction: TransactionHandle,
-    /// Its state.
     pub state: TransactionState,
     /// When it began.
     pub started_at: Timestamp,
@@ -171,7 +164,6 @@ pub enum TransactionState {
 /// The transactional id in a request of a Kafka client, and the protocol of the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaTransaction {
-    /// The transactional id.
     pub id: TransactionalId,
     /// Whether the client keeps its epoch and continues its sequences after a transaction, as before KIP-890.
     pub is_older: bool,
@@ -186,14 +178,12 @@ pub enum TransactionUse {
     Produce(TopicPartition),
     /// Store offsets of a group.
     CommitOffsets(GroupName),
-    /// End it.
     End(TransactionOutcome),
 }
 
 /// A transactional id, with or without a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionalIdView {
-    /// The id.
     pub id: TransactionalId,
     /// The producer of its open or next transaction, as partitions know it.
     pub producer: Producer,
@@ -224,13 +214,10 @@ impl AddAssign for TransactionCounts {
 
 impl Participants {
     /// Their number.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.partitions.len() + self.groups.len()
     }
 
-    /// Whether it is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty() && self.groups.is_empty()
     }

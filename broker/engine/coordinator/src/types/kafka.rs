@@ -42,7 +42,6 @@ pub struct ClassicJoin {
 /// A protocol that a member supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicProtocol {
-    /// Its name.
     pub name: String,
     /// For the leader.
     #[serde(with = "levada_model::base64_bytes")]
@@ -52,7 +51,6 @@ pub struct ClassicProtocol {
 /// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaCaller {
-    /// Its id.
     pub member_id: MemberId,
     /// Its fixed id, if it has one.
     pub instance_id: Option<InstanceId>,
@@ -65,14 +63,12 @@ pub struct KafkaCaller {
 pub struct ClassicResponse {
     /// The token of the request.
     pub token: u64,
-    /// The response.
     pub result: ClassicResult,
 }
 
 /// The result of a join or a sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClassicResult {
-    /// To a join.
     Join(Result<ClassicJoined, KafkaMemberError>),
     /// To a sync: the member's assignment.
     Sync(Result<Bytes, KafkaMemberError>),
@@ -81,7 +77,6 @@ pub enum ClassicResult {
 /// The result of a join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicJoined {
-    /// Its id.
     pub member_id: MemberId,
     /// The generation that begins.
     pub generation: Generation,
@@ -99,7 +94,6 @@ pub struct ClassicJoined {
 /// A member, as described to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassicPeer {
-    /// Its id.
     pub member_id: MemberId,
     /// Its fixed identity.
     pub instance_id: Option<InstanceId>,
@@ -111,7 +105,6 @@ pub struct ClassicPeer {
 /// A commit of one partition by a Kafka client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaCommit {
-    /// The partition.
     pub partition: TopicPartition,
     /// The next offset to read, which may be beyond the end. None deletes the offset, except in a transaction.
     pub offset: Option<Offset>,
@@ -156,7 +149,6 @@ pub enum ConsumerAction {
     Join,
     /// It continues with this member epoch.
     Stay(Generation),
-    /// It leaves.
     Leave,
     /// A static member stops. Its partitions wait for its next process until its session ends.
     Pause,
@@ -167,7 +159,6 @@ pub enum ConsumerAction {
 pub struct MatchedTopics {
     /// The [version](crate::TopicsView::version) of the topics before they were matched.
     pub version: u64,
-    /// Their names.
     pub topics: Vec<TopicName>,
 }
 
@@ -176,7 +167,6 @@ pub struct MatchedTopics {
 pub struct ConsumerAssignment {
     /// The member epoch: the last generation in which the member had nothing to release.
     pub epoch: Generation,
-    /// The member's state.
     pub state: MemberState,
     /// The partitions that it may read; none if it knows them.
     pub partitions: Option<BTreeSet<TopicPartition>>,
@@ -185,7 +175,6 @@ pub struct ConsumerAssignment {
 /// The offsets of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KafkaOffsets {
-    /// The committed offsets.
     pub committed: BTreeMap<TopicPartition, Committed>,
     /// Partitions with offsets in an open transaction (KIP-447).
     pub pending: BTreeSet<TopicPartition>,
@@ -194,9 +183,7 @@ pub struct KafkaOffsets {
 /// A group, as Kafka's tools describe it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaGroup {
-    /// Its state.
     pub state: GroupState,
-    /// Its generation.
     pub generation: Generation,
     /// Whether the coordinator assigns the partitions of its members, or did so for the last ones: over HTTP, or with KIP-848.
     pub is_native: bool,
@@ -209,7 +196,6 @@ pub struct KafkaGroup {
 /// A member, as Kafka's tools describe it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaMember {
-    /// Its id.
     pub member_id: MemberId,
     /// Its fixed id.
     pub instance_id: Option<InstanceId>,

@@ -52,7 +52,6 @@ impl Topics {
         self.topics.get(&topic(name)).map(|info| info.id.0.as_u128())
     }
 
-    /// All partitions by topic.
     pub(crate) fn all(&self) -> BTreeMap<TopicName, Vec<TopicPartition>> {
         let mut all = BTreeMap::new();
         for (name, info) in &self.topics {

@@ -14,7 +14,6 @@ use levada_model::{InstanceId, MemberId, TopicName, limits};
 use self::offsets::Pending;
 use crate::kit::OPTIONS;
 
-/// A member.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) instance: Option<InstanceId>,
@@ -29,7 +28,6 @@ pub(crate) struct Member {
     polled: u64,
 }
 
-/// An offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Offset {
     Committed { offset: u64, wall: i64 },

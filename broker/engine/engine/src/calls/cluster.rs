@@ -25,13 +25,11 @@ const ATTEMPTS: usize = 10;
 
 impl Engine {
     /// The cluster as this node knows it. [`confirm_metadata`](Self::confirm_metadata) before it makes it current.
-    #[must_use]
     pub fn describe_cluster(&self) -> ClusterDescription {
         ClusterDescription::new(&*self.parts.context.metadata)
     }
 
     /// How the clock of a node was wrong a moment ago. None also if that node does not respond.
-    #[must_use]
     pub fn clock_skew_of(&self, node: NodeId) -> Option<ClockSkew> {
         self.parts.clocks.skew_of(node)
     }
@@ -46,7 +44,6 @@ impl Engine {
     }
 
     /// The error of [`confirm_metadata`](Self::confirm_metadata), for a caller that stops waiting earlier.
-    #[must_use]
     pub fn no_quorum(&self) -> ClusterError {
         self.parts.context.metadata.no_quorum()
     }

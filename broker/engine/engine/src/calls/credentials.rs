@@ -29,7 +29,6 @@ pub struct NewToken {
 /// A token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
-    /// The token's id.
     pub id: CredentialId,
     /// The name of its principal.
     pub principal: String,

@@ -80,7 +80,6 @@ impl Engine {
     }
 
     /// Offsets between the positions of a member's cursor and the ends of the partitions.
-    #[must_use]
     pub fn group_lag(&self, cursor: &GroupCursor) -> u64 {
         self.parts.groups.lag(cursor)
     }

@@ -25,13 +25,11 @@ impl PeerCall for TakeLoginCode {
 
 impl Engine {
     /// Whether clients have to log in. It changes when the first principal is stored, and when the last one is deleted.
-    #[must_use]
     pub fn needs_login(&self) -> bool {
         self.parts.context.access.needs_login()
     }
 
     /// Whether this node has an issuer of JWTs.
-    #[must_use]
     pub fn accepts_jwts(&self) -> bool {
         self.parts.context.access.accepts_jwts()
     }
@@ -79,7 +77,6 @@ impl Engine {
     }
 
     /// The keys for the first response of SCRAM. The user is the id of a token, or the name of a principal with a password.
-    #[must_use]
     pub fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
         self.parts.context.access.scram_keys(user, mechanism)
     }
@@ -115,7 +112,6 @@ impl Engine {
     }
 
     /// The time until a login ends by itself; none: it does not.
-    #[must_use]
     pub fn login_time_left(&self, who: &Principal) -> Option<Duration> {
         self.parts.context.access.time_left(who)
     }
@@ -129,7 +125,6 @@ impl Engine {
     }
 
     /// Whether the principal may do an operation. Unlike [`authorize`](Self::authorize), this is no attempt to do it.
-    #[must_use]
     pub fn allows(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
         self.parts.context.allows(who, operation, resource)
     }
@@ -140,7 +135,6 @@ impl Engine {
     }
 
     /// The quotas of a principal at this node.
-    #[must_use]
     pub fn meter(&self, who: &Principal) -> Meter {
         self.parts.context.access.meter(who)
     }

@@ -157,13 +157,11 @@ impl Engine {
     }
 
     /// What all modules together use now; none if this broker runs none.
-    #[must_use]
     pub fn module_usage(&self) -> Option<HostUsage> {
         self.parts.context.modules.usage()
     }
 
     /// The own counters of each module on this node, for metrics.
-    #[must_use]
     pub fn module_counters(&self) -> BTreeMap<ModuleName, BTreeMap<String, u64>> {
         self.parts.context.modules.counters()
     }

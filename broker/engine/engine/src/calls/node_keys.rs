@@ -15,7 +15,6 @@ use crate::engine::Engine;
 
 impl Engine {
     /// Whether the nodes call each other only over TLS.
-    #[must_use]
     pub fn is_cluster_secured(&self) -> bool {
         self.parts.context.metadata.image().trust.nodes.is_required
     }

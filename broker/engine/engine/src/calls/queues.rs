@@ -40,7 +40,6 @@ impl Engine {
     }
 
     /// The queues that this node coordinates, for metrics. They are read from memory.
-    #[must_use]
     pub fn queue_stats(&self) -> Vec<Queue> {
         self.parts.queues.stats()
     }

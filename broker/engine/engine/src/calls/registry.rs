@@ -16,9 +16,7 @@ use crate::topics::try_catch_up;
 /// A schema, with the versions that have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundSchema {
-    /// The schema's id.
     pub id: SchemaId,
-    /// The schema.
     pub schema: Arc<SchemaImage>,
     /// Those that the caller may describe, also softly deleted ones.
     pub versions: Vec<FoundVersion>,
@@ -44,7 +42,6 @@ pub enum SettingsChange {
     DeleteConfig,
     /// Sets the mode.
     Mode {
-        /// The mode.
         mode: RegistryMode,
         /// Whether [`RegistryMode::Import`] is also for a subject or a registry with schemas.
         force: bool,

@@ -66,19 +66,16 @@ impl Engine {
     }
 
     /// Whether the first produce to a topic creates it.
-    #[must_use]
     pub fn creates_topics(&self) -> bool {
         self.parts.writer.auto_create_topics
     }
 
     /// The number of partitions of such a topic.
-    #[must_use]
     pub fn num_partitions(&self) -> u32 {
         self.parts.writer.num_partitions
     }
 
     /// The `retention.ms` that the operator has chosen for new topics.
-    #[must_use]
     pub fn default_retention_ms(&self) -> Option<i64> {
         self.parts.context.default_retention_ms
     }
@@ -157,7 +154,6 @@ impl Engine {
     }
 
     /// The name of a topic; none if it does not exist, was deleted, or `who` may not see it.
-    #[must_use]
     pub fn topic_name(&self, who: &Principal, id: TopicId) -> Option<TopicName> {
         let topic = self.parts.context.catalog.topics().by_id(id).cloned()?;
         self.sees_topic(who, topic.name()).then(|| topic.name().clone())

@@ -26,7 +26,6 @@ impl Engine {
     }
 
     /// The longest time-out that a producer may choose for its transactions.
-    #[must_use]
     pub fn transaction_timeout_ms_max(&self) -> u64 {
         self.parts.transactions.timeout_ms_max
     }

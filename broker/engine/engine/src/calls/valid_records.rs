@@ -58,7 +58,6 @@ pub struct StorePlan {
 pub struct PendingRecord {
     /// Among all records of the request, including the unreadable ones.
     pub position: usize,
-    /// The record.
     pub sent: ProduceRecord,
     /// Among the readable records.
     index: usize,

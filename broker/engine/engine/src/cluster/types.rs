@@ -25,7 +25,6 @@ pub struct ClusterDescription {
 /// A node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeDescription {
-    /// Its id.
     pub id: NodeId,
     /// Its addresses, rack and feature level.
     pub details: NodeDetails,
@@ -42,11 +41,9 @@ pub struct NodeDescription {
 /// The replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReplicas {
-    /// The topic.
     pub topic: TopicName,
     /// The topic's identity.
     pub topic_id: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
     /// Its epoch and its lists of replicas.
     pub row: Arc<PartitionImage>,
@@ -102,25 +99,21 @@ impl ClusterDescription {
     }
 
     /// The lowest feature level of all nodes, also of dead ones. A version with a lower level cannot run in the cluster.
-    #[must_use]
     pub fn feature_level(&self) -> u32 {
         self.image.nodes.feature_level().number()
     }
 
     /// Whether a rebalance runs.
-    #[must_use]
     pub fn is_rebalancing(&self) -> bool {
         self.image.running_rebalance().is_some()
     }
 
     /// Why a node does not get empty, or a partition not in sync, until an operator acts. Each sentence has its remedy.
-    #[must_use]
     pub fn obstacles(&self) -> Vec<String> {
         self.image.obstacles()
     }
 
     /// One partition, if it has a log.
-    #[must_use]
     pub fn partition(&self, name: &TopicName, partition: PartitionIndex) -> Option<PartitionReplicas> {
         let topic = self.image.topics.get(name)?;
         self.image.view(topic, partition).map(|_| PartitionReplicas::new(&self.image, name, topic, partition))
@@ -141,14 +134,12 @@ impl PartitionReplicas {
     }
 
     /// Whether a replica is dead or not in sync. One that is being added does not count.
-    #[must_use]
     pub fn is_under_replicated(&self) -> bool {
         let PartitionImage { replicas, isr, adding, .. } = &*self.row;
         self.leader.is_none() || replicas.iter().any(|node| !isr.contains(node) && !adding.contains(node))
     }
 
     /// Whether it rejects `acks=all`.
-    #[must_use]
     pub fn is_below_minimum(&self) -> bool {
         self.leader.is_none() || self.row.isr.len() < self.minimum
     }

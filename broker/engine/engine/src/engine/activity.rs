@@ -54,7 +54,6 @@ pub(super) struct TopicTotals {
 
 impl Engine {
     /// The time of the engine's clock.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         self.parts.context.directory.now()
     }

@@ -11,9 +11,7 @@ use crate::topics::describe_tier;
 /// Numbers since the start, and current sizes. Counters only grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Topics.
     pub topics: u64,
-    /// Partitions.
     pub partitions: u64,
     /// Bytes of all log segments on this node.
     pub log_bytes: u64,
@@ -23,7 +21,6 @@ pub struct Stats {
     pub store_pending_bytes: u64,
     /// Appends in the queues of partitions.
     pub waiting_appends: u64,
-    /// Records appended.
     pub appended_records: u64,
     /// Bytes of batches appended.
     pub appended_bytes: u64,
@@ -37,7 +34,6 @@ pub struct Stats {
     pub read_bytes: u64,
     /// Reads from the tail cache.
     pub tail_cache_hits: u64,
-    /// Reads from files.
     pub file_reads: u64,
     /// Bytes of batches that were read without a copy, for `sendfile`.
     pub mapped_bytes: u64,
@@ -68,11 +64,9 @@ pub struct Stats {
     pub compaction_failing: u64,
     /// Consumer groups and their members, of the coordinators that are loaded.
     pub groups: GroupStats,
-    /// Rebalances of groups.
     pub group_rebalances: u64,
     /// Records that were copied to dead letters.
     pub dead_letters: u64,
-    /// Modules.
     pub modules: u64,
     /// How often the built-in partitioner replaced a module that failed.
     pub partitioner_fallbacks: u64,
@@ -95,9 +89,7 @@ pub struct Stats {
 /// A topic on this node. Its counts begin at the start; those of appends fall when a partition is dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicStats {
-    /// Its id.
     pub id: TopicId,
-    /// Its name.
     pub name: TopicName,
     /// Records that this node stored as a leader.
     pub records_in: u64,
@@ -130,19 +122,16 @@ impl TopicStats {
 
 impl Engine {
     /// The numbers of each topic, also of the broker's own.
-    #[must_use]
     pub fn topic_stats(&self) -> Vec<TopicStats> {
         self.parts.context.catalog.topics().iter().map(|topic| TopicStats::of(topic)).collect()
     }
 
     /// The syncs of the data directory.
-    #[must_use]
     pub fn sync_stats(&self) -> SyncStats {
         self.parts.context.directory.sync_stats()
     }
 
     /// Numbers for the metrics page.
-    #[must_use]
     pub fn stats(&self) -> Stats {
         let context = &self.parts.context;
         let logs = context.directory.counters();

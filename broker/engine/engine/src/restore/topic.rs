@@ -85,7 +85,6 @@ impl EngineHandle {
     }
 
     /// Begins the logs of a topic, which has its new id and settings.
-    #[must_use]
     pub fn begin_restored_logs(&self, topic: TopicImage) -> RestoredLogs {
         RestoredLogs { context: self.context.clone(), topic: Arc::new(topic) }
     }

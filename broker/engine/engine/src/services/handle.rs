@@ -72,76 +72,63 @@ impl Deref for EngineHandle {
 
 /// The node.
 impl EngineHandle {
-    /// This node.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.context.node()
     }
 
     /// Whether this node is the controller, as far as it knows. A [wait for the image](Self::wait_for_image) notices a change.
-    #[must_use]
     pub fn is_controller(&self) -> bool {
         self.context.metadata.controller() == Some(self.node())
     }
 
     /// Whether the engine is closing or closed.
-    #[must_use]
     pub fn is_closing(&self) -> bool {
         self.context.is_closing()
     }
 
     /// Whether the data directory refuses writes.
-    #[must_use]
     pub fn is_fenced(&self) -> bool {
         self.context.directory.fenced().is_some()
     }
 
     /// The time of day.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         self.context.directory.now()
     }
 
     /// The time with which new data is stored: the latest that it may be, also while the clock is doubted.
-    #[must_use]
     pub fn latest_time(&self) -> Timestamp {
         self.context.directory.time_range().latest
     }
 
     /// The time up to which ages count: the earliest that it may be.
-    #[must_use]
     pub fn earliest_time(&self) -> Timestamp {
         self.context.directory.time_range().earliest
     }
 
     /// The same for work that deletes by age. It is in 1970 while this node must delete nothing.
-    #[must_use]
     pub fn deletion_time(&self) -> Timestamp {
         self.context.directory.deletion_range().earliest
     }
 
     /// Whether the disk of this node is below its second watermark, or full. Work that needs space should then wait.
-    #[must_use]
     pub fn is_disk_low(&self) -> bool {
         self.context.directory.is_full()
             || self.context.disks.report_of(self.node()).is_some_and(DiskReport::is_critical)
     }
 
     /// The bytes that a node can store before its disk is below the second watermark; none if its disk is not known.
-    #[must_use]
     pub fn disk_room(&self, node: NodeId) -> Option<u64> {
         self.context.disks.report_of(node).map(|disk| disk.free_bytes.saturating_sub(disk.min_free_bytes))
     }
 
     /// The file system, and the folder for the state files of processors. The folder may not exist yet.
-    #[must_use]
     pub fn state_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
         (self.context.directory.storage().clone(), start::state_dir(&self.context.data_dir))
     }
 
     /// The file system, and the folder for temporary files. The folder and its parent may not exist yet; each start removes the
     /// folder.
-    #[must_use]
     pub fn scratch_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
         (self.context.directory.storage().clone(), start::scratch_dir(&self.context.data_dir))
     }
@@ -150,7 +137,6 @@ impl EngineHandle {
 /// Permissions.
 impl EngineHandle {
     /// The logins, permissions and quotas of this node.
-    #[must_use]
     pub fn access(&self) -> &Access {
         &self.context.access
     }
@@ -166,7 +152,6 @@ impl EngineHandle {
     }
 
     /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.
-    #[must_use]
     pub fn owner(&self, stored: &Principal) -> Principal {
         self.context.access.owner(stored)
     }
@@ -175,7 +160,6 @@ impl EngineHandle {
 /// Other nodes.
 impl EngineHandle {
     /// The live nodes except this one, by id.
-    #[must_use]
     pub fn other_nodes(&self) -> Vec<NodeId> {
         self.context.other_nodes()
     }

@@ -29,7 +29,6 @@ pub enum KnownReader {
 
 impl KnownReader {
     /// Its kind and name, such as `queue mail`. A principal that may not describe the reader gets only the kind.
-    #[must_use]
     pub fn describe(&self, access: &Access, who: &Principal) -> String {
         let (kind, name, resource) = match self {
             Self::Group(name) => ("group", name.as_str(), Resource::Group(name)),

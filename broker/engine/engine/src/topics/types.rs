@@ -10,7 +10,6 @@ use serde_json::Value;
 /// A topic to be.
 #[derive(Clone, Debug)]
 pub struct CreateTopic {
-    /// Its name.
     pub name: TopicName,
     /// How many partitions, at least 1.
     pub partitions: u32,
@@ -48,7 +47,6 @@ impl AlterTopic {
 /// A topic as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicDescription {
-    /// Its name.
     pub name: TopicName,
     /// Its identity.
     pub id: TopicId,
@@ -113,7 +111,6 @@ pub struct TopicPage {
 /// What a truncation left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncated {
-    /// The partition.
     pub partition: PartitionIndex,
     /// Its log start now.
     pub log_start_offset: Offset,

@@ -68,7 +68,6 @@ pub enum DeadLetterError {
     /// The size limit, the schemas or the validator of the topic refuse it.
     #[error("{topic} refuses a dead letter: {reason}; change that rule, or name another topic for the dead letters")]
     Refused {
-        /// The topic.
         topic: TopicName,
         /// Why.
         reason: String,

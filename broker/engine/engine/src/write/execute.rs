@@ -55,9 +55,7 @@ pub struct ExecuteRequest {
 /// A record of a transaction of one request.
 #[derive(Clone, Debug)]
 pub struct ExecuteRecord {
-    /// Its topic.
     pub topic: TopicName,
-    /// The record.
     pub record: ProduceRecord,
 }
 
@@ -73,7 +71,6 @@ pub struct Executed {
 /// The location of a record of a transaction of one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecutedRecord {
-    /// Its topic.
     pub topic: TopicName,
     /// Its location in the topic.
     pub placed: Placed,

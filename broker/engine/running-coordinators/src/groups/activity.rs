@@ -60,7 +60,6 @@ pub(super) struct Ranking {
 /// A group at one moment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupActivity {
-    /// Its state.
     pub state: GroupState,
     /// The number of its members.
     pub members: u64,
@@ -75,13 +74,11 @@ pub struct GroupTopic {
     pub members: u64,
     /// The sum of the lags of the committed offsets.
     pub lag: u64,
-    /// The committed offsets.
     pub committed: BTreeMap<PartitionIndex, Offset>,
 }
 
 impl GroupActivity {
     /// The sum of its lags.
-    #[must_use]
     pub fn lag(&self) -> u64 {
         self.topics.values().map(|topic| topic.lag).sum()
     }

@@ -47,15 +47,12 @@ pub struct Forecast {
 pub struct Loss {
     /// At the first maintenance after so many milliseconds.
     pub in_ms: u64,
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
 impl Lag {
     /// The lag in all topics.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.topics.iter().map(|(_, lag)| lag).sum()
     }

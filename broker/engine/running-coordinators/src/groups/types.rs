@@ -49,27 +49,21 @@ pub struct GroupStats {
     pub reconciling: u64,
     /// Every member has its assignment.
     pub stable: u64,
-    /// Members of all groups.
     pub members: u64,
 }
 
 /// A commit of one partition that does not come from a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetCommit {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// Next to read.
     pub offset: StartPosition,
 }
 
-/// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// Next to read.
     pub committed: Offset,
@@ -93,9 +87,7 @@ pub struct GroupCursor {
 /// The position of a member in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupPosition {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The holding in which the records before `next` were delivered.
     pub epoch: AssignmentEpoch,
@@ -115,7 +107,6 @@ pub enum AssignorName {
     /// The same as `sticky`.
     #[default]
     CooperativeSticky,
-    /// A module.
     Module {
         /// Which.
         module: ModuleRef,
@@ -126,7 +117,6 @@ pub enum AssignorName {
 
 impl AssignorName {
     /// The text with which members vote for it: its name and, for a module with a config, a space and the config.
-    #[must_use]
     pub fn vote(&self) -> Cow<'static, str> {
         match self {
             Self::Range => "range".into(),
@@ -168,7 +158,6 @@ pub struct JoinGroup {
 /// The membership, in every response to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The member.
     pub member_id: MemberId,
     /// The group's generation.
     pub generation: u32,
@@ -178,7 +167,6 @@ pub struct Membership {
     pub revoked: Vec<(TopicName, PartitionIndex)>,
     /// When it loses the partitions that it has not given up; none without such partitions.
     pub revoke_deadline: Option<Timestamp>,
-    /// Its state.
     pub state: MemberState,
 }
 
@@ -211,7 +199,6 @@ pub struct GroupFetched {
 /// Records of one partition.
 #[derive(Clone, Debug)]
 pub struct GroupPart {
-    /// The topic.
     pub topic: TopicName,
     /// Its id, as in cursors.
     pub topic_id: TopicId,
@@ -222,9 +209,7 @@ pub struct GroupPart {
 /// A position that was changed, so that the member skips or repeats records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetReset {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The new position.
     pub to: Offset,
@@ -255,7 +240,6 @@ pub struct RejectRecords {
 /// Offsets of a group that are committed with a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOffsets {
-    /// The group.
     pub group: GroupName,
     /// The member that read the records; none for a consumer that only stores its offsets here, which is refused while
     /// the group has members.
@@ -267,22 +251,16 @@ pub struct TransactionOffsets {
 /// The offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOffset {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// Next to read.
     pub offset: Offset,
 }
 
-/// A group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its name.
     pub group: GroupName,
-    /// Its state.
     pub state: GroupState,
-    /// Its generation.
     pub generation: u32,
     /// The assignor in use; none for a group that never had a member.
     pub assignor: Option<Arc<str>>,
@@ -301,7 +279,6 @@ pub struct GroupDescription {
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
     pub member_id: MemberId,
     /// Its identity over restarts.
     pub instance_id: Option<InstanceId>,
@@ -313,7 +290,6 @@ pub struct GroupMember {
     pub assignment: Vec<(TopicName, PartitionIndex)>,
     /// The partitions that it must give up.
     pub revoked: Vec<(TopicName, PartitionIndex)>,
-    /// Its state.
     pub state: MemberState,
     /// Milliseconds since its last fetch; none if its fetches do not go through the coordinator.
     pub last_fetch_ago_ms: Option<u64>,
@@ -324,7 +300,6 @@ pub struct GroupMember {
 /// A committed offset with its lag in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
-    /// The offset.
     pub offset: CommittedOffset,
     /// Milliseconds since the timestamp of the next record to read; 0 without such a record, or if the timestamp is in
     /// the future. None if the record cannot be read.

@@ -55,9 +55,7 @@ pub struct Received {
 /// Locked records of one partition.
 #[derive(Clone, Debug)]
 pub struct ReceivedPart {
-    /// The topic.
     pub topic: TopicName,
-    /// Its id.
     pub topic_id: TopicId,
     /// Exactly the locked records, by offset: see [`Fetched::take_records`].
     pub fetched: Fetched,
@@ -136,7 +134,6 @@ pub struct SharePartition {
 /// Consecutive offsets that were locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acquired {
-    /// The first offset.
     pub first: Offset,
     /// The last offset, which is included.
     pub last: Offset,
@@ -156,9 +153,7 @@ pub struct ShareGroup {
 /// How far a queue has come in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareOffset {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: TopicPartition,
     /// The oldest offset that is not finished.
     pub start: Offset,

@@ -37,7 +37,6 @@ const RELOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration
 /// Deferred records that are larger together are stored at once.
 const DEFERRED_BYTES_MAX: usize = 1 << 20;
 
-/// One shard.
 pub struct Shard<K: Kind> {
     state: Mutex<State<K>>,
     /// Loads since a batch was stored, except the first.

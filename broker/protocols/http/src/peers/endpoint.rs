@@ -41,7 +41,6 @@ pub(crate) struct PeerEndpoint {
 /// What the caller has proved.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PeerCaller {
-    /// It is a node.
     Node,
     /// Nothing: its call has an invitation, or asks whether it belongs to this cluster.
     Guest,

@@ -16,11 +16,9 @@ use crate::contract::Contract;
 
 /// A running node with its client.
 pub(crate) struct Harness {
-    /// The node.
     pub(crate) node: Node,
     /// The document that responses are compared with.
     pub(crate) contract: Arc<Contract>,
-    /// Its module host.
     pub(crate) modules: HostHandle,
     /// The credential of its requests.
     pub(crate) token: Option<String>,

@@ -22,7 +22,6 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
-    /// Connects.
     pub(crate) async fn connect(address: SocketAddr) -> Self {
         Self { stream: TcpStream::connect(address).await.expect("a connection"), read: Vec::new() }
     }

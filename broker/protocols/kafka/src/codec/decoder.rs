@@ -41,7 +41,6 @@ pub struct Decoder {
 
 impl Decoder {
     /// A decoder of messages of this version.
-    #[must_use]
     pub fn new(bytes: BytesMut, version: i16, flexible: bool) -> Self {
         Self { rest: bytes, version, flexible, field: "header", nullable: true, elements: 0 }
     }
@@ -57,7 +56,6 @@ impl Decoder {
     }
 
     /// The bytes that were not read.
-    #[must_use]
     pub fn into_rest(self) -> BytesMut {
         self.rest
     }

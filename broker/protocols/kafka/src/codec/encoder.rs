@@ -22,7 +22,6 @@ pub struct Encoder {
 
 impl Encoder {
     /// An encoder of messages of this version.
-    #[must_use]
     pub fn new(version: i16, flexible: bool) -> Self {
         Self {
             pieces: Vec::new(),
@@ -35,7 +34,6 @@ impl Encoder {
     }
 
     /// All that was written, in order.
-    #[must_use]
     pub fn into_pieces(mut self) -> Vec<Bytes> {
         self.end_piece();
         self.pieces

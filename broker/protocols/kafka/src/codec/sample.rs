@@ -10,7 +10,6 @@ pub struct Sample {
 
 impl Sample {
     /// A message with values in all fields of this version, and two elements in each array.
-    #[must_use]
     pub fn message<T: Wire + Default>(version: i16) -> T {
         Self { version, last: 0 }.value()
     }

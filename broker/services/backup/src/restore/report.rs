@@ -15,9 +15,7 @@ use crate::format::Backup;
 /// The result of a restore or a dry run. It displays as the text for an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestoreReport {
-    /// The store.
     pub store_id: StoreId,
-    /// The backup.
     pub backup: BackupId,
     /// The backup has all records of tiered topics that were committed before this time, except in `behind`.
     pub time: Timestamp,
@@ -70,7 +68,6 @@ pub struct RestoreReport {
 /// A processor, or the last stage of a query, that does not fit the restored topics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UnfitProcessor {
-    /// Its name.
     pub name: ProcessorName,
     /// What will be wrong, and the remedy. The processor has the same warning.
     pub warning: String,
@@ -81,7 +78,6 @@ pub struct UnfitProcessor {
 /// A version of a module that was on trial at the backup. The old cluster may have rolled it back afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct OpenTrial {
-    /// The module.
     pub module: ModuleName,
     /// The version that is tried, and active.
     pub version: u32,
@@ -94,9 +90,7 @@ pub struct OpenTrial {
 /// A tiered partition whose leader did not upload all records in time for the backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BehindPartition {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The first lost offset.
     pub end: Offset,

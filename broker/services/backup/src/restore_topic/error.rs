@@ -47,7 +47,6 @@ pub enum RestoreTopicError {
     /// No searched backup has the topic.
     #[error("{} the topic {topic}; the topics there: {}", lacking(backup.as_deref()), list(others, ", "))]
     NoTopic {
-        /// The topic.
         topic: TopicName,
         /// The requested backup.
         backup: Option<String>,
@@ -60,7 +59,6 @@ pub enum RestoreTopicError {
         lacking(backup.as_deref())
     )]
     NoTier {
-        /// The topic.
         topic: TopicName,
         /// The requested backup.
         backup: Option<String>,
@@ -72,7 +70,6 @@ pub enum RestoreTopicError {
         list(bad, "; ")
     )]
     Incomplete {
-        /// The backup.
         backup: BackupId,
         /// What is wrong with each.
         bad: Vec<String>,

@@ -134,13 +134,11 @@ impl ProcessorService {
     }
 
     /// The warning for a document that takes each update of an earlier aggregate for a new record.
-    #[must_use]
     pub fn updates_warning(&self, spec: &ProcessorSpec) -> Option<String> {
         updates_warning(&self.engine.image(), spec)
     }
 
     /// What a restore has left wrong in a processor or its query, with the remedy. It checks no permission.
-    #[must_use]
     pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
         self.engine.image().restore_warning(name)
     }

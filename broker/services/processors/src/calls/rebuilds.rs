@@ -61,7 +61,6 @@ impl ProcessorService {
 
     /// The running or failed rebuild of a processor that `who` may see. Its message can quote the records of any of its queries, so
     /// it is only for the user who has started it, and for operators.
-    #[must_use]
     pub fn rebuild_status(&self, who: &Principal, name: &ProcessorName) -> Option<RebuildStatus> {
         let image = self.engine.image();
         let rebuild = image.last_rebuild_of(name)?;

@@ -147,7 +147,6 @@ pub(crate) fn update_commands(image: &Image, updates: &[(TopicName, ResultUpdate
 }
 
 /// What the author of a change must know about the result of the query with this last stage, when the updates are stored.
-#[must_use]
 pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName, ResultUpdate)]) -> Vec<String> {
     let Some(QuerySpec { writes: name, .. }) = &last.sql.query else { return Vec::new() };
     let mut flaws: BTreeSet<&Flaw> = image.flaws_of(&last.sink).collect();

@@ -12,14 +12,12 @@ use levada_sql::syntax::have_same_body;
 pub(crate) type Stages = [(ProcessorName, Arc<ProcessorSpec>)];
 
 /// Whether a stored query has these documents.
-#[must_use]
 pub fn is_same_plan(image: &Image, query: &ProcessorName, planned: &Stages) -> bool {
     let stored = stored_stages(image, query);
     documents(&stored).eq(documents(planned)) && have_same_view(&stored, planned)
 }
 
 /// Whether it makes the same rows of the same records, wherever it begins and whatever it does after an error.
-#[must_use]
 pub fn gives_same_rows(image: &Image, query: &ProcessorName, planned: &Stages) -> bool {
     let stored = stored_stages(image, query);
     documents(&stored).map(deciding_parts).eq(documents(planned).map(deciding_parts))

@@ -18,7 +18,6 @@ use crate::document::permissions::authorize_put;
 use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
 
-/// What a statement changes.
 #[derive(Clone, Default)]
 pub struct StatementChange {
     /// A topic to create. The caller has checked it, and the permission for it.

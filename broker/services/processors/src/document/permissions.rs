@@ -53,7 +53,6 @@ pub(crate) fn why_denied(engine: &EngineHandle, processor: &ProcessorImage) -> O
 }
 
 /// "is disabled" or "was deleted", if an owner is. The grants of `everyone` must not keep its work running.
-#[must_use]
 pub fn owner_absence(engine: &EngineHandle, owner: &Principal) -> Option<&'static str> {
     engine.image().access.owner(owner).err().map(OwnerAbsence::as_str)
 }

@@ -113,7 +113,6 @@ pub(crate) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
 }
 
 /// Whether a document reads the keys, and whether the values, of a source as they are stored, and not decoded.
-#[must_use]
 pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
     let rows = rows_of(spec, topic);
     [0, 1].map(|part| rows.iter().any(|row| row.format.reads_stored()[part]))
@@ -139,7 +138,6 @@ pub(crate) fn features_of_rows(spec: &ProcessorSpec) -> Vec<DocumentFeature> {
 }
 
 /// Whether a document reads a source with the logical types of Kafka Connect.
-#[must_use]
 pub fn decodes_connect_types(spec: &ProcessorSpec) -> bool {
     spec.sources.iter().flat_map(|source| rows_of(spec, &source.topic)).any(|row| row.decodes_connect_types)
 }

@@ -45,7 +45,6 @@ type Undecoded = BTreeMap<(PartitionIndex, Offset), SchemaFault>;
 struct ModuleRun {
     world: ModuleWorld,
     config: String,
-    /// For an assignor.
     group: Option<AssignorRun>,
     topic: TopicName,
     records: Vec<DryRunRecord>,

@@ -24,7 +24,6 @@ pub(super) struct Report {
     /// Whether it has ended at [`limits::DRY_RUN_EVENTS_MAX`].
     pub(super) has_many_events: bool,
     spec: ProcessorSpec,
-    /// One for each row.
     ids: Vec<RowId>,
     bytes: usize,
 }

@@ -15,13 +15,11 @@ use levada_streams::StateEntry;
 /// A dry run of a module.
 #[derive(Clone, Debug)]
 pub struct DryRun {
-    /// The world to run.
     pub world: ModuleWorld,
     /// The version; none: the active one.
     pub version: Option<u32>,
     /// Its config as JSON text.
     pub config: String,
-    /// The input.
     pub input: DryRunInput,
     /// A version to compare with.
     pub compare_with: Option<u32>,
@@ -36,7 +34,6 @@ pub enum DryRunInput {
     Records(Vec<(Timestamp, Record)>),
     /// Stored records.
     Topic {
-        /// Their topic.
         topic: TopicName,
         /// Where to begin in each partition.
         from: StartPosition,
@@ -55,7 +52,6 @@ pub enum DryRunInput {
 /// A member, for a dry run of an assignor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DryRunMember {
-    /// Its id.
     pub member_id: MemberId,
     /// Its identity over restarts, if it has one.
     pub instance_id: Option<InstanceId>,
@@ -68,7 +64,6 @@ pub struct DryRunMember {
 /// A topic, for a dry run of an assignor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DryRunTopic {
-    /// Its name.
     pub topic: TopicName,
     /// The number of its partitions.
     pub partitions: u32,
@@ -96,22 +91,18 @@ pub struct DryRunReport {
 pub struct DryRunRecord {
     /// Its partition and offset, if it is stored.
     pub place: Option<(PartitionIndex, Offset)>,
-    /// Its timestamp.
     pub timestamp: Timestamp,
-    /// The record.
     pub record: Record,
 }
 
 /// The results of one version.
 #[derive(Clone, Debug)]
 pub struct DryRunSide {
-    /// The version.
     pub version: u32,
     /// Its results for all records except those in `faults`; an error if there is no result at all.
     pub output: Result<DryRunOutput, ModuleCallError>,
     /// The indexes of the records on which it fails, ascending, and why.
     pub faults: Vec<(usize, ModuleCallError)>,
-    /// Its log.
     pub logs: Vec<LogLine>,
     /// Instructions; always the same.
     pub instructions: u64,
@@ -183,7 +174,6 @@ pub struct DryRunRow {
     pub offset: Offset,
     /// Its own time.
     pub timestamp: Timestamp,
-    /// The record.
     pub record: Record,
 }
 

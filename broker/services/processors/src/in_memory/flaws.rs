@@ -26,7 +26,6 @@ impl MemoryRun {
     }
 
     /// They know no column if one of the query's warnings has another cause than the traced records.
-    #[must_use]
     pub fn flawed_values(&self, warnings: &[String]) -> FlawedValues {
         let counts = &self.tally.lock().counts;
         let are_own = counts.warnings(Timestamp(0)).count() == warnings.len();

@@ -11,7 +11,6 @@ use crate::steps::outcome::{BatchOutcome, Output};
 
 /// The outputs that wait for the merge.
 pub(super) struct InputQueues {
-    /// For each input.
     queues: Vec<Queue>,
     /// For each input, the memory of its outputs.
     queued_bytes: Vec<usize>,

@@ -16,26 +16,22 @@ use crate::operator::QUIET_WRITER;
 
 impl MemoryRun {
     /// When a round must begin even without records, because stream time advances.
-    #[must_use]
     pub fn due_at(&self) -> Option<Instant> {
         self.operator.as_ref()?.state.lock().due_at(self.engine.now())
     }
 
     /// The first offset of an input that was pushed, and still waits for the steps or for the merge.
-    #[must_use]
     pub fn first_unused(&self, input: usize) -> Option<Offset> {
         let queued = self.operator.as_ref().and_then(|operator| operator.state.lock().queues.first_offset(input));
         queued.or_else(|| Some(self.inputs[input].batches.front()?.records().next()?.ok()?.offset))
     }
 
     /// Whether records that have passed the merge may still give results in this round.
-    #[must_use]
     pub fn owes_results(&self) -> bool {
         self.operator.as_ref().is_some_and(|operator| !operator.results.is_empty() || operator.state.lock().has_work())
     }
 
     /// About the memory of the state, and of the records that wait.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let results = self.operator.iter().flat_map(|operator| &operator.results);
         let batches = self.inputs.iter().flat_map(|input| &input.batches).chain(results);
@@ -50,14 +46,12 @@ impl MemoryRun {
     }
 
     /// The records that had no effect, because they were skipped or have failed.
-    #[must_use]
     pub fn skipped(&self) -> u64 {
         let counts = &self.tally.lock().counts;
         counts.skipped + counts.errors
     }
 
     /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and one record.
-    #[must_use]
     pub fn warnings(&self) -> Vec<(String, String)> {
         let mut warnings = Vec::new();
         if self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_passed_writer()) {

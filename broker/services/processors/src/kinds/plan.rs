@@ -127,7 +127,6 @@ impl StatefulPlan {
     }
 }
 
-/// What a result is.
 #[derive(Clone, Copy)]
 pub(crate) enum ResultForm {
     /// A window's key and bounds, with its value. With `has_plain_key`, the key is that of the group.

@@ -65,7 +65,6 @@ struct Pair {
 
 impl Comparison {
     /// Has no records yet.
-    #[must_use]
     pub fn new(engine: EngineHandle, memory_bytes_max: usize) -> Self {
         Self { engine, rows: SortedRuns::default(), memory_bytes_max, file: None }
     }
@@ -77,7 +76,6 @@ impl Comparison {
     }
 
     /// Whether the records exceed their memory.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.rows.buffered_bytes() > self.memory_bytes_max
     }

@@ -29,9 +29,7 @@ pub struct Confirmations {
 /// What a rebuild means for one stream or table.
 #[derive(Clone, Debug)]
 pub struct RebuildEffect {
-    /// Its name.
     pub name: TopicName,
-    /// Its topic.
     pub topic: TopicName,
     /// Whether it is a table.
     pub is_table: bool,

@@ -36,7 +36,6 @@ pub(super) enum Repetition {
 
 impl ReaderEffects {
     /// The names in parentheses after a space; empty without a reader.
-    #[must_use]
     pub fn list(&self) -> String {
         let names: Vec<_> = self.names.iter().map(String::as_str).collect();
         if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }

@@ -268,7 +268,6 @@ fn updates_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]
 
 /// Whether the records of a topic replace each other: SQL declares a table on it, or it has no declaration and is
 /// compacted.
-#[must_use]
 pub fn is_table_topic(image: &Image, topic: &TopicName) -> bool {
     // The first test saves parsing most declarations.
     let texts = image.declarations.values().filter(|text| text.contains(topic.as_str()));

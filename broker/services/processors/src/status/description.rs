@@ -130,7 +130,6 @@ impl Processors {
         Ok(ProcessorProgress { name: definition.name.clone(), state, tasks: tasks.collect() })
     }
 
-    /// A processor.
     pub(crate) async fn get(&self, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
         self.info(&self.definition(name)?).await
     }

@@ -15,7 +15,6 @@ const REMEDY: &str =
     "set cleanup.policy=compact for the topic and write the rows again, or set its retention.ms to accept that";
 
 /// The warning for a reader of the table in a topic.
-#[must_use]
 pub fn lost_rows(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
     let topic = engine.topic(name)?;
     (has_default_retention(engine, &topic) && !raised_starts(&topic).is_empty()).then(|| {

@@ -10,7 +10,6 @@ use crate::kinds::kind_of;
 use crate::types::Omission;
 
 /// The warning for a query that is not stored, and [adds the records](adds_records) of a topic.
-#[must_use]
 pub fn repeat_warning(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
     let topic = engine.topic(name)?;
     has_both_copies(&engine.image(), &topic, &[]).then(|| {
@@ -23,7 +22,6 @@ pub fn repeat_warning(engine: &EngineHandle, name: &TopicName) -> Option<Omissio
 }
 
 /// Whether a second copy of a record changes an aggregate of the document, as it changes a sum, but no maximum.
-#[must_use]
 pub fn adds_records(spec: &ProcessorSpec) -> bool {
     kind_of(spec).is_some_and(|kind| kind.adds_records())
 }

@@ -27,7 +27,6 @@ pub(crate) const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1),
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("processor {processor} {reason}")]
 pub struct WriterLag {
-    /// The processor.
     pub processor: ProcessorName,
     /// Why, as words that follow its name.
     pub reason: String,

@@ -20,14 +20,12 @@ pub struct RouteReader {
 
 impl RouteReader {
     /// For a topic that the column's row describes.
-    #[must_use]
     pub fn new(engine: &EngineHandle, topic: &TopicName, column: &RoutingColumn) -> Self {
         let decoding = Arc::new(Decoding::of_column(topic, column));
         Self { engine: engine.clone(), column: column.clone(), decoding }
     }
 
     /// The column that it reads.
-    #[must_use]
     pub fn column(&self) -> &RoutingColumn {
         &self.column
     }

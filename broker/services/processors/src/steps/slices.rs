@@ -45,7 +45,6 @@ impl Slices {
     }
 
     /// Whose they are.
-    #[must_use]
     pub fn who(&self) -> &Principal {
         &self.who
     }

@@ -73,13 +73,11 @@ impl FeedSubscription {
     }
 
     /// The topic of the subscription.
-    #[must_use]
     pub fn topic_id(&self) -> TopicId {
         self.feed.topic.id()
     }
 
     /// Whether the topic has further subscriptions on this node.
-    #[must_use]
     pub fn has_other_viewers(&self) -> bool {
         self.feed.state.lock().subscription_count > 1
     }
@@ -88,7 +86,6 @@ impl FeedSubscription {
     /// viewer is woken for the next one. The positions must be in the order of their partitions.
     ///
     /// None if the viewer must read the log itself. A read that is older than the subscription is not given, because a schema may have changed.
-    #[must_use]
     pub fn reads_after(
         &self,
         positions: &[(PartitionIndex, Offset)],

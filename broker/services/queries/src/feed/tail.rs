@@ -88,20 +88,17 @@ impl FedRead {
     }
 
     /// The stored batches. They do not count as memory for reads.
-    #[must_use]
     pub fn fetched(&self) -> &Fetched {
         &self.fetched
     }
 
     /// The size of these batches.
-    #[must_use]
     pub fn stored_bytes(&self) -> usize {
         self.fetched.batches.iter().map(|batch| batch.bytes().len()).sum()
     }
 
     /// What a protocol has made of this read for all viewers, such as its text. Each type has one value, which begins as its default.
     /// The protocol [counts](super::FeedSubscription::count_form) that memory.
-    #[must_use]
     pub fn forms<T: Any + Default + Send + Sync>(&self) -> &T {
         self.forms.get()
     }

@@ -81,13 +81,11 @@ impl HolderLines {
     }
 
     /// Whether they are those of a push query.
-    #[must_use]
     pub fn is_push(&self) -> bool {
         self.lines.is_push()
     }
 
     /// Whether the rows come in versions.
-    #[must_use]
     pub fn is_live(&self) -> bool {
         self.lines.is_live()
     }
@@ -98,13 +96,11 @@ impl HolderLines {
     }
 
     /// As [`SqlLines::is_synced`].
-    #[must_use]
     pub fn is_synced(&self) -> bool {
         self.lines.is_synced()
     }
 
     /// The topics that the query reads.
-    #[must_use]
     pub fn topics(&self) -> &[TopicName] {
         self.lines.topics()
     }

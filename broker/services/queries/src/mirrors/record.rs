@@ -60,7 +60,6 @@ impl CommitRecord {
     }
 
     /// The record to store.
-    #[must_use]
     pub fn to_record(&self) -> Record {
         let value = serde_json::to_vec(self).expect("plain data has a JSON form");
         Record { key: Some(Bytes::from_static(Self::KEY)), value: Some(value.into()), headers: Vec::new() }
@@ -69,7 +68,6 @@ impl CommitRecord {
 
 impl DeclarationHash {
     /// FNV-1a of the text that the metadata store.
-    #[must_use]
     pub fn of(declaration: &str) -> Self {
         let bytes = declaration.bytes().map(u64::from);
         Self(bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ byte).wrapping_mul(0x100_0000_01b3)))

@@ -52,7 +52,6 @@ pub struct BatchBuilder {
 
 impl BatchBuilder {
     /// An empty builder; `capacity_bytes` is a hint by a size that is already in memory.
-    #[must_use]
     pub fn new(new: NewBatch, capacity_bytes: usize) -> Self {
         let mut bytes = BytesMut::with_capacity(HEADER_BYTES + capacity_bytes);
         bytes.put_bytes(0, HEADER_BYTES);

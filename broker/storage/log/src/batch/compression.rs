@@ -21,7 +21,6 @@ pub enum CompressionError {
     /// The stream is damaged.
     #[error("{codec} stream is damaged: {detail}")]
     Damaged {
-        /// The codec.
         codec: &'static str,
         /// The codec's error.
         detail: String,
@@ -29,7 +28,6 @@ pub enum CompressionError {
     /// It unpacks to more than the limit, or needs a larger window.
     #[error("{codec} stream needs more than {limit_bytes} bytes to unpack")]
     TooLarge {
-        /// The codec.
         codec: &'static str,
         /// The limit in force.
         limit_bytes: usize,

@@ -87,9 +87,7 @@ pub enum BatchError {
     /// A field of the header contradicts another or is out of range.
     #[error("{field} is {value}")]
     Field {
-        /// The field.
         field: &'static str,
-        /// Its value.
         value: i64,
     },
     /// The CRC does not match.
@@ -151,37 +149,31 @@ impl BatchHeader {
     }
 
     /// The compression of the records.
-    #[must_use]
     pub fn compression(&self) -> Compression {
         compression_of(self.attributes).expect("checked when the header was parsed")
     }
 
     /// Whose time the records carry.
-    #[must_use]
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & APPEND_TIME_BIT == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
 
     /// Whether it belongs to a transaction.
-    #[must_use]
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
     /// Whether it holds a marker instead of records.
-    #[must_use]
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
 
     /// When the tombstones in it may go: compaction sets it when it first finds them (KIP-534).
-    #[must_use]
     pub fn delete_horizon(&self) -> Option<Timestamp> {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }
 
     /// Whether its offsets were lost to damage, and an operator accepted that. It has no records.
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         self.attributes & LOST_BIT != 0
     }
@@ -192,13 +184,11 @@ impl BatchHeader {
     }
 
     /// The last offset of the batch; its record may be gone.
-    #[must_use]
     pub fn last_offset(&self) -> Offset {
         self.base_offset.advance(u64::from(self.last_offset_delta))
     }
 
     /// The offset after the batch.
-    #[must_use]
     pub fn next_offset(&self) -> Offset {
         self.last_offset().advance(1)
     }
@@ -261,14 +251,11 @@ impl Batch {
         Ok(Self { header, bytes: bytes.split_to(header.size_bytes), window: None })
     }
 
-    /// The header.
-    #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
     /// All bytes, as stored.
-    #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -295,7 +282,6 @@ impl BatchBuf {
     }
 
     /// The header as it is now.
-    #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
@@ -350,7 +336,6 @@ impl BatchBuf {
     }
 
     /// Stamps base offset and leader epoch, both outside the CRC.
-    #[must_use]
     pub fn stamp(self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Batch {
         let Self { mut header, mut bytes } = self;
         header.base_offset = base_offset;
@@ -390,7 +375,6 @@ impl BatchBuf {
     }
 
     /// All bytes as they are now.
-    #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }

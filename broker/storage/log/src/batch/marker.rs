@@ -58,7 +58,6 @@ impl Marker {
     /// let batch = marker.batch(ProducerId(7), ProducerEpoch(2), Timestamp(0)).stamp(Offset(40), LeaderEpoch(0));
     /// assert_eq!(batch.control(), Some(marker));
     /// ```
-    #[must_use]
     pub fn batch(self, producer_id: ProducerId, producer_epoch: ProducerEpoch, timestamp: Timestamp) -> BatchBuf {
         let producer = Some((producer_id, producer_epoch, Sequence(-1)));
         let new = NewBatch { producer, transactional: true, control: true, ..NewBatch::default() };
@@ -85,7 +84,6 @@ impl Marker {
 impl Batch {
     /// The marker in a control batch; none in another batch, and none in a control batch that is no end of a transaction
     /// (Kafka has others, and a newer version may have other forms).
-    #[must_use]
     pub fn control(&self) -> Option<Marker> {
         marker(self.header(), &self.bytes()[HEADER_BYTES..])
     }
@@ -94,7 +92,6 @@ impl Batch {
 impl BatchBuf {
     /// A gap batch: a control batch without a producer, which moves a Kafka consumer past offsets without records. It is
     /// never stored. Its one record looks like a commit marker, and has the last offset.
-    #[must_use]
     pub fn gap(last_offset_delta: i32, now: Timestamp) -> Self {
         let mut builder = BatchBuilder::new(NewBatch { control: true, ..NewBatch::default() }, KEY_BYTES + VALUE_BYTES);
         builder.first_delta = last_offset_delta.try_into().expect("a gap has an offset");
@@ -103,7 +100,6 @@ impl BatchBuf {
     }
 
     /// As [`Batch::control`].
-    #[must_use]
     pub fn control(&self) -> Option<Marker> {
         marker(self.header(), &self.bytes()[HEADER_BYTES..])
     }

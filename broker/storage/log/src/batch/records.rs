@@ -36,7 +36,6 @@ pub enum RecordsError {
 /// One record with its position in the batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRef {
-    /// Its offset.
     pub offset: Offset,
     /// Its time: its own, or the batch's where the broker's time counts.
     pub timestamp: Timestamp,
@@ -197,7 +196,6 @@ impl Records {
     }
 
     /// Memory that unpacking takes now, beside the packed batch.
-    #[must_use]
     pub fn unpacking_bytes(&self) -> usize {
         match &self.source {
             Source::Plain(_) => 0,

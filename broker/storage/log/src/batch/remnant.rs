@@ -101,7 +101,6 @@ pub(crate) fn emptied(of: &BatchHeader) -> Batch {
 
 impl Batch {
     /// If it has no records, and holds `from` after its first offset: a batch that covers only the offsets from there on.
-    #[must_use]
     pub fn cover_from(&self, from: Offset) -> Option<Self> {
         let header = self.header();
         let skipped = u32::try_from(from.0.checked_sub(header.base_offset.0)?).ok()?;
@@ -126,7 +125,6 @@ impl Batch {
     }
 
     /// Batches that mark these offsets as lost.
-    #[must_use]
     pub fn cover_lost(offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> Vec<Self> {
         let deltas_max = i32::MAX.unsigned_abs();
         let bases = (offsets.start.0..offsets.end.0).step_by(deltas_max as usize + 1);

@@ -13,7 +13,6 @@ use super::{Batch, BatchBuf, BatchHeader, HEADER_BYTES, RecordsError};
 /// in the batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordSection {
-    /// The records.
     pub records: Bytes,
     /// How many they are.
     pub record_count: u32,

@@ -52,7 +52,6 @@ impl Batch {
     }
 
     /// The bytes of the batches in order, in as few pieces as is possible without a copy.
-    #[must_use]
     pub fn pieces(batches: &[Self]) -> Vec<Bytes> {
         let runs = batches.chunk_by(Self::is_directly_before);
         runs.map(|run| {
@@ -64,7 +63,6 @@ impl Batch {
     }
 
     /// The bytes of the batches in one piece. They are copied unless they come from one read of a file.
-    #[must_use]
     pub fn join(batches: &[Self]) -> Bytes {
         match &Self::pieces(batches)[..] {
             [only] => only.clone(),

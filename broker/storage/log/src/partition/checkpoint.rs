@@ -227,7 +227,6 @@ impl CheckpointFile {
         self.file.is_some()
     }
 
-    /// Closes the file.
     pub(super) fn close(&mut self) {
         self.file = None;
     }

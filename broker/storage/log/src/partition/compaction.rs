@@ -202,7 +202,6 @@ impl CompactionPlan {
 
 impl Compacted {
     /// The offset after the last tombstone or marker that the pass removes because its time is over.
-    #[must_use]
     pub fn dropped_end(&self) -> Offset {
         self.outcome.dropped_end
     }
@@ -243,13 +242,11 @@ impl LogReader {
     /// The offset after the last tombstone or marker that compaction has removed because its time was over, here or in the log
     /// that this one began from. A replica that ends below it, and above the log start, must start over: it may keep a
     /// record that a removed tombstone has deleted, or a transaction whose marker was removed.
-    #[must_use]
     pub fn dropped_end(&self) -> Offset {
         self.state().compaction().dropped_end
     }
 
     /// Whether a pass may have removed records after the log start, also before compaction was turned off.
-    #[must_use]
     pub fn has_compacted(&self) -> bool {
         let progress = self.state().compaction();
         progress.first_dirty.max(progress.dropped_end) > self.log_start()

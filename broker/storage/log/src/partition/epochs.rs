@@ -110,7 +110,6 @@ impl LogReader {
 
     /// A batch that marks the first offsets of the damage as lost, so that a follower can copy the log beyond them. It has the
     /// epoch of the batch before it, if its own is not known any more.
-    #[must_use]
     pub fn cover_damage(&self, damage: Damage, epoch_before: LeaderEpoch) -> Batch {
         let epochs = self.state().epochs();
         let to = epochs.end_of(damage.from).map_or(damage.to, |end| end.min(damage.to));

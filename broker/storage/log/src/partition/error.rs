@@ -16,7 +16,6 @@ pub enum AppendError {
     /// A gap, or a repeat older than five batches.
     #[error("sequence {got} of producer {producer_id} is out of order; {expected} is next")]
     OutOfOrderSequence {
-        /// The producer.
         producer_id: ProducerId,
         /// The rejected value.
         got: Sequence,
@@ -26,7 +25,6 @@ pub enum AppendError {
     /// A newer epoch of the producer has written.
     #[error("producer {producer_id} with epoch {got} is fenced by epoch {current}")]
     ProducerFenced {
-        /// The producer.
         producer_id: ProducerId,
         /// The rejected value.
         got: ProducerEpoch,
@@ -54,7 +52,6 @@ pub enum AppendError {
     /// (Kafka's INVALID_TXN_STATE).
     #[error("producer {producer_id} has a transaction open since offset {first_offset}")]
     TransactionOpen {
-        /// The producer.
         producer_id: ProducerId,
         /// Where its transaction begins.
         first_offset: Offset,
@@ -62,7 +59,6 @@ pub enum AppendError {
     /// The marker's epoch has ended its transaction the other way.
     #[error("the transaction of producer {producer_id} was ended otherwise at offset {marker_offset}")]
     TransactionEnded {
-        /// The producer.
         producer_id: ProducerId,
         /// Where the marker lies that counts.
         marker_offset: Offset,
@@ -80,15 +76,12 @@ pub enum AppendError {
     /// The partition has as many open transactions as it may have.
     #[error("{limit} transactions are open in this partition (PRODUCERS_MAX)")]
     TooManyTransactions {
-        /// The limit.
         limit: usize,
     },
     /// A batch larger than a segment can address.
     #[error("a batch of {size_bytes} bytes is larger than the limit of {limit_bytes}")]
     TooLarge {
-        /// Its size.
         size_bytes: usize,
-        /// The limit.
         limit_bytes: usize,
     },
     /// The log failed before, and accepts no more writes.
@@ -142,7 +135,6 @@ pub enum ReadError {
     /// Below the log start.
     #[error("offset {requested} is below the log start {log_start}")]
     BelowStart {
-        /// The requested offset.
         requested: Offset,
         /// The first readable offset.
         log_start: Offset,
@@ -150,7 +142,6 @@ pub enum ReadError {
     /// Beyond the bound.
     #[error("offset {requested} is beyond the end {end}")]
     BeyondEnd {
-        /// The requested offset.
         requested: Offset,
         /// The bound.
         end: Offset,

@@ -34,13 +34,11 @@ pub struct SegmentExtent {
 
 impl LogReader {
     /// How fast the end of the log moves. The meter has the first offset of each append. Does not block.
-    #[must_use]
     pub fn append_meter(&self) -> RateMeter {
         self.state().appends.lock().meter.clone()
     }
 
     /// When the last batch was written; none if that was before the log was opened, and in an older segment. Does not block.
-    #[must_use]
     pub fn last_append(&self) -> Option<Timestamp> {
         self.state().appends.lock().span.map(|span| span.last)
     }
@@ -69,7 +67,6 @@ impl LogReader {
     }
 
     /// The first offset of the active segment, which retention never passes.
-    #[must_use]
     pub fn active_base(&self) -> Offset {
         self.state().segments().last().expect("a log has a segment").base_offset()
     }

@@ -35,7 +35,6 @@ pub struct FileRange {
 impl LogReader {
     /// Where the batches lie that [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if they are large enough
     /// and need no check. It never waits for the disk.
-    #[must_use]
     pub fn find_checked(&self, from: Offset, max_bytes: usize, bound: Offset, now: Timestamp) -> Option<FileRange> {
         let state = self.state();
         state.checks.set_time(now);
@@ -75,19 +74,16 @@ impl LogReader {
 
 impl FileRange {
     /// The open file. None if it is not a file of the system.
-    #[must_use]
     pub fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         self.file.descriptor()
     }
 
     /// Where the batches are in the file.
-    #[must_use]
     pub fn positions(&self) -> Range<u64> {
         self.start.position..self.end.position
     }
 
     /// The offset after the last batch.
-    #[must_use]
     pub fn next_offset(&self) -> Offset {
         self.end.offset
     }

@@ -26,7 +26,6 @@ const ORIGIN_BYTES: usize = 4 + 2 + 2 + LogIdentity::BYTES + 8 + 4 + CRC_BYTES;
 /// The partition that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogIdentity {
-    /// Its topic.
     pub topic: TopicId,
     /// Its number.
     pub partition: PartitionIndex,

@@ -123,7 +123,6 @@ impl Journal {
     }
 
     /// Whether an append would probably be accepted without waiting for more than one sync. Else logs sync their own segments.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Acquire)
     }

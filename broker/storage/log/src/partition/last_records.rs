@@ -29,7 +29,6 @@ pub struct AbortedBatches<'a> {
 
 impl<'a> AbortedBatches<'a> {
     /// The batches of these transactions, which are in the order of their first offsets.
-    #[must_use]
     pub fn of(aborted: &'a [AbortedTransaction]) -> Self {
         Self { next: aborted.iter().peekable(), begun: HashMap::new() }
     }

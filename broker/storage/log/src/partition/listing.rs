@@ -14,7 +14,6 @@ pub(super) enum Kind {
     Snapshot,
     /// A segment that a compaction writes.
     Cleaned,
-    /// Its index.
     CleanedIndex,
     /// Its index once it counts, until it has its name.
     SwapIndex,

@@ -31,7 +31,6 @@ impl LogReader {
     }
 
     /// A reader of an empty log without files.
-    #[must_use]
     pub fn empty() -> Self {
         let state = State::new(Arc::new(DiskStorage), PathBuf::new(), None, PlantedFaults::default());
         drop(recovery::begin(&state, Offset(0), Timestamp(0)));
@@ -201,33 +200,28 @@ impl LogReader {
     }
 
     /// Why the log has forgotten ids of inlets that it should still know at this time, if it has since it was opened.
-    #[must_use]
     pub fn forgotten_ids(&self, now: Timestamp) -> Option<EvictionCause> {
         let (appended, cause) = self.state.evictions.lock().last_id?;
         (now.0.saturating_sub(appended.0) <= limits::INLET_ID_MS).then_some(cause)
     }
 
     /// First readable offset now.
-    #[must_use]
     pub fn log_start(&self) -> Offset {
         self.state.log_start()
     }
 
     /// The offset after the last one written, synced or not.
-    #[must_use]
     pub fn log_end(&self) -> Offset {
         self.state.log_end()
     }
 
     /// Bytes of all log segments (valid bytes, without zeros written ahead or indexes). A file that cannot be measured
     /// counts nothing.
-    #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.state.segments().iter().map(|segment| segment.bytes(&self.state).unwrap_or(0)).sum()
     }
 
     /// The leader epoch in force at `offset`, or none before the first (KIP-101).
-    #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         // What is not kept is in the log itself, at its end in the last batch.
         self.state.epochs().at(offset).or_else(|| {
@@ -249,13 +243,11 @@ impl LogReader {
     }
 
     /// How many stretches of damage are known so far.
-    #[must_use]
     pub fn damage_count(&self) -> usize {
         self.state.damage_count()
     }
 
     /// Damage known so far.
-    #[must_use]
     pub fn damage(&self) -> Vec<Damage> {
         self.state.damage()
     }

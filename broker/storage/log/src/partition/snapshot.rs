@@ -38,19 +38,16 @@ pub struct LogSnapshot {
 
 impl LogSnapshot {
     /// That of a new log that begins at `start`.
-    #[must_use]
     pub fn empty(start: Offset) -> Self {
         Self { start, producers: Producers::default(), dropped_end: Offset(0) }
     }
 
     /// The first offset: that of a batch of the leader, or the end of its log.
-    #[must_use]
     pub fn start(&self) -> Offset {
         self.start
     }
 
     /// The bytes for [`decode`](Self::decode).
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_u64(self.dropped_end.0);
@@ -60,7 +57,6 @@ impl LogSnapshot {
     }
 
     /// Reads a snapshot; none if the bytes are damaged.
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut body, mut stored) = bytes.split_at_checked(bytes.len().checked_sub(CRC_BYTES)?)?;
         if stored.get_u32() != crc32c(body) {

@@ -78,7 +78,6 @@ pub struct AbortedTransaction {
 
 impl AbortedTransaction {
     /// Whether a batch's records are of this transaction. A marker's are not: it has none.
-    #[must_use]
     pub fn holds(&self, header: &BatchHeader) -> bool {
         header.is_transactional()
             && !header.is_control()
@@ -139,7 +138,6 @@ pub enum SequenceCheck {
 /// What a log remembers of one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerState {
-    /// Its id.
     pub producer_id: ProducerId,
     /// The epoch of its last batch or marker.
     pub producer_epoch: ProducerEpoch,
@@ -209,7 +207,6 @@ pub struct ReadChunk {
 
 impl ReadChunk {
     /// A read that has nothing, and continues at this offset.
-    #[must_use]
     pub fn empty_at(next_offset: Offset) -> Self {
         Self { batches: Vec::new(), gaps: Vec::new(), next_offset, aborted: Vec::new() }
     }

@@ -147,7 +147,6 @@ impl PartitionLog {
     }
 
     /// A reader that shares the segments.
-    #[must_use]
     pub fn reader(&self) -> LogReader {
         LogReader::new(self.state.clone())
     }
@@ -166,7 +165,6 @@ impl PartitionLog {
     }
 
     /// The marks now.
-    #[must_use]
     pub fn marks(&self) -> Marks {
         let log_end = self.state.log_end();
         Marks {
@@ -190,19 +188,16 @@ impl PartitionLog {
     }
 
     /// The transactions that are open here, by their first offsets: also those whose coordinator may have forgotten them.
-    #[must_use]
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         self.producers.open()
     }
 
     /// The producers that the log remembers, by id.
-    #[must_use]
     pub fn producer_states(&self) -> Vec<crate::ProducerState> {
         self.producers.states()
     }
 
     /// First offset of the transaction that a producer has open here, as what was staged leaves it.
-    #[must_use]
     pub fn open_since(&self, producer_id: ProducerId) -> Option<Offset> {
         self.producers.open_since(producer_id)
     }

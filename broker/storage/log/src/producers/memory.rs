@@ -39,14 +39,12 @@ pub enum EvictionCause {
 
 impl ProducerMemory {
     /// At most `bytes_max`, besides the little that each log may always use.
-    #[must_use]
     pub fn new(bytes_max: usize) -> Self {
         let units_max = (bytes_max / UNIT_BYTES) as u64;
         Self(Arc::new(Totals { units_max, units: AtomicU64::new(0), squares: AtomicU64::new(0) }))
     }
 
     /// The memory of all logs.
-    #[must_use]
     pub fn used_bytes(&self) -> usize {
         self.0.units.load(Ordering::Relaxed) as usize * UNIT_BYTES
     }

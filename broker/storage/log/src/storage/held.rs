@@ -25,7 +25,6 @@ pub struct HeldStorage {
 
 impl HeldStorage {
     /// Keeps `directory` open, which `path` leads to now.
-    #[must_use]
     pub fn new(path: &Path, directory: fs::File) -> Self {
         let held = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
         let is_same = match (fs::metadata(&held), directory.metadata()) {

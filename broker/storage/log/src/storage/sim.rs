@@ -89,27 +89,23 @@ impl fmt::Debug for SimStorage {
 
 impl SimStorage {
     /// An empty disk with blocks of 4 KiB. Times of changes come from `clock`.
-    #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self::with_block_bytes(clock, 4096)
     }
 
     /// An empty disk with blocks of that size: small ones make many pending things out of few bytes.
-    #[must_use]
     pub fn with_block_bytes(clock: Arc<dyn Clock>, block_bytes: usize) -> Self {
         assert!(block_bytes > 0, "a block has bytes");
         Self(Arc::new(Shared::new(clock, block_bytes, Tree::new(), State::default())))
     }
 
     /// All that is not yet durable, in an order that stays while nothing is written.
-    #[must_use]
     pub fn pending(&self) -> Vec<Pending> {
         let _still = self.0.power.write();
         self.0.tree.lock().pending()
     }
 
     /// How many things are not yet durable.
-    #[must_use]
     pub fn pending_count(&self) -> usize {
         self.pending().len()
     }
@@ -143,7 +139,6 @@ impl SimStorage {
     }
 
     /// Whether every change fails.
-    #[must_use]
     pub fn has_failed(&self) -> bool {
         self.0.state.lock().changes_left == Some(0)
     }
@@ -180,7 +175,6 @@ impl SimStorage {
     }
 
     /// Files that are open now.
-    #[must_use]
     pub fn open_files(&self) -> usize {
         self.0.open_files.load(Ordering::Relaxed)
     }
@@ -215,19 +209,16 @@ impl SimStorage {
     }
 
     /// Calls of `sync_data` so far.
-    #[must_use]
     pub fn file_syncs(&self) -> u64 {
         self.0.state.lock().file_syncs
     }
 
     /// Calls of `sync_dir` so far.
-    #[must_use]
     pub fn dir_syncs(&self) -> u64 {
         self.0.state.lock().dir_syncs
     }
 
     /// Paths of all files, in order.
-    #[must_use]
     pub fn paths(&self) -> Vec<String> {
         self.0.tree.lock().paths()
     }
@@ -236,7 +227,6 @@ impl SimStorage {
     ///
     /// # Panics
     /// When the file does not exist: a test knows its files. The calls below panic, too.
-    #[must_use]
     pub fn contents(&self, path: impl AsRef<Path>) -> Vec<u8> {
         self.file(path.as_ref()).content.lock().bytes().to_vec()
     }

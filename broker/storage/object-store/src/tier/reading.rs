@@ -106,13 +106,11 @@ impl Tier {
 impl ColdBatches {
     /// As [`LogReader::read`](levada_log::LogReader::read): whole batches below `bound`, at least one, else at most `max_bytes`.
     /// Where all loaded batches are without records, the chunk has none, and only advances.
-    #[must_use]
     pub fn read(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         self.gather(max_bytes, bound, |header| header.record_count > 0)
     }
 
     /// As [`read`](Self::read), with the aborted transactions of what was read.
-    #[must_use]
     pub fn read_committed(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         let mut chunk = self.read(max_bytes, bound);
         if chunk.batches.iter().any(|batch| batch.header().is_transactional()) {
@@ -122,7 +120,6 @@ impl ColdBatches {
     }
 
     /// As [`read`](Self::read), also with the batches that have no records or stand for lost ones.
-    #[must_use]
     pub fn read_stored(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         self.gather(max_bytes, bound, |_| true)
     }

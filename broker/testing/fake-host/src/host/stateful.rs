@@ -35,7 +35,6 @@ struct EachEvent<F> {
 /// The bytes of a stateful module that `create` makes from its config. The members of `more` are added to its document, as in
 /// [`module`]. The document sets the state version (`state_version`, 1 by default), and may have `migrate_fails`. Each call
 /// returns other bytes.
-#[must_use]
 pub fn stateful_module(mut more: Value, create: impl Fn(&Value) -> Arc<dyn Stateful> + Send + Sync + 'static) -> Bytes {
     let mut native = NATIVE.lock();
     more["native"] = json!(native.len());
@@ -44,7 +43,6 @@ pub fn stateful_module(mut more: Value, create: impl Fn(&Value) -> Arc<dyn State
 }
 
 /// The same for a function of the config and one event. A migration keeps the states.
-#[must_use]
 pub fn stateful_fn(
     more: Value,
     handle: impl Fn(&Value, &Event<'_>) -> Result<Reaction, ModuleCallError> + Send + Sync + 'static,
@@ -56,7 +54,6 @@ pub fn stateful_fn(
 /// A stateful module that counts the records of each key, and writes `KEY=COUNT` for each. 10 ms after the key's last record, a
 /// timer writes the same to the first output. A record adds the `step` of the config or of the rules, or 1. It fails if its value is the
 /// config's `fails_on`.
-#[must_use]
 pub fn stateful_counter(more: Value) -> Bytes {
     stateful_fn(more, |config, event| {
         let mut count: u64 = event.state.map_or(0, |state| serde_json::from_slice(state).expect("a number"));

@@ -26,7 +26,6 @@ const PLACE: [(&str, &str); 2] = [("ROWPARTITION", "at 0"), ("ROWOFFSET", "at 1"
 pub struct ChangePlan {
     /// The table.
     pub name: String,
-    /// Its topic.
     pub topic: String,
     /// Its columns and formats.
     pub row: ProcessorRow,
@@ -40,7 +39,6 @@ pub struct ChangePlan {
 
 impl ChangePlan {
     /// Where the record of a row of the query is.
-    #[must_use]
     pub fn place_of(row: &str) -> Option<(PartitionIndex, Offset)> {
         let [partition, offset] = PLACE.map(|(_, name)| json::member(row, name));
         Some((PartitionIndex(partition?.parse().ok()?), Offset(offset?.parse().ok()?)))

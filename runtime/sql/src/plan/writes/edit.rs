@@ -56,7 +56,6 @@ pub(super) enum NewValue {
 
 impl RowEdit {
     /// About how much a record grows by the values that are not in the query's row.
-    #[must_use]
     pub fn constant_bytes(&self) -> usize {
         let sizes = self.assignments.iter().map(|assignment| match &assignment.new {
             NewValue::Constant(value) => value.size_bytes(),

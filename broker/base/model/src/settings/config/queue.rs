@@ -172,7 +172,6 @@ impl QueueConfig {
     pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
     /// All settings, in order of name. Their defaults are Kafka's.
-    #[must_use]
     pub fn keys() -> &'static [ConfigKey] {
         &KEYS
     }
@@ -210,19 +209,16 @@ impl QueueConfig {
     }
 
     /// The settings that were set.
-    #[must_use]
     pub fn set(&self) -> &BTreeMap<String, Value> {
         &self.set
     }
 
     /// All settings with their values.
-    #[must_use]
     pub fn effective(&self) -> BTreeMap<String, Value> {
         effective(&self.set)
     }
 
     /// The settings that were set, as a JSON object.
-    #[must_use]
     pub fn to_json(&self) -> String {
         json!(self.set).to_string()
     }

@@ -41,7 +41,6 @@ impl TierConfig {
     pub const ENABLE: &str = "remote.storage.enable";
 
     /// Whether these settings turn the tier on.
-    #[must_use]
     pub fn is_on(set: &BTreeMap<String, Value>) -> bool {
         value_of(set, Self::ENABLE) == true
     }
@@ -61,7 +60,6 @@ impl TableConfig {
     pub const ENABLE: &str = "iceberg.enable";
 
     /// Whether these settings turn the table on.
-    #[must_use]
     pub fn is_on(set: &BTreeMap<String, Value>) -> bool {
         value_of(set, Self::ENABLE) == true
     }
@@ -73,7 +71,6 @@ impl TableConfig {
     }
 
     /// Whether a change of settings gives columns that nodes below feature level 14 do not find.
-    #[must_use]
     pub fn needs_forms_level(old: Option<&BTreeMap<String, Value>>, new: &BTreeMap<String, Value>) -> bool {
         new_schema(old, new).is_some_and(|schema| {
             TableSchema::parse(&schema).unwrap_or_default() != TableSchema::parse_plain(&schema).unwrap_or_default()
@@ -94,13 +91,11 @@ impl TableConfig {
 impl ConfigKey {
     /// Whether its value may also be a text, such as `"true"` or `"-2"`. Versions without an object store keep these settings as
     /// texts for Kafka's tools.
-    #[must_use]
     pub fn takes_text(&self) -> bool {
         self.name.starts_with("local.") || self.name.starts_with("remote.")
     }
 
     /// Whether versions without an object store reject this value of a setting.
-    #[must_use]
     pub fn needs_store_level(name: &str, value: &Value) -> bool {
         match Self::named(name) {
             Some(key) if key.name == TierConfig::ENABLE => {

@@ -37,7 +37,6 @@ impl JsonPointer {
 
     /// The JSON text at the pointer's path in `document`; none if the path does not exist or `document` is not JSON. Of several
     /// members with the same name, the last one counts.
-    #[must_use]
     pub fn find<'a>(&self, document: &'a [u8]) -> Option<&'a str> {
         let mut found = [None];
         find_all(std::slice::from_ref(self), document, &mut found);
@@ -45,7 +44,6 @@ impl JsonPointer {
     }
 
     /// Where the path ends in a `document` that lacks it: the last value on the path, and the name that this value does not have.
-    #[must_use]
     pub fn find_missing<'a>(&self, document: &'a [u8]) -> Option<(&'a str, &str)> {
         let mut parent = super::check(document).ok()?;
         for token in &self.tokens {
@@ -70,7 +68,6 @@ impl JsonPointers {
     }
 
     /// The pointer with this index.
-    #[must_use]
     pub fn get(&self, index: usize) -> &JsonPointer {
         &self.0[index]
     }

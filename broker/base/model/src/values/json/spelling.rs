@@ -17,7 +17,6 @@ pub fn in_one_line(json: &[u8]) -> impl Iterator<Item = u8> {
 
 /// Whether `value_text` is the JSON of `value`. A program that has parsed a record writes `value` with other spaces, escapes,
 /// order and digits. That needs trees of values, so it is only accepted up to the usual size of a record.
-#[must_use]
 pub fn is_same_json(value: &[u8], value_text: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(value_text).map(trim_json) else { return false };
     if in_one_line(value).eq(in_one_line(text.as_bytes())) {

@@ -63,13 +63,11 @@ impl TransactionCoordinator {
     }
 
     /// A transactional id, with all partitions of its transaction.
-    #[must_use]
     pub fn describe_id(&self, id: &TransactionalId) -> Option<TransactionalIdView> {
         Some(self.entries.get(id)?.describe(&self.options, usize::MAX))
     }
 
     /// All transactional ids, without partitions. The broker's own ids are listed only while they have a transaction.
-    #[must_use]
     pub fn list_ids(&self) -> Vec<TransactionalIdView> {
         let listed = self.entries.iter().filter(|(id, entry)| entry.is_open() || !id.is_internal());
         listed.map(|(_, entry)| entry.describe(&self.options, 0)).collect()

@@ -19,7 +19,6 @@ pub(super) enum Fate {
     Ending { outcome: TransactionOutcome, fences: bool, missing: Participants },
     /// It was the last transaction to end; `next` was returned.
     Ended { outcome: TransactionOutcome, next: Producer },
-    /// It is fenced.
     Fenced,
     /// Its id was deleted.
     Forgotten,

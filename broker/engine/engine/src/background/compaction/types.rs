@@ -19,7 +19,6 @@ pub struct CompactedTopic {
 /// The result of a requested pass over a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactedPartition {
-    /// The partition.
     pub partition: PartitionIndex,
     /// Bytes of the segments of the pass: all except those that `min.compaction.lag.ms` excludes.
     pub before_bytes: u64,

@@ -18,11 +18,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// An offset before which the object store should have all records of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadTarget {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
-    /// The offset.
     pub offset: Offset,
 }
 

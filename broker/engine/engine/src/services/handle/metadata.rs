@@ -41,19 +41,15 @@ pub enum CommandError {
 /// The metadata.
 impl EngineHandle {
     /// The metadata now, as far as this node knows them.
-    #[must_use]
     pub fn image(&self) -> Arc<Image> {
         self.context.metadata.image()
     }
 
-    /// The changes of topics.
-    #[must_use]
     pub fn topics(&self) -> &Arc<TopicChanges> {
         &self.topics
     }
 
     /// The `retention.ms` of a topic that is created without one.
-    #[must_use]
     pub fn new_topic_retention_ms(&self) -> i64 {
         self.context.default_retention_ms.unwrap_or(levada_model::TopicConfig::RETENTION_MS_DEFAULT)
     }
@@ -114,7 +110,6 @@ impl EngineHandle {
 /// The object store.
 impl EngineHandle {
     /// The store of this node.
-    #[must_use]
     pub fn store(&self) -> Option<&EngineStore> {
         self.context.store.as_ref()
     }
@@ -165,7 +160,6 @@ impl EngineHandle {
     }
 
     /// Those of them that this node leads.
-    #[must_use]
     pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
         self.uploader.failed_here()
     }

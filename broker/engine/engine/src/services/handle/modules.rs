@@ -26,7 +26,6 @@ impl EngineHandle {
     }
 
     /// Whether each reference still means the version with this digest.
-    #[must_use]
     pub fn are_modules_active(&self, digests: &[(ModuleRef, ModuleDigest)]) -> bool {
         self.context.modules.are_active(digests)
     }
@@ -58,7 +57,6 @@ impl EngineHandle {
     }
 
     /// A version of a module, if it is loaded. Only an older node asks without a name.
-    #[must_use]
     pub fn loaded_version(&self, name: Option<&ModuleName>, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         self.context.modules.loaded_copy(name, digest)
     }
@@ -69,7 +67,6 @@ impl EngineHandle {
     }
 
     /// The time and the random seed for a call. With `text`, the seed depends only on it.
-    #[must_use]
     pub fn moment(&self, text: Option<&[u8]>) -> Moment {
         self.context.modules.moment(text)
     }
@@ -97,19 +94,16 @@ impl EngineHandle {
     }
 
     /// A principal that runs modules on the records of these topics.
-    #[must_use]
     pub fn module_user(&self, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
         self.context.modules.user(who, topics)
     }
 
     /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
-    #[must_use]
     pub fn dry_run_user(&self, who: &Principal) -> ModuleUser {
         self.context.modules.dry_run_user(who)
     }
 
     /// The topics whose records a line of a version's log may contain; none if they are not known.
-    #[must_use]
     pub fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
         self.context.modules.topics_of_line(version, number)
     }

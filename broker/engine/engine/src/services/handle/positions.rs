@@ -27,7 +27,6 @@ impl EngineHandle {
     }
 
     /// The positions of a group with their rates; none unless this node coordinates it.
-    #[must_use]
     pub fn readings_here(&self, group: &GroupName) -> Option<Vec<Reading>> {
         self.groups.readings_here(group)
     }

@@ -12,13 +12,11 @@ use crate::write::produce::ProduceRecord;
 
 impl EngineHandle {
     /// The queues. Their calls that take a principal check its permissions.
-    #[must_use]
     pub fn queues(&self) -> &Queues {
         &self.queues
     }
 
     /// The node that coordinates the queue of this name, in this node's image.
-    #[must_use]
     pub fn queue_coordinator(&self, queue: &GroupName) -> Option<NodeId> {
         let index = index_of::<GroupKind>(queue.as_str());
         self.context.metadata.image().topics.get(&GroupKind::topic())?.partitions.get(index.0 as usize)?.leader

@@ -34,25 +34,21 @@ impl EngineHandle {
     }
 
     /// The `retention.ms` that this node gives to new topics, if it is not the built-in default.
-    #[must_use]
     pub fn default_retention_ms(&self) -> Option<i64> {
         self.context.default_retention_ms
     }
 
     /// The topic of this name, if it is open on this node.
-    #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<Arc<Topic>> {
         self.context.catalog.get(name)
     }
 
     /// The compiled schemas, with which records are decoded.
-    #[must_use]
     pub fn schemas(&self) -> &Arc<Schemas> {
         &self.context.schemas
     }
 
     /// The topic with this id, if it is open on this node.
-    #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
         self.context.catalog.topics().by_id(id).cloned()
     }
@@ -249,7 +245,6 @@ impl EngineHandle {
     }
 
     /// The transactions. A partition must be added to a transaction before a [`PartitionHandle::push`] in it.
-    #[must_use]
     pub fn transactions(&self) -> &Transactions {
         &self.transactions
     }
@@ -268,7 +263,6 @@ impl EngineHandle {
 
     /// Announces that a producer will commit in a moment, so that the commits of several producers share their syncs. None in a
     /// cluster, where these syncs are on several nodes.
-    #[must_use]
     pub fn expect_commit(&self, producer: Producer) -> Option<ExpectedCommit> {
         self.context.is_alone().then(|| self.context.expected_commits.expect(producer.id))
     }

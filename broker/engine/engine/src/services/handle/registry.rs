@@ -23,19 +23,16 @@ pub struct PreparedSchemas {
 
 impl PreparedSchemas {
     /// None yet, for these metadata.
-    #[must_use]
     pub fn new(image: &Image) -> Self {
         Self { before: image.registry.clone(), after: image.clone(), commands: Vec::new() }
     }
 
     /// The commands; none for a schema that its subject has.
-    #[must_use]
     pub fn commands(&self) -> &[Command] {
         &self.commands
     }
 
     /// Whether the commands still give the prepared ids. It belongs into the condition of the proposal.
-    #[must_use]
     pub fn holds(&self, image: &Image) -> bool {
         self.commands.is_empty() || Arc::ptr_eq(&self.before, &image.registry)
     }

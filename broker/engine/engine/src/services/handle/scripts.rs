@@ -52,7 +52,6 @@ impl EngineHandle {
     }
 
     /// The draft that a reference means for this handle.
-    #[must_use]
     pub fn draft_of(&self, module: &ModuleRef) -> Option<Arc<dyn ModuleVersion>> {
         let draft = self.draft.as_ref()?;
         (draft.name == module.name && module.version.is_none()).then(|| draft.version.clone())

@@ -52,11 +52,9 @@ pub trait InletDoor<E>: Sync {
 
 /// A dead letter that is a whole request to an inlet.
 pub struct RequestLetter {
-    /// The inlet.
     pub inlet: InletName,
     /// As [`InletOrigin::request`](levada_model::dead_letter::InletOrigin::request).
     pub head: Bytes,
-    /// The body.
     pub body: Bytes,
     /// The id to use if the document finds none.
     pub id: String,

@@ -11,7 +11,6 @@ use super::Executor;
 /// Received records that are accepted if a transaction commits.
 #[derive(Clone, Debug)]
 pub struct TransactionAccept {
-    /// Their queue.
     pub queue: GroupName,
     /// One that is refused, or whose record is finished, aborts the transaction.
     pub receipts: Vec<QueueReceipt>,

@@ -36,7 +36,6 @@ impl Accepted {
     }
 
     /// The sizes of the key and the value of each record after their encoding. Empty for a request without an encoding.
-    #[must_use]
     pub fn part_bytes(&self) -> &[[usize; 2]] {
         match &self.0 {
             Outcome::Known(_) => &[],

@@ -34,7 +34,6 @@ const NO_TIMESTAMP: Timestamp = Timestamp(-1);
 /// One batch for one partition.
 #[derive(Debug)]
 pub struct KafkaBatch<'a> {
-    /// The partition.
     pub partition: PartitionIndex,
     /// Exactly one v2 batch.
     pub bytes: BytesMut,

@@ -24,14 +24,11 @@ pub enum Idempotence {
     Key {
         /// The key, at most `IDEMPOTENCY_KEY_BYTES_MAX` bytes.
         key: String,
-        /// The body's digest.
         body_digest: [u8; 32],
     },
     /// By producer id, epoch and the sequence of the first record; all records name one partition.
     Producer {
-        /// The producer id.
         id: ProducerId,
-        /// The producer's epoch.
         epoch: ProducerEpoch,
         /// The first record's sequence.
         sequence: Sequence,
@@ -49,7 +46,6 @@ pub enum Idempotence {
 impl Idempotence {
     /// A key for the id of an inlet's delivery. It lasts for `INLET_ID_MS`, and belongs to no principal. A partition that has the key
     /// takes any records with it for a repeat.
-    #[must_use]
     pub fn lasting_key(key: String) -> Self {
         Self::Key { key, body_digest: LASTING_DIGEST }
     }
@@ -109,7 +105,6 @@ impl ProduceRequest {
 /// Batches to store as they are, in one partition.
 #[derive(Debug)]
 pub struct BatchesRequest {
-    /// The partition.
     pub partition: PartitionIndex,
     /// One or more v2 batches, one after the other.
     pub bytes: BytesMut,

@@ -18,7 +18,6 @@ use super::report;
 use crate::program::{Server, seed};
 
 const PARTITIONS: u32 = 2;
-/// Records in one request.
 const REQUEST_RECORDS: u64 = 20;
 /// Maintenance runs often, so that each round has new segments and checkpoints.
 const FLAGS: &[&str] = &["--maintenance-interval-ms", "20"];

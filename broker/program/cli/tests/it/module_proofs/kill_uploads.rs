@@ -24,7 +24,6 @@ const KILLS: u64 = 6;
 /// Much shorter than the write of a module's file.
 const FOLDER_PAUSE: Duration = Duration::from_micros(250);
 
-/// An upload.
 #[derive(Clone, Debug)]
 struct Upload {
     name: String,

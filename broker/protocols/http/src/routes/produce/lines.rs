@@ -7,7 +7,6 @@ use levada_model::Unmarked as _;
 /// One line, numbered from 1 as the stream has them (empty ones are counted too).
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Its number.
     pub(super) number: u64,
     /// Its bytes without the line break; none if there were too many.
     pub(crate) text: Option<Bytes>,
@@ -16,7 +15,6 @@ pub(crate) struct Line {
 /// Where a line ends.
 #[derive(Debug)]
 pub(crate) enum Boundary {
-    /// At a line break.
     LineBreak,
     /// After the last bracket of a JSON object or array, and at a line break outside of one.
     JsonEnd(Nesting),

@@ -13,7 +13,6 @@ use crate::record_writer::RecordWriter;
 
 /// The rest of a read.
 pub(crate) struct PartitionRead {
-    /// The partition.
     pub(crate) partition: PartitionIndex,
     records: Peekable<FetchedRecords>,
     writer: RecordWriter,

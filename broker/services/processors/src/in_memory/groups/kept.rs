@@ -86,13 +86,11 @@ impl MemoryRun {
 
 impl KeptGroups {
     /// No groups yet. Their rows never leave.
-    #[must_use]
     pub fn lasting() -> Self {
         Self(Box::default())
     }
 
     /// No groups yet. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may have so many bytes.
-    #[must_use]
     pub fn expiring(bytes_max: usize) -> Self {
         let partials =
             Partials { of_groups: Vec::new(), ends: BTreeMap::new(), bytes: 0, bytes_max, warning_end: None };
@@ -100,7 +98,6 @@ impl KeptGroups {
     }
 
     /// The least end of a row, or of a record with a warning.
-    #[must_use]
     pub fn first_end(&self) -> Option<i64> {
         let Expiry::Tracked(partials) = &self.0.expiry else { return None };
         partials.of_groups.iter().filter_map(|of_group| Some(of_group.front()?.end)).chain(partials.warning_end).min()
@@ -108,7 +105,6 @@ impl KeptGroups {
 
     /// The least end of a record with a warning. From then on the groups are useless, because a warning cannot be
     /// subtracted.
-    #[must_use]
     pub fn warning_end(&self) -> Option<i64> {
         let Expiry::Tracked(partials) = &self.0.expiry else { return None };
         partials.warning_end
@@ -134,7 +130,6 @@ impl KeptGroups {
     }
 
     /// About their memory.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }

@@ -8,7 +8,6 @@ use crate::kinds::join::join_of;
 use crate::types::Omission;
 
 /// The warning for a stream's look-up in a table whose history has rows from before a rebuild. The document began at `starts`.
-#[must_use]
 pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePosition]) -> Option<&'static str> {
     let table =
         spec.sources.iter().map(|source| &source.topic).filter(|it| image.rebuilds_of(it) > 0).find(|topic| {

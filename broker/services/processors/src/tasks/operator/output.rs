@@ -56,7 +56,6 @@ pub(super) struct OperatorOutput {
 
 /// How the rows of an outcome become records.
 struct SinkRows {
-    /// One for each row.
     partitions: Vec<PartitionIndex>,
     latest: Timestamp,
     form: ResultForm,

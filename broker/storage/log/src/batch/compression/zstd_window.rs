@@ -14,7 +14,6 @@ const SINGLE_SEGMENT: u8 = 0x20;
 
 impl BatchBuf {
     /// Whether its records need a zstd window above `limits::ZSTD_WINDOW_LOG_MAX`.
-    #[must_use]
     pub fn has_large_window(&self) -> bool {
         self.header().compression() == Compression::Zstd
             && allowed_log(&self.bytes()[HEADER_BYTES..]) > limits::ZSTD_WINDOW_LOG_MAX

@@ -38,7 +38,6 @@ pub struct JournalContents {
 /// Batches of a log, and their place in a segment.
 #[derive(Debug)]
 pub struct JournalEntry {
-    /// The log.
     pub log: LogIdentity,
     /// The offset in the name of the segment.
     pub base_offset: Offset,

@@ -17,7 +17,6 @@ const HEADERS_WINDOW_BYTES: usize = 64 << 10;
 impl LogReader {
     /// What [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if the page cache has it. It never waits for
     /// the disk. None for all that needs more than one short read: damage, transactions, a second segment, or an error.
-    #[must_use]
     pub fn read_cached(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
         let segments = self.state.segments();
         let end = bound.min(self.state.log_end());
@@ -51,7 +50,6 @@ impl LogReader {
     /// A batch counts against `max_bytes` with at most 64 KiB.
     ///
     /// No CRC is computed, so a batch can be damaged, and this read never counts as its check.
-    #[must_use]
     pub fn read_cached_headers(&self, from: Offset, max_bytes: usize, bound: Offset) -> Vec<BatchHeader> {
         let mut headers = Vec::new();
         if from < self.state.log_start() || self.damage_count() > 0 {

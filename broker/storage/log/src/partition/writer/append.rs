@@ -130,7 +130,6 @@ impl PartitionLog {
 
     /// Whether to store batches of so many bytes and offsets in all may sync on the way: at the first write, at a new
     /// leader epoch, and where a segment is full. A caller that must not wait for the disk checks this before it stages them.
-    #[must_use]
     pub fn may_sync(&self, size_bytes: u64, offsets: u64, leader_epoch: LeaderEpoch) -> bool {
         !self.is_on_disk
             || self.is_epoch_new

@@ -15,7 +15,6 @@ use crate::partition::segment::{Extent, Segment};
 impl PartitionLog {
     /// Whether the active segment has more than `bytes_min`, and more than all sealed segments. After a roll, a pass then reads at
     /// most twice what was appended since the last one.
-    #[must_use]
     pub fn is_outgrown(&self, bytes_min: u64) -> bool {
         self.active.end.position > bytes_min.max(self.reader().size_bytes() / 2)
     }
@@ -29,7 +28,6 @@ impl PartitionLog {
     }
 
     /// False if [`plan_compaction`](Self::plan_compaction) would do nothing unless it is forced.
-    #[must_use]
     pub fn may_need_compaction(&self, now: TimeRange, bound: Offset) -> bool {
         let Some(options) = self.options.compaction else { return false };
         self.is_active_older(now, options.max_compaction_lag_ms)

@@ -69,7 +69,6 @@ impl PartitionLog {
     }
 
     /// Whether the files that each append needs are open.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.checkpoint.is_open()
     }

@@ -37,13 +37,11 @@ impl PartitionLog {
     }
 
     /// Whether a power cut loses nothing that was written.
-    #[must_use]
     pub fn is_durable(&self) -> bool {
         self.state.durable_end() == self.active.end.offset
     }
 
     /// Whether all that was written is synced in the log's own files.
-    #[must_use]
     pub fn is_synced(&self) -> bool {
         self.state.synced_end() == self.active.end.offset
     }

@@ -43,7 +43,6 @@ impl PartitionLog {
     }
 
     /// Whether it rejects writes because one of them found no space; then [`reopen`](Self::reopen) may help.
-    #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         self.poison.as_ref().is_some_and(|poison| poison.is_out_of_space())
     }

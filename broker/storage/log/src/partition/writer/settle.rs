@@ -76,14 +76,12 @@ enum Stage {
 impl PartitionLog {
     /// Whether so much was appended since the last snapshot that [`begin_settling`](Self::begin_settling) should be called. Check
     /// it after the acks were sent.
-    #[must_use]
     pub fn is_settle_due(&self) -> bool {
         let due = (self.options.segment_bytes / SNAPSHOTS_PER_SEGMENT).clamp(SNAPSHOT_BYTES_MIN, SNAPSHOT_BYTES_MAX);
         self.unsnapshotted_bytes >= due
     }
 
     /// Whether settlements have begun and not ended. They end by [`continue_settling`](Self::continue_settling).
-    #[must_use]
     pub fn is_settling(&self) -> bool {
         !self.settlements.is_empty()
     }

@@ -45,13 +45,11 @@ impl PartitionLog {
     }
 
     /// The bytes that were written to the segments and are not known to be synced there.
-    #[must_use]
     pub fn unsynced_bytes(&self) -> u64 {
         self.written_bytes - self.synced_bytes
     }
 
     /// The bytes of the active segment that neither a sync nor a [write-back](Self::take_write_back) has got yet.
-    #[must_use]
     pub fn write_back_bytes(&self) -> u64 {
         self.active.end.position - self.active.written_back
     }

@@ -54,26 +54,22 @@ enum Plan {
 
 impl CrashPlan {
     /// Nothing that pends survives: the cruellest honest disk.
-    #[must_use]
     pub fn all_lost() -> Self {
         Self(Plan::All(Fate::Lost))
     }
 
     /// Everything survives: the luckiest.
-    #[must_use]
     pub fn all_kept() -> Self {
         Self(Plan::All(Fate::Kept))
     }
 
     /// A fate for each thing in the order of [`SimStorage::pending`](super::SimStorage::pending); what is not named is
     /// lost.
-    #[must_use]
     pub fn fates(fates: Vec<Fate>) -> Self {
         Self(Plan::Fates(fates))
     }
 
     /// The thing at index `n` survives if bit `n` is set. All subsets of up to 64 things are the numbers below `2^n`.
-    #[must_use]
     pub fn bits(kept: u64) -> Self {
         let fates = (0..u64::BITS).map(|bit| if kept >> bit & 1 == 1 { Fate::Kept } else { Fate::Lost });
         Self(Plan::Fates(fates.collect()))
@@ -81,7 +77,6 @@ impl CrashPlan {
 
     /// Each thing is lost, kept or torn at a multiple of `tear_unit_bytes` (512 for a disk's sectors, 1 for anything),
     /// by a number that `seed` alone decides.
-    #[must_use]
     pub fn seeded(seed: u64, tear_unit_bytes: usize) -> Self {
         assert!(tear_unit_bytes > 0, "a tear has a unit");
         Self(Plan::Seeded { seed, tear_unit_bytes })

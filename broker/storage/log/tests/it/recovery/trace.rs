@@ -22,7 +22,6 @@ pub(super) enum Source {
     Key(u64),
 }
 
-/// One operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operation {
     /// Stage a batch of so many records with values of so many bytes.

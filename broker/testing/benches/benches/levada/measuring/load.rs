@@ -64,7 +64,6 @@ pub(crate) fn request(method: &str, path: &str, headers: &[(&str, &str)], body: 
 
 /// The requests of one connection.
 pub(crate) trait RequestSource: Send {
-    /// The next request.
     fn next(&mut self) -> Cow<'_, [u8]>;
 
     /// Receives the body of a response. Returns whether this request is measured.

@@ -58,7 +58,6 @@ pub(super) struct LaterPortions {
 /// Makes records of values.
 pub(super) struct Collector {
     pub(super) door: Door,
-    /// What all records have.
     pub(super) common: ProduceRecord,
     pub(super) encoding: Option<Arc<Encoding>>,
     pub(super) trace: Trace,

@@ -26,7 +26,6 @@ const NO_VALUES: &str = "the body has no values";
 
 /// What a request says about the records of its body.
 pub(crate) struct ValuesReader {
-    /// What all records have.
     pub(crate) common: ProduceRecord,
     reading: Reading,
     pub(crate) encoding: Encoding,
