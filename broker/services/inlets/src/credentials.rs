@@ -44,7 +44,7 @@ enum SecretPlace {
 impl Credentials {
     pub(crate) fn new(document: &PutInlet, login: &InletLogin) -> Result<Self, InletError> {
         let signature = document.signature.as_ref().map(Signature::new).transpose()?;
-        let mut names = Vec::from_iter(document.secret_in.iter().map(String::as_str));
+        let mut names: Vec<_> = document.secret_in.iter().map(String::as_str).collect();
         if signature.is_none() && names.is_empty() {
             names = vec!["authorization", "path"];
         } else if *login == InletLogin::Token {
@@ -170,7 +170,8 @@ fn split_path(path: &str) -> (&str, &str) {
 
 fn remove_headers(headers: &mut HeaderMap, is_removed: &dyn Fn(&HeaderName, &[u8]) -> bool) {
     let removed = headers.iter().filter(|(name, value)| is_removed(name, value.as_bytes()));
-    for name in Vec::from_iter(removed.map(|(name, _)| name.clone())) {
+    let names: Vec<_> = removed.map(|(name, _)| name.clone()).collect();
+    for name in names {
         headers.remove(name);
     }
 }
@@ -178,7 +179,7 @@ fn remove_headers(headers: &mut HeaderMap, is_removed: &dyn Fn(&HeaderName, &[u8
 fn remove_parameter(query: &mut String, name: &str) {
     let others =
         query.split('&').filter(|pair| form_urlencoded::parse(pair.as_bytes()).any(|(other, _)| other != name));
-    *query = Vec::from_iter(others).join("&");
+    *query = others.collect::<Vec<_>>().join("&");
 }
 
 /// The body with an empty text in each member of this name that has the secret. The body need not be valid JSON, because an invalid

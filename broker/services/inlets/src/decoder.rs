@@ -34,7 +34,6 @@ pub struct Decoder {
 /// What a decoder has made of a request.
 #[derive(Default)]
 pub struct Decoded {
-    /// The records to store.
     pub records: Vec<ProduceRecord>,
     /// The response after they are stored.
     pub response: Option<InletResponse>,
@@ -120,7 +119,6 @@ impl Decoder {
 }
 
 impl InletResponse {
-    /// Plain text.
     pub fn text(text: String) -> Self {
         Self { media: TEXT.to_owned(), body: text.into() }
     }

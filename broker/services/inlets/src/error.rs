@@ -11,7 +11,6 @@ use thiserror::Error;
 /// Why a call on an inlet was refused.
 #[derive(Debug, Error)]
 pub enum InletError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// It does not exist, or the client may not describe its topic.

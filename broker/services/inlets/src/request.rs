@@ -26,7 +26,6 @@ pub struct InletRequest {
 /// Where a request has a text.
 pub enum Place {
     Header(HeaderName),
-    /// In a query parameter.
     Query(String),
     /// In a body that is one JSON value.
     Body(JsonPointer),

@@ -125,7 +125,7 @@ impl Signature {
                 }
                 Piece::Fields if self.has_body_in_url(request)? => {}
                 Piece::Fields => {
-                    let mut fields = Vec::from_iter(form_urlencoded::parse(&request.body).take(FIELDS_MAX + 1));
+                    let mut fields: Vec<_> = form_urlencoded::parse(&request.body).take(FIELDS_MAX + 1).collect();
                     if fields.len() > FIELDS_MAX {
                         return Err(VerifyError::Signature(self.header().clone()));
                     }

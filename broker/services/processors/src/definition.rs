@@ -89,7 +89,8 @@ impl Definition {
             Some(module.version(named.version.unwrap_or(module.active))?.digest)
         });
         let rebuild = metadata.rebuild_of_shadow(name).cloned();
-        let sources: Vec<_> = image.spec.sources.iter().map(|it| stored_name(rebuild.as_deref(), &it.topic)).collect();
+        let sources: Vec<_> =
+            image.spec.sources.iter().map(|source| stored_name(rebuild.as_deref(), &source.topic)).collect();
         let (locations, inputs) = match &state {
             Some(state) => locate_window_tasks(metadata, name, state, &sources[0]),
             None if image.spec.view().is_some() => (locate_view_task(metadata, &image.spec.sink), Arc::default()),
@@ -213,7 +214,7 @@ impl Definition {
 
     /// The tasks that have transactions.
     pub(crate) fn transactional_tasks(&self) -> BTreeSet<TaskId> {
-        self.locations.keys().copied().filter(|_| self.is_transactional()).collect()
+        if self.is_transactional() { self.locations.keys().copied().collect() } else { BTreeSet::new() }
     }
 
     /// Asks the controller whether the processor is unchanged, and a task still has its location. A node that is cut off gets no

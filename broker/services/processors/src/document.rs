@@ -41,7 +41,10 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
         GuaranteeWord::ExactlyOnce => Guarantee::ExactlyOnce,
         GuaranteeWord::AtLeastOnce => Guarantee::AtLeastOnce,
     };
-    let Some(sink) = sink.filter(|_| errors.0.is_empty()) else { return Err(errors.0) };
+    let Some(sink) = sink else { return Err(errors.0) };
+    if !errors.0.is_empty() {
+        return Err(errors.0);
+    }
     Ok(ProcessorSpec {
         sources,
         timestamp,
@@ -59,7 +62,8 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
 
 /// Whether the document states no `commit_interval_ms`. The spec then has the default.
 pub(crate) fn lacks_commit_interval(spec: &ProcessorSpec) -> bool {
-    serde_json::from_str::<ProcessorDocument>(&spec.document).is_ok_and(|it| it.commit_interval_ms.is_none())
+    serde_json::from_str::<ProcessorDocument>(&spec.document)
+        .is_ok_and(|document| document.commit_interval_ms.is_none())
 }
 
 /// Converts the field `steps` alone.
@@ -150,7 +154,7 @@ mod tests {
                 "sink": {"topic": "b"},
             });
             let fixed = convert(&document.to_string()).expect(field).sql.fixed;
-            assert_eq!(Vec::from_iter(fixed.into_iter().map(|(pointer, _)| pointer)).join(" "), expected);
+            assert_eq!(fixed.into_iter().map(|(pointer, _)| pointer).collect::<Vec<_>>().join(" "), expected);
         }
     }
 
@@ -304,7 +308,8 @@ mod tests {
         let sql = json!({"input": "x INT", "calls": "SUM(x) AS s", "having": "s > 1", "columns": "s"});
         let sum = with(&json!({"row": {"timestamp": "t"}, "steps": steps, "aggregate": {"sql": sql}}));
         let join = with(&json!({"join": self_join(), "steps": steps}));
-        let [last, changes] = [false, true].map(|it| with(&json!({"steps": steps, "table": {"old_rows": it}})));
+        let [last, changes] =
+            [false, true].map(|old_rows| with(&json!({"steps": steps, "table": {"old_rows": old_rows}})));
         for (old, pointer, value, expected) in [
             (&sum, "/steps/0/select/where", json!("y"), None),
             (&sum, "/aggregate/sql/having", json!("s > 2"), None),

@@ -11,7 +11,6 @@ use thiserror::Error;
 /// Why a call on processors was refused; nothing was changed unless the variant says so.
 #[derive(Debug, Error, Serialize, Deserialize)]
 pub enum ProcessorError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// No processor has this name.
@@ -35,10 +34,7 @@ pub enum ProcessorError {
     #[error(
         "processor {name} belongs to the query {query}: change it with CREATE OR REPLACE, or end it with TERMINATE"
     )]
-    PartOfQuery {
-        name: ProcessorName,
-        query: ProcessorName,
-    },
+    PartOfQuery { name: ProcessorName, query: ProcessorName },
     /// A rebuild is in the way, needs a confirmation, or has failed. The text says what to do.
     #[error("{0}")]
     Rebuild(String),
@@ -65,10 +61,7 @@ pub enum ProcessorError {
     #[error(
         "key {key:?} has no window with this window_start: the state lists its windows; a closed one stays for one more length"
     )]
-    NoWindow {
-        /// The group key.
-        key: String,
-    },
+    NoWindow { key: String },
     /// There are too many processors.
     #[error(
         "there are {limit} processors already; delete one, or raise --max-processors, which counts when no upgrade is pending"
@@ -91,7 +84,6 @@ pub enum ProcessorError {
     /// Its coordinator is loading, the host is busy, or its tasks need more time; try again.
     #[error("{reason}")]
     Busy {
-        /// What it is.
         reason: String,
         /// Whether the change may be stored.
         possible: bool,
@@ -102,10 +94,8 @@ pub enum ProcessorError {
     /// The cluster cannot do it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The metadata cannot be changed.

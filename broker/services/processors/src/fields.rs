@@ -186,7 +186,6 @@ pub(crate) fn check_ms(at: &str, ms: u64, allowed: RangeInclusive<u64>, wrong: &
     }
 }
 
-/// Checks a field `state_bytes_max`.
 pub(crate) fn check_state_bytes(at: &str, bytes: Option<u64>, wrong: &mut WrongFields) {
     let bytes_max = limits::STATEFUL_STATE_BYTES_MAX as u64;
     if let Some(bytes) = bytes.filter(|bytes| !(1..=bytes_max).contains(bytes)) {

@@ -90,7 +90,6 @@ struct OperatorPart {
     causes: Vec<Cause>,
 }
 
-/// Running.
 impl MemoryRun {
     /// A run without inputs. The run keeps the versions of modules that are active now.
     ///
@@ -117,7 +116,7 @@ impl MemoryRun {
             let aggregator = load_aggregator(engine, &operator_plan, None, is_dry_run).await?;
             let merges = match aggregator.version() {
                 Some(_) => aggregator.run(ModuleWork::Read, can_merge).await,
-                None => aggregator.create().map(|it| can_merge(&*it)),
+                None => aggregator.create().map(|instance| can_merge(&*instance)),
             };
             let module = operator_plan.module().cloned();
             if mode == RunMode::Push
@@ -272,7 +271,9 @@ impl MemoryRun {
                 }
                 operator.aggregator.run(ModuleWork::Process, job).await
             }
-            None if operator.state.lock().has_brief_job() => operator.aggregator.create().map(|it| job(&*it)),
+            None if operator.state.lock().has_brief_job() => {
+                operator.aggregator.create().map(|instance| job(&*instance))
+            }
             None => {
                 let aggregator = operator.aggregator.clone();
                 self.slices.run(move || Ok(job(&*aggregator.create()?))).await

@@ -22,7 +22,6 @@ use crate::registry::processors::Processors;
 /// Most merged logs in memory. The one that was not read for the longest time is dropped first.
 const MERGED_LOGS_MAX: usize = 64;
 
-/// Whose log it is.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum LogName {
     Module(VersionName),
@@ -95,16 +94,16 @@ impl NodeReports {
             page = self.all_lines(name, from, usize::MAX).await?;
         }
         let TracedPage { lines, next, dropped } = page;
-        let mut visible = lines.into_iter().filter(|line| self.may_read(who, line)).map(|it| it.line);
+        let mut visible = lines.into_iter().filter(|line| self.may_read(who, line)).map(|entry| entry.line);
         let lines = visible.by_ref().take(lines_max).collect();
         Ok(LogPage { lines, next: visible.next().map_or(next, |line| line.number), dropped })
     }
 
     fn may_read(&self, who: &Principal, line: &TracedLine) -> bool {
         match &line.topics {
-            Some(topics) => {
-                topics.iter().all(|it| self.engine.check_access(who, Operation::Read, Resource::Topic(it)).is_ok())
-            }
+            Some(topics) => topics
+                .iter()
+                .all(|topic| self.engine.check_access(who, Operation::Read, Resource::Topic(topic)).is_ok()),
             None => self.engine.check_access(who, Operation::Alter, Resource::Cluster).is_ok(),
         }
     }
@@ -167,7 +166,7 @@ impl NodeReports {
                 *last = page;
             }
         }
-        lines.sort_by_key(|(_, it)| it.line.time);
+        lines.sort_by_key(|(_, entry)| entry.line.time);
         for (node, TracedLine { line, topics }) in lines {
             log.lines.write(line.time, line.level, &format!("node {node}: {}", line.message), topics);
         }

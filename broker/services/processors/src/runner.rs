@@ -123,7 +123,8 @@ impl Runner {
                 }
             };
             let node = processors.engine.node();
-            let has_other_logs = self.current.as_ref().is_some_and(|it| !it.logs_at(node).eq(definition.logs_at(node)));
+            let has_other_logs =
+                self.current.as_ref().is_some_and(|current| !current.logs_at(node).eq(definition.logs_at(node)));
             self.release_moved(&processors.engine, &definition).await;
             self.follow(&processors, &definition).await;
             self.follow_roles(&processors, &definition).await;
@@ -168,12 +169,13 @@ impl Runner {
     async fn release_moved(&mut self, engine: &EngineHandle, next: &Definition) {
         let node = engine.node();
         let current = self.current.clone();
-        let moved = BTreeSet::from_iter(current.iter().flat_map(|current| current.moved_tasks(node, Some(next))));
+        let moved: BTreeSet<_> = current.iter().flat_map(|current| current.moved_tasks(node, Some(next))).collect();
         self.unfenced.retain(|task| !moved.contains(task));
         self.unfenced.extend(next.moved_tasks(node, current.as_ref()));
-        let Some(current) = current.filter(|_| !moved.is_empty() && !engine.image().was_always_alone()) else {
+        let Some(current) = current else { return };
+        if moved.is_empty() || engine.image().was_always_alone() {
             return;
-        };
+        }
         tracing::debug!(%node, processor = %self.name, ?moved, "tasks of a processor leave this node");
         self.stop_tasks().await;
         self.control.progress.lock().retain(|partition, _| !moved.contains(&current.reader_of(*partition)));
@@ -192,7 +194,8 @@ impl Runner {
 
     /// Stops the tasks of the other nodes after a failure. Those of a node that does not answer continue.
     async fn share_failure(&mut self, engine: &EngineHandle, definition: &Definition) {
-        if let Some(failure) = self.failure.clone().filter(|_| std::mem::take(&mut self.is_failure_new))
+        if let Some(failure) = self.failure.clone()
+            && std::mem::take(&mut self.is_failure_new)
             && definition.confirm(engine, None).await.is_ok()
         {
             let notice = Notice::Failed { version: definition.image.version, failure };
@@ -212,7 +215,11 @@ impl Runner {
             self.stop_tasks().await;
         }
         if is_reset {
-            self.control.progress.lock().values().for_each(|it| it.lock().counts.findings = Findings::default());
+            self.control
+                .progress
+                .lock()
+                .values()
+                .for_each(|report| report.lock().counts.findings = Findings::default());
         }
         let before = self.current.replace(next.clone());
         if !is_changed {
@@ -236,7 +243,9 @@ impl Runner {
     /// Stops the tasks while the owner lacks a permission.
     async fn follow_permissions(&mut self, engine: &EngineHandle, image: &ProcessorImage) {
         let denial = why_denied(engine, image);
-        if let Some(reason) = denial.as_ref().filter(|_| denial != self.denial) {
+        if let Some(reason) = &denial
+            && denial != self.denial
+        {
             tracing::warn!(processor = %self.name, %reason, "a processor stopped");
             // The line contains no record.
             self.control.log.write(
@@ -254,8 +263,10 @@ impl Runner {
     fn find_running_cycle(&self, processors: &Processors, image: &ProcessorImage) -> Option<Failure> {
         let metadata = processors.engine.image();
         let running = metadata.processors.iter().filter(|(name, other)| !other.paused && !metadata.is_shadow(name));
-        let cycle = find_cycle(&self.name, &image.spec, running.map(|(name, other)| (name, &*other.spec)));
-        let cycle = cycle.filter(|_| !image.paused && !metadata.is_shadow(&self.name))?;
+        let cycle = find_cycle(&self.name, &image.spec, running.map(|(name, other)| (name, &*other.spec)))?;
+        if image.paused || metadata.is_shadow(&self.name) {
+            return None;
+        }
         tracing::warn!(processor = %self.name, %cycle, "a processor does not start");
         let remedy = "change, pause or delete one of them, then resume this one";
         let cycle = describe_cycle(&processors.engine, &processors.engine.owner(&image.owner), &cycle);

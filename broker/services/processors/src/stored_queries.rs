@@ -45,7 +45,9 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
     let sources: Vec<_> = query.reads.iter().filter_map(|name| catalog.declaration(name.as_str())).collect();
     let mut faults = Vec::new();
     // A document does not say through which of two declarations it reads a topic.
-    for source in sources.iter().filter(|source| sources.iter().filter(|it| it.topic == source.topic).count() == 1) {
+    for source in
+        sources.iter().filter(|source| sources.iter().filter(|other| other.topic == source.topic).count() == 1)
+    {
         let stages = query.stages.iter().filter_map(|stage| image.processors.get(stage));
         let documents = stages.filter_map(|stage| serde_json::from_str(&stage.spec.document).ok());
         let lost: BTreeSet<String> = documents.flat_map(|document| lost_columns(document, source)).collect();
@@ -53,7 +55,7 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
             faults.push(format!(
                 "its query reads {columns} of {source}, which a replacement has removed or changed, so new rows can give NULL: \
                  correct the query, and REBUILD {result}",
-                columns = Vec::from_iter(lost).join(", "),
+                columns = lost.into_iter().collect::<Vec<_>>().join(", "),
                 source = source.name,
                 result = query.writes,
             ));
@@ -90,9 +92,10 @@ impl Catalog for WholeCatalog<'_> {
         if let Some(known) = self.meanings.borrow().get(name) {
             return known.clone();
         }
-        let Some(query) = own_query(self.image, name).filter(|_| self.depth.get() < CHAIN_MAX) else {
+        let Some(query) = own_query(self.image, name) else { return ColumnMeanings::default() };
+        if self.depth.get() >= CHAIN_MAX {
             return ColumnMeanings::default();
-        };
+        }
         self.depth.update(|depth| depth + 1);
         let meanings = self.review(query).meanings;
         self.depth.update(|depth| depth - 1);

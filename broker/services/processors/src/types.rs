@@ -42,13 +42,11 @@ pub struct ProcessorProgress {
 /// The state of a processor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessorState {
-    /// It runs.
     Running,
     /// An operator paused it.
     Paused,
     /// It stopped because of an error, or for as long as its owner lacks a permission.
     Failed {
-        /// Why.
         reason: String,
         /// The record that failed, if it is one.
         at: Option<Box<FailedRecord>>,

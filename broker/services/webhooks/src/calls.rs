@@ -57,7 +57,8 @@ impl WebhookService {
             let responses = Responses::of(&webhook);
             check_url(&self.senders.allowed.list(responses), responses, &url)
                 .map_err(WebhookError::AddressNotAllowed)?;
-            if let Some(replies) = webhook.replies.as_ref().filter(|it| image.topics.get(&it.topic).is_none()) {
+            if let Some(replies) = webhook.replies.as_ref().filter(|replies| image.topics.get(&replies.topic).is_none())
+            {
                 let reason = format!("there is no topic {}; create it first", replies.topic);
                 return Err(WebhookError::Document(vec![("/reply_topic".to_owned(), reason)]));
             }

@@ -135,7 +135,8 @@ impl HttpEndpoint {
         if handshake == Some(HandshakeError::Rejected) {
             *refused_at = Some(Instant::now());
         } else if error.is_connect() || handshake == Some(HandshakeError::Incompatible) {
-            let advice = handshake.map(|it| format!("{it}; {}", it.remedy("the variable SSL_CERT_FILE", "the URL")));
+            let advice = handshake
+                .map(|failure| format!("{failure}; {}", failure.remedy("the variable SSL_CERT_FILE", "the URL")));
             return PostResult::NotConnected(advice.unwrap_or_else(|| cause_of(error)));
         } else if refused_at.is_none_or(|at| at.elapsed() > REFUSAL_KNOWN_FOR) {
             return PostResult::NoResponse(cause_of(error));

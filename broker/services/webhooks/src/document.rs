@@ -72,9 +72,12 @@ pub(crate) fn to_image(
         ("/headers", headers.as_ref().err().cloned()),
         ("/secret", key_of(&secret).is_none().then(|| SECRET_RULE.to_owned())),
     ];
-    let mut wrong = Vec::from_iter(errors.into_iter().filter_map(|(at, error)| Some((at.to_owned(), error?))));
+    let mut wrong: Vec<_> = errors.into_iter().filter_map(|(at, error)| Some((at.to_owned(), error?))).collect();
     wrong.extend(steps.as_ref().err().into_iter().flatten().cloned());
-    let (Ok(url), Ok(headers), Ok(steps), Ok(replies), true) = (url, headers, steps, replies, wrong.is_empty()) else {
+    if !wrong.is_empty() {
+        return Err(WebhookError::Document(wrong));
+    }
+    let (Ok(url), Ok(headers), Ok(steps), Ok(replies)) = (url, headers, steps, replies) else {
         return Err(WebhookError::Document(wrong));
     };
     let old_secret = match old {
@@ -243,7 +246,8 @@ fn stores_other_responses(document: &PutWebhook, old: &WebhookImage) -> bool {
     let is_same_url = parse_url(&document.url).is_ok_and(|url| url.as_str() == old.url.expose());
     !is_same_url
         || old.replies.as_ref().is_none_or(|replies| {
-            replies.topic.as_str() != topic || document.reply_statuses.iter().any(|it| !replies.statuses.contains(it))
+            replies.topic.as_str() != topic
+                || document.reply_statuses.iter().any(|status| !replies.statuses.contains(status))
         })
 }
 

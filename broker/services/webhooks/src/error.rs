@@ -8,7 +8,6 @@ use thiserror::Error;
 /// Why a call on a webhook was refused. No message has its secret, its headers, or the path of its URL.
 #[derive(Debug, Error)]
 pub enum WebhookError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The queue does not exist, or its coordinator does not answer.

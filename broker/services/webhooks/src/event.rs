@@ -20,7 +20,7 @@ impl Event {
     /// The id of one output of the record.
     pub(crate) fn message_id(&self, queue: &GroupName, output: usize) -> String {
         let Self { topic, partition, offset, fingerprint } = self;
-        let fingerprint = fingerprint.as_ref().map(|it| format!("/{it}")).unwrap_or_default();
+        let fingerprint = fingerprint.as_ref().map(|fingerprint| format!("/{fingerprint}")).unwrap_or_default();
         // Only the last part can have a space.
         let text = format!("{} {} {}{fingerprint} {output} {queue}", topic.0, partition.0, offset.0);
         format!("msg_{}", URL_SAFE_NO_PAD.encode(&digest(&SHA256, text.as_bytes()).as_ref()[..18]))

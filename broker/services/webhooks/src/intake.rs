@@ -163,7 +163,7 @@ impl From<QueueError> for Stop {
 
 async fn give_back(engine: EngineHandle, queue: GroupName, receiving: Receiving) {
     let parts = receiving.await.map(|received| received.parts).unwrap_or_default();
-    let release = Vec::from_iter(parts.into_iter().flat_map(|part| part.receipts));
+    let release: Vec<_> = parts.into_iter().flat_map(|part| part.receipts).collect();
     if !release.is_empty() {
         let request = Acknowledge { release, delay_ms: Some(0), is_uncounted: true, ..Acknowledge::default() };
         acknowledge(&engine, &queue, request).await;

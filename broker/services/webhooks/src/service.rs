@@ -100,12 +100,13 @@ impl Service for WebhookService {
     /// Makes the tasks match the metadata, if there is a runtime.
     fn follow_image(&self) -> bool {
         let mut tasks = self.tasks.lock();
-        let (Some(tasks), Ok(runtime)) = (tasks.as_mut(), Handle::try_current()) else { return true };
+        let Some(tasks) = tasks.as_mut() else { return true };
+        let Ok(runtime) = Handle::try_current() else { return true };
         // Read while the tasks are locked, so that no later image was followed before.
         let engine = &self.senders.engine;
         let image = engine.image();
         let own = image.webhooks.iter().filter(|(queue, _)| engine.queue_coordinator(queue) == Some(engine.node()));
-        let mut own = BTreeMap::from_iter(own);
+        let mut own: BTreeMap<_, _> = own.collect();
         // Only a panic ends a task that is still here.
         tasks.retain(|_, task| !task.handle.is_finished());
         for (queue, task) in tasks.iter() {

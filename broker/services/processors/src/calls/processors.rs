@@ -1,4 +1,4 @@
-//! Processors: the calls of operators.
+//! Processors: the calls of operators. They are in one file because they share their permission checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -424,7 +424,9 @@ impl ProcessorService {
         info.omissions = self.processor_omissions(who, &info.name, freshness).await;
         let image = self.processors.image(&info.name).ok();
         let reads_sources = match image.as_ref().filter(|image| image.version == info.version) {
-            Some(image) => check_sources(&image.spec, &|operation, it| self.engine.check_access(who, operation, it)),
+            Some(image) => {
+                check_sources(&image.spec, &|operation, resource| self.engine.check_access(who, operation, resource))
+            }
             // The sources of this description are not known any more.
             None => self.engine.check_access(who, Operation::Alter, Resource::Cluster),
         };

@@ -162,7 +162,7 @@ fn rules_fields(spec: &ProcessorSpec) -> Vec<(String, &TopicName)> {
     let steps = all_steps(spec).into_iter();
     let of_steps = steps.filter_map(|(at, step)| Some((format!("{at}/transform/rules_topic"), step.rules_topic()?)));
     let of_stateful =
-        spec.stateful().and_then(|it| Some(("/stateful/rules_topic".to_owned(), it.rules_topic.as_ref()?)));
+        spec.stateful().and_then(|stateful| Some(("/stateful/rules_topic".to_owned(), stateful.rules_topic.as_ref()?)));
     of_steps.chain(of_stateful).collect()
 }
 
@@ -232,10 +232,11 @@ async fn check_modules(
 /// The lists of steps, each with its JSON pointer.
 fn step_lists(spec: &ProcessorSpec) -> Vec<(String, &[ProcessorStep])> {
     let [left, right] = spec.join_steps();
-    let mut lists = Vec::from_iter(spec.sql.inputs.iter().map(|input| (input.pointer() + "/steps", &input.steps[..])));
+    let mut lists: Vec<_> =
+        spec.sql.inputs.iter().map(|input| (input.pointer() + "/steps", &input.steps[..])).collect();
     lists.extend(
         [("/join/left/steps", left), ("/join/right/steps", right), ("/steps", &spec.steps)]
-            .map(|it| (it.0.to_owned(), it.1)),
+            .map(|(at, steps)| (at.to_owned(), steps)),
     );
     lists.extend(spec.sql.after.iter().map(|after| ("/after/steps".to_owned(), &after.steps[..])));
     lists
@@ -290,7 +291,8 @@ async fn check_merge(
     wrong: &mut WrongFields,
 ) -> Result<(), ProcessorError> {
     let moment = engine.moment(None);
-    let merges = engine.call_module(who, aggregator, ModuleWork::Process, move |it, _| supports_merge(it, moment));
+    let merges =
+        engine.call_module(who, aggregator, ModuleWork::Process, move |module, _| supports_merge(module, moment));
     let detail = match merges.await {
         Ok(true) => return Ok(()),
         Ok(false) => NEEDS_MERGE.to_owned(),

@@ -5,6 +5,8 @@
 //!
 //! The stages of a query are paused, resumed, reset, deleted and given to another owner together. Their documents are changed in
 //! `statements`.
+//!
+//! The changes are in one file because they share the way in which a command is proposed and followed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -323,7 +325,10 @@ impl Processors {
         before: Option<Definition>,
         after: Option<&Definition>,
     ) -> Result<(), ProcessorError> {
-        let Some(before) = before.filter(|_| !self.engine.image().was_always_alone()) else { return Ok(()) };
+        let Some(before) = before else { return Ok(()) };
+        if self.engine.image().was_always_alone() {
+            return Ok(());
+        }
         for task in &before.transactional_tasks() - &after.map(Definition::transactional_tasks).unwrap_or_default() {
             self.fence(&before.name, task).await.map_err(|error| ProcessorError::from(error).possible())?;
         }
@@ -424,8 +429,12 @@ pub(crate) fn check_processor_share(
 }
 
 fn refuse_stage(image: &Image, name: &ProcessorName) -> Result<(), ProcessorError> {
-    let Some(query) = image.query_of(name).filter(|_| image.processors.contains_key(name)) else { return Ok(()) };
-    Err(ProcessorError::PartOfQuery { name: name.clone(), query: query.name().clone() })
+    match image.query_of(name) {
+        Some(query) if image.processors.contains_key(name) => {
+            Err(ProcessorError::PartOfQuery { name: name.clone(), query: query.name().clone() })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Whether no command has changed a processor between two images. Equal values are not enough: it may have run meanwhile.

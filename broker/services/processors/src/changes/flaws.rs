@@ -203,8 +203,10 @@ impl<'a> Target<'a> {
             return;
         }
         let repeats = stages.iter().any(|(_, spec)| {
-            let streams =
-                spec.sources.iter().filter(|it| it.start != StartPosition::Latest && !is_table(spec, &it.topic));
+            let streams = spec
+                .sources
+                .iter()
+                .filter(|source| source.start != StartPosition::Latest && !is_table(spec, &source.topic));
             let mut topics = streams.filter_map(|stream| image.topics.get(&stream.topic));
             topics.any(|topic| ended.is_none_or(|ended| ended.contains(&topic.id)))
         });
@@ -304,7 +306,12 @@ impl<'a> Target<'a> {
             return;
         }
         for (name, reader) in &image.processors {
-            let reads = reader.spec.sql.query.as_ref().is_some_and(|it| it.name() == name && it.topics.contains(topic));
+            let reads = reader
+                .spec
+                .sql
+                .query
+                .as_ref()
+                .is_some_and(|query| query.name() == name && query.topics.contains(topic));
             if reads && contents(engine, image, std::slice::from_ref(&reader.spec.sink)).await.has_records {
                 self.updates.push((reader.spec.sink.clone(), ResultUpdate::Add(Flaw::DoubledRows)));
             }

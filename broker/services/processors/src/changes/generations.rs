@@ -55,8 +55,13 @@ impl Processors {
         spec: &Arc<ProcessorSpec>,
     ) -> Result<Command, ProcessorError> {
         let mut starts = self.new_starts(known, owner, name, spec).await?;
-        let layout =
-            starts.take_if(|_| spec.has_state()).map(|it| new_layout(known, spec, positions_of(&it))).transpose()?;
+        let layout = if spec.has_state()
+            && let Some(starts) = starts.take()
+        {
+            Some(new_layout(known, spec, positions_of(&starts))?)
+        } else {
+            None
+        };
         let put = Command::PutProcessor {
             name: name.clone(),
             owner: owner.clone(),
@@ -150,7 +155,7 @@ impl Processors {
             _ if self.activity(name).await? != Activity::Stopped => {
                 let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
                     .to_owned();
-                let field = spec.operator.as_ref().map_or("", |it| it.kind.field()).to_owned();
+                let field = spec.operator.as_ref().map_or("", |operator| operator.kind.field()).to_owned();
                 return Err(ProcessorError::StateConflict { field, reason });
             }
             (None, Some(before)) => {
@@ -193,7 +198,7 @@ impl Processors {
         let entries = reports.values().map(|report| report.state_entries);
         let tasks = starts.iter().map(|Start { topic, partition, at }| {
             // The counts of a processor with state begin again.
-            let report = reports.get(&(topic.id(), partition.index())).filter(|_| !spec.has_state()).cloned();
+            let report = if spec.has_state() { None } else { reports.get(&(topic.id(), partition.index())).cloned() };
             describe_task(
                 spec,
                 topic,

@@ -92,12 +92,18 @@ fn uses_function(image: &Image, rebuild: &Rebuild, name: &ModuleName) -> bool {
     let stored = image.functions.get(name).and_then(|text| from_text::<FunctionDeclaration>(text));
     let mut modules = rebuild.shadows().flat_map(|shadow| image.processors[shadow].spec.modules());
     stored.is_some_and(|function| modules.any(|module| module.to_string() == function.module))
-        || rebuild.declarations.iter().any(|it| matches!(it, Command::DeclareFunction { name: own, .. } if own == name))
+        || rebuild
+            .declarations
+            .iter()
+            .any(|command| matches!(command, Command::DeclareFunction { name: own, .. } if own == name))
 }
 
 /// Whether the rebuild reads, writes or declares a stream, a table or a view.
 fn uses_name(image: &Image, rebuild: &Rebuild, name: &TopicName) -> bool {
     let mut queries = rebuild.shadows().filter_map(|shadow| image.processors[shadow].spec.sql.query.as_ref());
     queries.any(|query| query.writes == *name || query.reads.contains(name))
-        || rebuild.declarations.iter().any(|it| matches!(it, Command::Declare { name: own, .. } if own == name))
+        || rebuild
+            .declarations
+            .iter()
+            .any(|command| matches!(command, Command::Declare { name: own, .. } if own == name))
 }

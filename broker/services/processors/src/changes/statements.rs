@@ -149,13 +149,8 @@ impl StatementChange {
     }
 
     fn check_share(&self, image: &Image, who: &Principal, limit: usize) -> Result<(), ShareUsed> {
-        check_processor_share(
-            image,
-            who,
-            &Vec::from_iter(self.stages.iter().map(|(name, _)| name)),
-            &self.deleted,
-            limit,
-        )
+        let names: Vec<_> = self.stages.iter().map(|(name, _)| name).collect();
+        check_processor_share(image, who, &names, &self.deleted, limit)
     }
 
     /// Whether the statement would make the same change in `now` as in `known`, apart from its schemas.
@@ -178,7 +173,8 @@ impl StatementChange {
             && self.declarations_in(known).eq(self.declarations_in(now))
             && self.queries_in(known).eq(self.queries_in(now))
             && processors.all(|name| is_unchanged(known, now, name))
-            && topics.all(|name| known.topics.get(name).map(|it| it.id) == now.topics.get(name).map(|it| it.id))
+            && topics
+                .all(|name| known.topics.get(name).map(|topic| topic.id) == now.topics.get(name).map(|topic| topic.id))
     }
 
     /// Whether it declares or drops this name, in any case.

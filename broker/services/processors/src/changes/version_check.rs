@@ -36,7 +36,10 @@ impl Processors {
         version: Arc<ModuleVersionImage>,
         new_config: Option<String>,
     ) -> Result<(), ProcessorError> {
-        if self.definition(name).is_ok_and(|it| it.aggregator.is_some_and(|digest| digest != version.digest)) {
+        if self
+            .definition(name)
+            .is_ok_and(|definition| definition.aggregator.is_some_and(|digest| digest != version.digest))
+        {
             let purpose = match new_config {
                 Some(config) => Purpose::TakeoverWithConfig(version, config),
                 None => Purpose::Takeover(version),

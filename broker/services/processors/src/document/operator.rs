@@ -78,9 +78,9 @@ fn check_source_names(document: &ProcessorDocument, errors: &mut Errors) {
         let at = format!("/sources/{index}/name");
         errors.check_name(&at, name);
         let mut others = document.sources.iter().enumerate().filter(|(other, _)| *other != index);
-        let twin = others.find(|(other, it)| match &it.name {
+        let twin = others.find(|(other, candidate)| match &candidate.name {
             Some(its_name) => its_name == name && *other < index,
-            None => it.topic == *name,
+            None => candidate.topic == *name,
         });
         if let Some((other, _)) = twin {
             errors.push(at, format!("source {other} has this name too: give each source its own name"));
@@ -90,10 +90,12 @@ fn check_source_names(document: &ProcessorDocument, errors: &mut Errors) {
 
 fn window(read: &ProcessorWindow, errors: &mut Errors) -> Option<WindowSpec> {
     let window = only([
-        read.tumbling.map(|it| (WindowShape::Tumbling { size_ms: it.size_ms }, it.grace_ms)),
-        read.hopping.map(|it| (WindowShape::Hopping { size_ms: it.size_ms, advance_ms: it.advance_ms }, it.grace_ms)),
-        read.sliding.map(|it| (WindowShape::Sliding { difference_ms: it.difference_ms }, it.grace_ms)),
-        read.session.map(|it| (WindowShape::Session { gap_ms: it.gap_ms }, it.grace_ms)),
+        read.tumbling.map(|window| (WindowShape::Tumbling { size_ms: window.size_ms }, window.grace_ms)),
+        read.hopping.map(|window| {
+            (WindowShape::Hopping { size_ms: window.size_ms, advance_ms: window.advance_ms }, window.grace_ms)
+        }),
+        read.sliding.map(|window| (WindowShape::Sliding { difference_ms: window.difference_ms }, window.grace_ms)),
+        read.session.map(|window| (WindowShape::Session { gap_ms: window.gap_ms }, window.grace_ms)),
     ]);
     let window = window.ok_or("expected exactly one of tumbling, hopping, sliding and session");
     errors.value_of("/window", window).map(|(shape, grace_ms)| WindowSpec { shape, grace_ms, offset_ms: offset(read) })
@@ -101,8 +103,8 @@ fn window(read: &ProcessorWindow, errors: &mut Errors) -> Option<WindowSpec> {
 
 /// The start of the first window after the start of 1970.
 fn offset(read: &ProcessorWindow) -> u64 {
-    let tumbling = read.tumbling.map(|it| (it.offset_ms, it.size_ms));
-    match tumbling.or(read.hopping.map(|it| (it.offset_ms, it.advance_ms))) {
+    let tumbling = read.tumbling.map(|window| (window.offset_ms, window.size_ms));
+    match tumbling.or(read.hopping.map(|window| (window.offset_ms, window.advance_ms))) {
         Some((Some(offset_ms), advance_ms)) => offset_ms.rem_euclid(advance_ms.cast_signed()).cast_unsigned(),
         _ => 0,
     }

@@ -92,7 +92,7 @@ fn after(document: &ProcessorDocument, errors: &mut Errors) -> Option<AfterSpec>
 fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
     let parts = match fields_of(document).first() {
         Some(field) => field.fixed_parts(document),
-        None => Vec::from_iter(fixed_inputs(document)),
+        None => fixed_inputs(document).into_iter().collect(),
     };
     parts.into_iter().map(|(pointer, text)| (pointer.to_owned(), text)).collect()
 }
@@ -120,7 +120,8 @@ pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
 
 /// The features within the rows of a document, which [`ProcessorSpec::features`] has only as texts.
 pub(crate) fn features_of_rows(spec: &ProcessorSpec) -> Vec<DocumentFeature> {
-    let mut rows = Vec::from_iter(spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>).map(|row| ("", row)));
+    let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
+    let mut rows: Vec<_> = row.into_iter().map(|row| ("", row)).collect();
     if let Some(ProcessorJoin { left, right, .. }) = join_of(spec) {
         rows.extend([("/join/left", left.row), ("/join/right", right.row)]);
     }

@@ -25,7 +25,6 @@ use crate::steps::pipeline::Pipeline;
 use crate::steps::slices::Slices;
 use crate::tasks::operator::output::source_location;
 
-/// An explanation in progress.
 struct Replay {
     operator_plan: OperatorPlan,
     recomputation: Recomputation,

@@ -64,7 +64,9 @@ impl History {
             self.next = next;
             max_records = max_records.saturating_sub(batch.record_count());
             max_bytes = max_bytes.saturating_sub(batch.sections.iter().map(|section| section.records.len()).sum());
-            self.batches.extend((!batch.sections.is_empty()).then_some(batch));
+            if !batch.sections.is_empty() {
+                self.batches.push_back(batch);
+            }
         }
         self.is_cut = max_records == 0 || max_bytes == 0;
         Ok(())

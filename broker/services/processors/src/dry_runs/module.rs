@@ -183,7 +183,10 @@ async fn decode(
 ) -> Result<(Vec<DryRunRecord>, Undecoded), FetchError> {
     let mut undecoded = Undecoded::new();
     let is_stored = records.first().is_some_and(|record| record.place.is_some());
-    let Some(topic) = engine.topic(name).filter(|_| is_stored) else { return Ok((records, undecoded)) };
+    if !is_stored {
+        return Ok((records, undecoded));
+    }
+    let Some(topic) = engine.topic(name) else { return Ok((records, undecoded)) };
     let setting = topic.state().config.schema_decode;
     let sections = sections_of(name, &records);
     let Some(mut decoder) = engine.schemas().decoder_for(name, setting, &sections).await? else {

@@ -196,7 +196,8 @@ async fn run_document(
         }
     }
     // The steps run ahead of the operator, as far as their time slices reach. The order must not depend on that.
-    let (mut failed, of_keys): (Vec<_>, Vec<_>) = report.result.failed.drain(..).partition(|it| it.key.is_none());
+    let (mut failed, of_keys): (Vec<_>, Vec<_>) =
+        report.result.failed.drain(..).partition(|failure| failure.key.is_none());
     failed.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
     report.result.failed = [failed, of_keys].concat();
     run.modules().for_each(|(module, version)| report.add_log(&module.name, &**version));

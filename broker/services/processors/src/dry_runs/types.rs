@@ -30,9 +30,7 @@ pub struct DryRun {
 /// The input of a dry run.
 #[derive(Clone, Debug)]
 pub enum DryRunInput {
-    /// These records.
     Records(Vec<(Timestamp, Record)>),
-    /// Stored records.
     Topic {
         topic: TopicName,
         /// Where to begin in each partition.
@@ -182,7 +180,6 @@ pub struct DryRunRow {
 pub enum CompareWith {
     /// That of this processor.
     Active(ProcessorName),
-    /// This one.
     Document(Box<ProcessorSpec>),
     /// The same document with today's rules. The document that is tried has these changes of its rules.
     RulesBefore(RulesByTopic),

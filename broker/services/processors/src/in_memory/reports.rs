@@ -59,7 +59,9 @@ impl MemoryRun {
         }
         let tally = self.tally.lock();
         // No finding has a time, so all of them are recent at time 0.
-        warnings.extend(tally.counts.warnings(Timestamp(0)).map(|it| (it.cause.to_owned(), in_sql_words(&it.text))));
+        warnings.extend(
+            tally.counts.warnings(Timestamp(0)).map(|warning| (warning.cause.to_owned(), in_sql_words(&warning.text))),
+        );
         warnings
     }
 

@@ -93,7 +93,7 @@ impl State {
     pub(super) fn state_bytes(&self) -> usize {
         self.operators
             .values()
-            .map(|it| it.memory_bytes())
+            .map(|operator| operator.memory_bytes())
             .chain(self.groups.as_deref().map(Groups::memory_bytes))
             .sum()
     }
@@ -115,6 +115,6 @@ impl State {
 
 /// Whether groups replace the operator.
 pub(super) fn has_groups(operator_plan: &OperatorPlan, mode: RunMode) -> bool {
-    let is_plain = matches!(operator_plan.options, OperatorOptions::Query(it) if it.windows == Windows::None);
+    let is_plain = matches!(operator_plan.options, OperatorOptions::Query(options) if options.windows == Windows::None);
     !matches!(mode, RunMode::DryRun { .. }) && is_plain && operator_plan.module().is_none()
 }

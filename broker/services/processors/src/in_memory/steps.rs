@@ -65,7 +65,8 @@ impl Steps {
         batches: &mut VecDeque<CallBatch>,
     ) -> Result<BatchOutcome, ProcessorError> {
         let has_modules = self.pipeline.digests(&self.versions).next().is_some();
-        if let Some(first) = batches.front().filter(|_| !has_modules)
+        if !has_modules
+            && let Some(first) = batches.front()
             && let Ok((front, back)) = first.split_at(self.size.0)
         {
             let pipeline = self.pipeline.clone();

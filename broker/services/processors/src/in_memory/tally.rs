@@ -108,7 +108,8 @@ impl Tally {
     pub(super) fn place_of(&self, record: &WaitingRecord) -> Place {
         let RecordPlace { topic, partition, offset } = record.place();
         let mut inputs = self.partitions.iter().map(Option::as_ref);
-        let input = inputs.position(|it| it.is_some_and(|(name, index)| name.as_str() == topic && *index == partition));
+        let input =
+            inputs.position(|input| input.is_some_and(|(name, index)| name.as_str() == topic && *index == partition));
         Place { input: input.expect("each input of a dry run is one partition"), offset }
     }
 
@@ -118,7 +119,7 @@ impl Tally {
             // A record that makes a module trap is only among the rejected ones.
             trace.records_in += judged.inputs.len().max(judged.rejected.len()) as u64;
             trace.output_bytes +=
-                judged.outputs.iter().map(|it| size_of_val(it) + it.record.size_bytes()).sum::<usize>();
+                judged.outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum::<usize>();
         }
         self.add(judged, &|offset| Place { input, offset })
     }

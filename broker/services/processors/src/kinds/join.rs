@@ -34,7 +34,7 @@ impl KindField for ProcessorJoin {
     }
 
     fn convert(&self, document: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorKind> {
-        let sides = Vec::from_iter(self.left.topics().chain(self.right.topics()));
+        let sides: Vec<_> = self.left.topics().chain(self.right.topics()).collect();
         let sources = &document.sources;
         let has_sides = sides.iter().all(|side| sources.iter().any(|source| source.topic == **side));
         if !has_sides || sources.iter().any(|source| !sides.contains(&&source.topic)) {

@@ -106,7 +106,7 @@ impl Kind for Stateful<'_> {
     fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         let StatefulSpec { grace_ms, ttl_ms, outputs, sorted, state_bytes_max, .. } = self.stateful;
         let names = TopicAliases {
-            sources: self.spec.sources.iter().map(|it| (it.topic.clone(), it.name().to_owned())).collect(),
+            sources: self.spec.sources.iter().map(|source| (source.topic.clone(), source.name().to_owned())).collect(),
             outputs: outputs.iter().map(|(name, _)| name.clone()).collect(),
         };
         let state_bytes_max = state_bytes_max.and_then(|bytes| usize::try_from(bytes).ok());

@@ -31,7 +31,7 @@ impl KindField for ProcessorTable {
     }
 
     fn fixed_parts(&self, document: &ProcessorDocument) -> Vec<FixedPart> {
-        let mut parts = Vec::from_iter(fixed_inputs(document));
+        let mut parts: Vec<_> = fixed_inputs(document).into_iter().collect();
         parts.push(("/table", to_text(self)));
         // A stored row is subtracted later, so it must have the columns of the new rows.
         if self.old_rows {

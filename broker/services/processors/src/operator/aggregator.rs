@@ -183,7 +183,7 @@ impl OperatorModule {
         match self {
             Self::Aggregator { calls, bytes_max } => limited(calls.iter().map(|call| call.create(version)), *bytes_max),
             Self::Stateful(extension, plan) => {
-                let extension = with_rules.map_or(extension, |it| &it.extension);
+                let extension = with_rules.map_or(extension, |rules| &rules.extension);
                 Ok(vec![plan.aggregator(extension.create_on_trial(version, trial)?)])
             }
         }

@@ -27,7 +27,9 @@ impl LimitedAggregator {
         accumulators: Vec<Bytes>,
     ) -> Result<Vec<Bytes>, ModuleCallError> {
         let bytes_max = self.bytes_max;
-        let Some(index) = accumulators.iter().position(|it| it.len() > bytes_max) else { return Ok(accumulators) };
+        let Some(index) = accumulators.iter().position(|accumulator| accumulator.len() > bytes_max) else {
+            return Ok(accumulators);
+        };
         let mut keys = groups
             .groups
             .iter()

@@ -25,7 +25,10 @@ pub(crate) async fn lacks_remove(
     version: &Arc<dyn ModuleVersion>,
 ) -> Result<bool, ProcessorError> {
     let subtracts = spec.operator.as_ref().and_then(sql_aggregate_of).is_some_and(|sql| sql.subtract);
-    let (true, Some((_, config))) = (subtracts, spec.aggregator()) else { return Ok(false) };
+    if !subtracts {
+        return Ok(false);
+    }
+    let Some((_, config)) = spec.aggregator() else { return Ok(false) };
     // The module may fail on the invented row. That belongs neither in its log nor in its statistics.
     let own_engine = engine.clone();
     let version = version.clone();

@@ -26,7 +26,8 @@ impl ResultForm {
             Self::Table => write_changes(&outcome.pairs, &mut writer),
         }
         let section = writer.finish(calls.topic.clone(), calls.partition);
-        CallBatch { moment: calls.moment, sections: Vec::from_iter((section.record_count > 0).then_some(section)) }
+        let sections = if section.record_count > 0 { vec![section] } else { Vec::new() };
+        CallBatch { moment: calls.moment, sections }
     }
 
     /// The same records for some of the rows, for a sink that gets them without steps.

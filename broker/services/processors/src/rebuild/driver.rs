@@ -41,7 +41,10 @@ impl Processors {
     /// Starts a driver for each rebuild that has none.
     pub(crate) fn follow_rebuilds(self: &Arc<Self>) {
         let mut registry = self.registry.lock();
-        let (Ok(runtime), false) = (Handle::try_current(), registry.closing) else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
+        if registry.closing {
+            return;
+        }
         registry.rebuilds.retain(|_, driver| !driver.is_finished());
         let image = self.engine.image();
         for rebuild in image.running_rebuilds() {
@@ -167,7 +170,11 @@ impl Driver {
     async fn check_shadows(&self, rebuild: &Rebuild) -> Result<(), Halt> {
         let engine = &self.processors.engine;
         // A rebuild that waited for a full quota would keep it full, and so stop the old queries and the producers.
-        rebuild.results.iter().try_for_each(|it| engine.check_storage_quota(&it.topic)).map_err(Halt::failed)?;
+        rebuild
+            .results
+            .iter()
+            .try_for_each(|result| engine.check_storage_quota(&result.topic))
+            .map_err(Halt::failed)?;
         let mut percent = 99;
         let mut message = None;
         for stage in &rebuild.stages {
@@ -195,7 +202,8 @@ impl Driver {
         let specs: Vec<_> = rebuild.shadows().map(|shadow| image.processors[shadow].spec.clone()).collect();
         let mut lacking = Vec::new();
         for result in &rebuild.results {
-            let [real, hidden] = [&result.topic, &result.hidden].map(|it| Some(image.topics.get(it)?.active_count()));
+            let [real, hidden] =
+                [&result.topic, &result.hidden].map(|topic| Some(image.topics.get(topic)?.active_count()));
             if real != hidden {
                 return Err(Halt::failed(format!("the topic {} was deleted, or has other partitions", result.topic)));
             }

@@ -33,7 +33,6 @@ const COMPARISON_MEMORY_DIVISOR: u64 = 8;
 
 type Positions = BTreeMap<TopicPartition, Committed>;
 
-/// One attempt to publish.
 pub(super) struct Publisher<'a> {
     processors: &'a Processors,
     rebuild: &'a Rebuild,
@@ -111,7 +110,7 @@ impl<'a> Publisher<'a> {
         for (RebuiltStage { name, shadow }, stopped) in self.rebuild.stages.iter().zip(self.shadows) {
             if !stopped.committed.is_empty() {
                 engine
-                    .commit_first_positions(&GroupName::of_processor(name), Vec::from_iter(stopped.committed))
+                    .commit_first_positions(&GroupName::of_processor(name), stopped.committed.into_iter().collect())
                     .await?;
             }
             positions.insert(shadow.clone(), stopped.moved);

@@ -81,7 +81,7 @@ impl Processors {
 
         let mut commands: Vec<_> = new_topics.into_iter().map(|topic| create_command(known, topic)).collect();
         commands.extend(new_names.iter().filter_map(|name| known.update_for_new_topic(name)));
-        commands.extend(changes.iter().flat_map(|it| &it.schemas).flat_map(PreparedSchemas::commands).cloned());
+        commands.extend(changes.iter().flat_map(|change| &change.schemas).flat_map(PreparedSchemas::commands).cloned());
         let mut after = known.clone();
         commands.iter().try_for_each(|command| self.imagine(who, &mut after, command))?;
         for result in &rebuild.results {
@@ -295,7 +295,8 @@ fn check_room(image: &Image, who: &Principal, rebuild: &Rebuild, limit: usize) -
     if image.processors.len() + rebuild.stages.len() > limit {
         return Err(ProcessorError::TooMany { limit });
     }
-    Ok(check_processor_share(image, who, &Vec::from_iter(rebuild.shadows()), &[], limit)?)
+    let shadows: Vec<_> = rebuild.shadows().collect();
+    Ok(check_processor_share(image, who, &shadows, &[], limit)?)
 }
 
 fn users_of_results<'a>(image: &'a Image, rebuild: &Rebuild) -> Vec<&'a ProcessorName> {
@@ -303,7 +304,7 @@ fn users_of_results<'a>(image: &'a Image, rebuild: &Rebuild) -> Vec<&'a Processo
         rebuild
             .results
             .iter()
-            .any(|it| processor.spec.has_sink(&it.topic) || processor.spec.source(&it.topic).is_some())
+            .any(|result| processor.spec.has_sink(&result.topic) || processor.spec.source(&result.topic).is_some())
     });
     users.map(|(name, _)| name).collect()
 }

@@ -76,7 +76,7 @@ impl Holds {
     /// Notes which processors are at rest, unless the hold is over.
     pub(crate) fn note_at_rest(&self, id: Uuid, at_rest: Vec<Definition>) {
         self.change(|state| {
-            if let Some(backup) = state.backups.get_mut(&id).filter(|it| !matches!(it.phase, Phase::Released)) {
+            if let Some(backup) = state.backups.get_mut(&id).filter(|backup| !matches!(backup.phase, Phase::Released)) {
                 backup.phase = Phase::Closed(at_rest);
             }
         });

@@ -9,7 +9,6 @@ use levada_model::{ModuleName, Timestamp, TopicName, limits};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// Numbered lines.
 #[derive(Default)]
 pub(crate) struct LineLog {
     lines: Mutex<VecDeque<TracedLine>>,
@@ -76,7 +75,7 @@ impl LineLog {
     /// Lines starting with number `from`.
     pub(crate) fn page(&self, from: u64, lines_max: usize) -> TracedPage {
         let all = self.lines.lock();
-        let lines: Vec<_> = all.iter().filter(|it| it.line.number >= from).take(lines_max).cloned().collect();
+        let lines: Vec<_> = all.iter().filter(|entry| entry.line.number >= from).take(lines_max).cloned().collect();
         let end = all.back().map_or(0, |last| last.line.number + 1);
         let next = lines.last().map_or(from.min(end), |last| last.line.number + 1);
         TracedPage { lines, next, dropped: all.front().map_or(0, |first| first.line.number) }

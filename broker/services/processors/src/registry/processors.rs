@@ -158,10 +158,10 @@ impl Processors {
     /// The runner of the shadow whose state a processor has taken, until that runner has ended.
     pub(crate) fn former_shadow(&self, definition: &Definition) -> Option<Arc<Control>> {
         let registry = self.registry.lock();
-        let shadow = registry.running.values().find(|it| {
-            it.definition.is_shadow()
+        let shadow = registry.running.values().find(|running| {
+            running.definition.is_shadow()
                 && !definition.is_shadow()
-                && it.definition.change_log() == definition.change_log()
+                && running.definition.change_log() == definition.change_log()
         });
         shadow.map(|running| running.control.clone())
     }

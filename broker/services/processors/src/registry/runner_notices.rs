@@ -85,7 +85,9 @@ impl Processors {
         match notice {
             Notice::Follow { .. } => control.followed(change).await,
             Notice::Failed { version, failure } => {
-                if let Some(definition) = self.definition(&name).ok().filter(|it| it.image.version == version) {
+                if let Some(definition) =
+                    self.definition(&name).ok().filter(|definition| definition.image.version == version)
+                {
                     *control.failed_elsewhere.lock() = Some((definition, failure));
                     control.notify(false);
                 }

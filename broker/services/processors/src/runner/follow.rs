@@ -15,7 +15,10 @@ impl Processors {
     /// was changed, moved or deleted, and all if the permissions have changed. Returns true, since runners retry by themselves.
     pub(crate) fn follow_image(self: &Arc<Self>) -> bool {
         let mut registry = self.registry.lock();
-        let Some(runtime) = Handle::try_current().ok().filter(|_| !registry.closing) else { return true };
+        let Ok(runtime) = Handle::try_current() else { return true };
+        if registry.closing {
+            return true;
+        }
         // Read while the registry is locked, so that no later image was followed before.
         let image = self.engine.image();
         if !std::mem::replace(&mut registry.has_started, true) {

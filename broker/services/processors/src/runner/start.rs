@@ -168,8 +168,8 @@ impl Runner {
         let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(OnceCell::new()));
         let mut own: Vec<_> = stores.all.iter().zip(inputs).collect();
         own.retain(|(store, _)| runs_here(processors, definition, TaskId::Operator(store.index)));
-        let unchecked = own.iter().filter(|_| first_batches.is_some()).map(|(store, _)| store.index);
-        self.control.unchecked.modify(|tasks| *tasks = unchecked.collect());
+        let unchecked = if first_batches.is_some() { &own[..] } else { &[] };
+        self.control.unchecked.modify(|tasks| *tasks = unchecked.iter().map(|(store, _)| store.index).collect());
         for (store, mut input) in own {
             input.progress = store.progress.clone();
             let work =
@@ -289,7 +289,8 @@ impl Runner {
             permits: BatchPermits::new(processors.engine.owner(&image.owner)),
             commit_clock: processors.commit_clock.clone(),
             commits_early: lacks_commit_interval(&image.spec),
-            has_stream_time: properties_of(&image.spec).is_some_and(|it| it.stream_time != StreamTime::Unused),
+            has_stream_time: properties_of(&image.spec)
+                .is_some_and(|properties| properties.stream_time != StreamTime::Unused),
             control: self.control.clone(),
             processors: self.processors.clone(),
             stop: self.stop.clone(),

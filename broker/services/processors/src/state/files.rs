@@ -74,7 +74,7 @@ impl StateFiles {
     /// Removes the files that no task or standby of this node can need. A replica that is not in sync keeps its file, since each
     /// replica is out of sync after a restart.
     pub(crate) fn remove_unused(&self, engine: &EngineHandle) {
-        let mut names = BTreeSet::from_iter(self.storage.list(&self.folder).unwrap_or_default());
+        let mut names: BTreeSet<_> = self.storage.list(&self.folder).unwrap_or_default().into_iter().collect();
         names.retain(|name| name.ends_with(EXTENSION));
         if names.is_empty() {
             return;

@@ -157,7 +157,7 @@ impl MemoryUse {
         let old = std::mem::replace(&mut *counted, new);
         for (total, role) in [(&self.share.tasks, Role::Task), (&all.tasks, Role::Task), (&all.standbys, Role::Standby)]
         {
-            let [old, new] = [old, new].map(|it| it.filter(|(of, _)| *of == role).map(|(_, bytes)| bytes));
+            let [old, new] = [old, new].map(|counted| counted.filter(|(of, _)| *of == role).map(|(_, bytes)| bytes));
             total.replace(old, new);
         }
         if new.map(|(_, bytes)| bytes) > old.map(|(_, bytes)| bytes) && all.is_short() {

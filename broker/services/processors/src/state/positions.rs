@@ -77,11 +77,15 @@ impl Position {
         tag: Option<TopicId>,
         counts: Option<&Counts>,
     ) -> (TopicPartition, Committed) {
-        let counts = counts.filter(|_| commits_counts(engine)).map(|counts| {
+        let counts = if let Some(counts) = counts
+            && commits_counts(engine)
+        {
             let json = serde_json::to_string(&(definition.image.version, counts)).expect("plain data has a JSON form");
             // The reset epoch begins with this character.
-            json.replace('#', r"\u0023")
-        });
+            Some(json.replace('#', r"\u0023"))
+        } else {
+            None
+        };
         let mut time = self.stream_time.map(|time| time.0.to_string());
         if let Some(shared_time) = self.shared_time {
             time = Some(format!("{}/{}", time.unwrap_or_default(), shared_time.0));

@@ -341,7 +341,6 @@ impl Store {
     }
 }
 
-/// Reports.
 impl Store {
     /// Counts the memory of the state against the limit, and returns it.
     pub(crate) fn count_memory(&self, state: &OperatorState) -> u64 {

@@ -126,7 +126,8 @@ impl Processors {
             reported => reported?,
         };
         let spec = &definition.image.spec;
-        let tasks = reported.into_iter().map(|(topic, partition, it)| describe_task(spec, &topic, &partition, it));
+        let tasks =
+            reported.into_iter().map(|(topic, partition, report)| describe_task(spec, &topic, &partition, report));
         Ok(ProcessorProgress { name: definition.name.clone(), state, tasks: tasks.collect() })
     }
 
@@ -151,7 +152,7 @@ impl Processors {
         };
         let image = self.engine.image();
         let spec = &definition.image.spec;
-        let sources = Vec::from_iter(spec.sources.iter().map(|source| &source.topic));
+        let sources: Vec<_> = spec.sources.iter().map(|source| &source.topic).collect();
         let cycle = image.reply_cycle_warning(&sources, spec.outputs());
         let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
         let warnings = [warning, image.restore_warning(&definition.name), updates_warning(&image, spec), cycle]
@@ -161,7 +162,8 @@ impl Processors {
         if let ProcessorState::Failed { reason, .. } = &mut state {
             *reason = in_words_of(spec, reason);
         }
-        let tasks = reported.into_iter().map(|(topic, partition, it)| describe_task(spec, &topic, &partition, it));
+        let tasks =
+            reported.into_iter().map(|(topic, partition, report)| describe_task(spec, &topic, &partition, report));
         Ok(ProcessorInfo {
             name: definition.name.clone(),
             owner: self.engine.owner(&definition.image.owner),
@@ -180,7 +182,7 @@ impl Processors {
 
     /// The warnings about records that the present document does not use, and about partitions that keep windows open.
     fn record_warnings(&self, definition: &Definition, reported: &[Reported]) -> Vec<String> {
-        let groups = definition.state.as_ref().and_then(|it| it.layout.groups);
+        let groups = definition.state.as_ref().and_then(|state| state.layout.groups);
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
         let mut totals = [Counts::default(), Counts::default()];
         let mut warnings = Vec::new();
@@ -260,9 +262,8 @@ impl Processors {
         let stores = control.stores.read(Clone::clone).filter(|stores| stores.is_of(*change_log));
         let mut all = control.progress.lock().clone();
         match &stores {
-            Some(stores) => {
-                all.extend(stores.all.iter().map(|it| ((it.shared.input_id, it.index), it.progress.clone())))
-            }
+            Some(stores) => all
+                .extend(stores.all.iter().map(|store| ((store.shared.input_id, store.index), store.progress.clone()))),
             None if change_log.is_some() => all.clear(),
             None => {}
         }
@@ -271,7 +272,8 @@ impl Processors {
             (partition, Report { waiting: report.waiting.or(waiting.clone().map(ProcessorWaiting::because)), ..report })
         });
         let standbys = stores.iter().flat_map(|stores| &stores.all);
-        let standbys = standbys.filter_map(|it| Some(((it.shared.input_id, it.index), it.standby_lag_bytes()?)));
+        let standbys =
+            standbys.filter_map(|store| Some(((store.shared.input_id, store.index), store.standby_lag_bytes()?)));
         Some(RunnerReport { state, reports: reports.collect(), waiting, standbys: standbys.collect(), rules_fault })
     }
 

@@ -20,7 +20,7 @@ impl Processors {
         let group = GroupName::of_processor(&info.name);
         let forecast = self.engine.forecast(&group, &|reading| select(reading, &inputs, is_running)).await;
         // After a reset or a restore, the group gets the new positions only when the processor runs.
-        Forecast { catch_up_ms: forecast.catch_up_ms.filter(|_| is_running), ..forecast }
+        if is_running { forecast } else { Forecast { catch_up_ms: None, ..forecast } }
     }
 
     /// The processors whose group this node coordinates.

@@ -72,7 +72,7 @@ impl Processors {
         freshness: Freshness,
     ) -> Vec<Omission> {
         let all: Vec<_> =
-            with_earlier(image, writers.into_iter()).iter().filter_map(|it| Definition::find(image, it)).collect();
+            with_earlier(image, writers.into_iter()).iter().filter_map(|name| Definition::find(image, name)).collect();
         let written = all.first().map(|first| WrittenResult::of(image, &first.image.spec, |sink| Some(sink) == topic));
         let Some(result) = written.or(topic.map(|topic| WrittenResult { name: topic, topic })) else {
             return Vec::new();
@@ -97,7 +97,8 @@ impl Processors {
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
             let may_read =
-                check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)).is_ok();
+                check_sources(&definition.image.spec, &|how, resource| self.engine.check_access(who, how, resource))
+                    .is_ok();
             let topics = describe_read_topics(&definition.image.spec);
             let no_details = format!("the details need the permission to read its {topics}");
             let of_election = unclean_warning(image, definition);
@@ -153,9 +154,10 @@ impl Processors {
         result: WrittenResult<'_>,
         all: &[Definition],
     ) -> Vec<Omission> {
-        let sources = all.iter().flat_map(|definition| &definition.image.spec.sources).map(|source| &source.topic);
+        let sources: BTreeSet<_> =
+            all.iter().flat_map(|definition| &definition.image.spec.sources).map(|source| &source.topic).collect();
         let mut omissions = Vec::new();
-        for topic in iter::once(result.topic).chain(BTreeSet::from_iter(sources)) {
+        for topic in iter::once(result.topic).chain(sources) {
             for flaw in image.flaws_of(topic) {
                 let query = image.writers_of(topic).find_map(|writer| image.query_of(writer));
                 let written = WrittenResult { name: query.map_or(topic, |query| &query.writes), topic };

@@ -130,7 +130,10 @@ impl Processors {
         let is_here = definition.change_log() == call.change_log
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Operator(*task)) == node);
         let operator_plan = OperatorPlan::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
-        let mut operator_plan = operator_plan.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
+        let mut operator_plan = match operator_plan {
+            Some(operator_plan) if is_here => operator_plan,
+            _ => return Err(ProcessorError::busy(RESTORING)),
+        };
         if !operator_plan.properties.has_entries {
             return Err(ProcessorError::Stateless(call.name));
         }
@@ -200,7 +203,8 @@ impl Processors {
     /// Waits until this node has restored its windows of a processor.
     async fn stores(&self, definition: &Definition) -> Result<Arc<Stores>, ProcessorError> {
         let control = self.control(&definition.name).ok_or_else(|| ProcessorError::busy(RESTORING))?;
-        let restored = control.stores.wait_for(|stores| stores.clone().filter(|it| it.is_of(definition.change_log())));
+        let restored =
+            control.stores.wait_for(|stores| stores.clone().filter(|stores| stores.is_of(definition.change_log())));
         timeout(RESTORE_WAIT_MAX, restored).await.map_err(|_| ProcessorError::busy(RESTORING))
     }
 

@@ -34,7 +34,6 @@ pub struct WriterLag {
     pub is_stopped: bool,
 }
 
-/// A wait in progress.
 pub(crate) struct WriterWait {
     /// The writers that are not done, the next one last. Each comes after its own writers.
     writers: Vec<ProcessorName>,
@@ -171,8 +170,9 @@ impl WriterWait {
                 continue;
             }
             // Newer records can leave rows and held time of their own, without an end.
-            let has_newer =
-                sources.iter().any(|it| self.ends.get(&key_of(&it.1)).is_some_and(|end| position(it) > *end));
+            let has_newer = sources
+                .iter()
+                .any(|source| self.ends.get(&key_of(&source.1)).is_some_and(|end| position(source) > *end));
             let mut is_done = true;
             for reported @ (_, partition, report) in reports.iter().copied() {
                 let end = *self.ends.entry(key_of(partition)).or_insert_with(|| partition.last_stable_offset());

@@ -94,8 +94,11 @@ impl Counts {
     /// A finding for the dead letters that have none, because an earlier release has counted them. `errors` cannot tell: it also
     /// counts each further failure of a window.
     pub(crate) fn missing_findings(&self, change_log: &TopicName) -> Findings {
-        let known = self.findings.omitted().filter(|it| it.fate == Fate::Failed && it.cause != SKIPPED_BY_RULE);
-        let count = self.dead_letters.saturating_sub(known.map(|it| it.count).sum());
+        let known = self
+            .findings
+            .omitted()
+            .filter(|omission| omission.fate == Fate::Failed && omission.cause != SKIPPED_BY_RULE);
+        let count = self.dead_letters.saturating_sub(known.map(|omission| omission.count).sum());
         let cause = "failed, and went to the dead letters before an upgrade: remove the cause, and redrive them";
         let location = (change_log.clone(), PartitionIndex(0), Offset(0));
         let mut missing = Findings::default();
@@ -148,7 +151,10 @@ mod tests {
             counts.findings.count(cause, WarningRule::Recent, count, first);
         }
         let missing = counts.missing_findings(&log);
-        assert_eq!(Vec::from_iter(missing.omitted().map(|it| (it.fate, it.count))), [(Fate::Failed, 6)]);
+        assert_eq!(
+            missing.omitted().map(|omission| (omission.fate, omission.count)).collect::<Vec<_>>(),
+            [(Fate::Failed, 6)]
+        );
         counts.findings.add(&missing);
         for version in [0, 1] {
             counts.findings.move_to(version);

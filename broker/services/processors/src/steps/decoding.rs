@@ -57,7 +57,10 @@ impl Decoding {
         engine: &EngineHandle,
         batch: &CallBatch,
     ) -> Result<Option<Decoder>, ClusterError> {
-        let Some(topic) = engine.topic(&self.topic).filter(|_| self.decoded != [false; 2]) else { return Ok(None) };
+        if self.decoded == [false; 2] {
+            return Ok(None);
+        }
+        let Some(topic) = engine.topic(&self.topic) else { return Ok(None) };
         let setting = topic.state().config.schema_decode;
         let decoder = engine.schemas().decoder_for(&self.topic, setting, &batch.sections).await?;
         Ok(decoder.and_then(|decoder| decoder.with_wanted(self.wanted.clone()).only(self.decoded)))
@@ -112,7 +115,9 @@ fn wanted_by(sql_type: &Type) -> Wanted {
         Type::Date | Type::Time | Type::Timestamp => Wanted::Time,
         Type::Json => Wanted::Json,
         Type::Array(part) | Type::Map(part) => Wanted::Each(wanted_by(part).into()),
-        Type::Struct(fields) => Wanted::Fields(fields.iter().map(|(name, it)| (name.clone(), wanted_by(it))).collect()),
+        Type::Struct(fields) => {
+            Wanted::Fields(fields.iter().map(|(name, field_type)| (name.clone(), wanted_by(field_type))).collect())
+        }
         _ if sql_type.is_number() => Wanted::Number,
         _ => Wanted::Stored,
     }

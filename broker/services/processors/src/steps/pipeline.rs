@@ -225,7 +225,8 @@ impl Pipeline {
                 Err(StepError::Busy(reason)) => return Err(reason),
                 Err(StepError::Failed(rejection)) => rejection,
             };
-            if let Some((front, back)) = part.split_at(part.record_count() / 2).ok().filter(|_| part.record_count() > 1)
+            if part.record_count() > 1
+                && let Ok((front, back)) = part.split_at(part.record_count() / 2)
             {
                 batches.push_front(back);
                 batches.push_front(front);
@@ -251,7 +252,7 @@ impl Pipeline {
         attempts_max: u32,
         bytes_max: usize,
     ) -> Result<Option<BatchOutcome>, String> {
-        let mut batches = VecDeque::from_iter((!batch.sections.is_empty()).then_some(batch));
+        let mut batches = if batch.sections.is_empty() { VecDeque::new() } else { VecDeque::from([batch]) };
         let mut all = BatchOutcome::new(self.step_count());
         let mut bytes = 0;
         while let Some(next) = self.run_next(versions, &mut batches, attempts_max).await? {
@@ -325,7 +326,7 @@ impl Pipeline {
     pub(crate) fn judge(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         match self.decoding.as_ref().zip(versions.decoder.as_deref()) {
             Some((decoding, decoder)) => {
-                decoding.judge(decoder.clone(), &batch, &|it| self.judge_decoded(versions, it))
+                decoding.judge(decoder.clone(), &batch, &|decoded| self.judge_decoded(versions, decoded))
             }
             None => self.judge_decoded(versions, batch),
         }

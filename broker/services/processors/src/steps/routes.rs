@@ -65,7 +65,7 @@ fn routes(column: &RoutingColumn, decoder: Option<&Decoder>, stored: &CallBatch)
             let mut computed = computed.into_iter().flatten().peekable();
             let all = stored.records().flatten().map(|record| {
                 let failed = RoutedRecord { offset: record.offset, route: Route::All, key: None, is_doubtful: true };
-                computed.next_if(|it| it.offset == record.offset).unwrap_or(failed)
+                computed.next_if(|routed| routed.offset == record.offset).unwrap_or(failed)
             });
             all.collect()
         }

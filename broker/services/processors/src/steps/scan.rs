@@ -159,7 +159,10 @@ impl Scan {
             if self.is_first {
                 judged.inputs.push(InputRecord { offset: record.offset, stored_at: record.timestamp, time });
             }
-            let Some(time) = time.filter(|_| !is_empty) else { continue };
+            if is_empty {
+                continue;
+            }
+            let Some(time) = time else { continue };
             let Some(output) = self.run_steps(&record, time, &found, judged)? else { continue };
             // A map can multiply the bytes. Then the task continues with smaller batches.
             if matches!(self.end, End::Map(..)) && bytes > limits::MODULE_OUTPUT_BYTES_MAX {
@@ -173,8 +176,10 @@ impl Scan {
 
     /// The event time of a record. Without one, the record is skipped.
     fn time_of(&self, record: &CallRecord<'_>, found: &[Option<&str>], judged: &mut BatchOutcome) -> Option<Timestamp> {
-        let at = self.time.filter(|_| record.value.is_some() || !self.keeps_tombstones);
-        let Some(at) = at else { return Some(record.timestamp) };
+        let Some(at) = self.time else { return Some(record.timestamp) };
+        if record.value.is_none() && self.keeps_tombstones {
+            return Some(record.timestamp);
+        }
         match found[at]
             .and_then(json::text)
             .map(|text| TimeReading::of(&text, self.time_unit.map_or(Counting::Assumed, Counting::Stated)))
@@ -267,8 +272,11 @@ impl Scan {
 
     fn add_key(&mut self, key: &KeyPointers) -> Result<KeyFields, JsonPointerError> {
         let pointers = key.as_slice().iter().map(|pointer| pointer.parse()).collect::<Result<Vec<_>, _>>()?;
-        let in_value = pointers.iter().filter(|_| !key.is_of_key());
-        let indexes = in_value.map(|pointer| self.pointers.add(pointer)).collect();
+        let indexes = if key.is_of_key() {
+            Vec::new()
+        } else {
+            pointers.iter().map(|pointer| self.pointers.add(pointer)).collect()
+        };
         Ok(KeyFields { pointers, is_of_key: key.is_of_key(), indexes })
     }
 }

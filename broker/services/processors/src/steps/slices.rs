@@ -44,7 +44,6 @@ impl Slices {
         if is_simulated() { Self::new(&task_scheduler(), who) } else { Self::new(&OF_PROCESS, who) }
     }
 
-    /// Whose they are.
     pub fn who(&self) -> &Principal {
         &self.who
     }

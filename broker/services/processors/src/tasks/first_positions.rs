@@ -36,7 +36,8 @@ impl Processors {
                 false => Halt::failed("the metadata have lost its last reset or deletion: reset the processor"),
             });
         }
-        committed.retain(|at, it| at.topic == topic.id() && split_reset_epoch(it).1 == definition.reset_epoch());
+        committed
+            .retain(|at, commit| at.topic == topic.id() && split_reset_epoch(commit).1 == definition.reset_epoch());
         let is_new = committed.is_empty() && definition.first_positions().iter().all(|at| at.topic != topic.id());
         let start = if is_new { start } else { StartPosition::Earliest };
         let state = topic.state_full();
@@ -80,10 +81,14 @@ impl Processors {
 
     /// Commits the first positions after a reset, so that the group shows them before a task runs.
     pub(crate) async fn show_first_positions(&self, definition: &Definition) -> Result<(), ProcessorError> {
-        let commits = Vec::from_iter(definition.first_positions().iter().filter_map(|at| {
-            let partition = self.engine.topic_by_id(at.topic)?.state().partition(at.partition)?.clone();
-            Some(Position::from(*at).to_commit(&self.engine, definition, &partition, None, None))
-        }));
+        let commits: Vec<_> = definition
+            .first_positions()
+            .iter()
+            .filter_map(|at| {
+                let partition = self.engine.topic_by_id(at.topic)?.state().partition(at.partition)?.clone();
+                Some(Position::from(*at).to_commit(&self.engine, definition, &partition, None, None))
+            })
+            .collect();
         if commits.is_empty() {
             return Ok(());
         }

@@ -132,7 +132,7 @@ async fn store(
     }
     loop {
         let rejected = &batch.judged.rejected;
-        let stops_at = rejected.keys().next().filter(|_| plan.spec.on_error.then == Then::Pause);
+        let stops_at = if plan.spec.on_error.then == Then::Pause { rejected.keys().next() } else { None };
         portion.retain(|output| stops_at.map_or(!rejected.contains_key(&output.offset), |at| output.offset < *at));
         let Some(first) = portion.first().map(|output| output.offset) else { return Ok(None) };
         task.settle(processors, batch, first).await?;
@@ -149,7 +149,7 @@ async fn store(
                 record: record_for_sink(&plan, output),
                 // A record of a Kafka producer can have no timestamp, which is -1.
                 timestamp: Some(times.of(output)).filter(|time| time.0 != -1),
-                partition: kept.filter(|_| output.record.key.is_none()),
+                partition: if output.record.key.is_none() { kept } else { None },
             })
             .collect();
         match task.produce(processors, &plan.sink, records, origins(task, batch, &for_sink)).await? {

@@ -51,7 +51,10 @@ pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
                 return true;
             }
             let mut writers = image.writers_of(topic);
-            let Some(writer) = writers.next().filter(|_| !is_table(reader, topic)) else { continue };
+            let Some(writer) = writers.next() else { continue };
+            if is_table(reader, topic) {
+                continue;
+            }
             if writers.next().is_some() || !keeps_order(image, writer) {
                 return true;
             }
@@ -85,6 +88,7 @@ fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
     // A window gives its final row when it closes, and so do a timer and a record of an outer join of streams. A row that keeps its
     // own time may have waited for its partner.
     let join = join_of(spec).filter(|join| !join.keeps_left_time);
-    let is_prompt = join.is_some_and(|it| it.kind == JoinKindWord::Inner || it.right.row.kind == RowKindWord::Table);
+    let is_prompt =
+        join.is_some_and(|join| join.kind == JoinKindWord::Inner || join.right.row.kind == RowKindWord::Table);
     is_prompt && (state.layout.task_count == 1 || StateLayout::is_rows(&spec.sink))
 }

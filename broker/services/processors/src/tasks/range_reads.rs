@@ -14,7 +14,6 @@ pub(crate) const STEP_BYTES_MAX: usize = 4 << 20;
 /// The same for records.
 const STEP_RECORDS_MAX: usize = 50_000;
 
-/// A stored record.
 pub(crate) struct Row {
     pub(crate) offset: Offset,
     pub(crate) timestamp: Timestamp,

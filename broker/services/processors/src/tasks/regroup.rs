@@ -147,8 +147,9 @@ impl RegroupTask {
     /// Copies the next batch of each partition of the table that is not at its end. Returns the turn if the merge must wait.
     async fn copy_table(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
         let copies = &task.sources[self.source_count..];
-        let ends =
-            self.copy_ends.get_or_insert_with(|| copies.iter().map(|it| it.partition.last_stable_offset()).collect());
+        let ends = self
+            .copy_ends
+            .get_or_insert_with(|| copies.iter().map(|copy| copy.partition.last_stable_offset()).collect());
         let mut is_behind = false;
         for (source, end) in (self.source_count..).zip(ends.clone()) {
             if task.sources[source].position.next >= end || !task.sources[source].has_news() {
@@ -190,7 +191,7 @@ impl RegroupTask {
         let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
         let names_versions = self.operator_plan.properties.has_entries;
         let origins: Vec<_> =
-            self.batches.values().map(|it| QueueOrigin::new(task, processors, it, names_versions)).collect();
+            self.batches.values().map(|batch| QueueOrigin::new(task, processors, batch, names_versions)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
         let mut named = std::mem::take(&mut self.named);
         let mut without_batch =

@@ -3,6 +3,8 @@
 //!
 //! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
 //! reason. While it waits, it keeps no engine alive.
+//!
+//! The file is long because it has the whole loop of a task: turns, commits and waits share its state.
 
 pub(crate) mod batches;
 mod bisection;
@@ -190,7 +192,9 @@ impl Task {
         let definition = &self.plan.definition;
         let changed = self.sources.iter().filter(|source| source.has_changed(engine) && !source.is_copy);
         let positions = changed
-            .map(|it| it.position.to_commit(engine, definition, &it.partition, tag, Some(&it.total_counts())))
+            .map(|source| {
+                source.position.to_commit(engine, definition, &source.partition, tag, Some(&source.total_counts()))
+            })
             .collect();
         self.session.prepare(processors, &self.plan.group, positions).await
     }
@@ -416,7 +420,9 @@ impl Task {
         let keeps_keys =
             self.plan.spec.sql.query.is_some() && self.sources.len() <= limits::OMITTED_KEYS_PARTITIONS_MAX;
         let mut has_any = false;
-        for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
+        for findings in
+            self.sources.iter_mut().map(|source| &mut source.counts.findings).filter(|findings| !findings.is_empty())
+        {
             // Reports and change logs go to other nodes.
             match engine.image().nodes.has(Feature::Findings) {
                 true => findings.stamp(self.plan.definition.image.version, engine.now()),
@@ -451,7 +457,9 @@ impl Task {
     /// Reports why it waits, if no record is the cause.
     fn set_waiting(&self, reason: Option<String>) {
         let waiting = reason.map(ProcessorWaiting::because);
-        if let Some(new) = waiting.as_ref().filter(|_| self.sources[0].progress.lock().waiting != waiting) {
+        if let Some(new) = &waiting
+            && self.sources[0].progress.lock().waiting != waiting
+        {
             self.plan.log(LogLevel::Warn, &format!("a task waits: {}", new.reason));
         }
         self.sources.iter().for_each(|source| source.progress.lock().waiting.clone_from(&waiting));

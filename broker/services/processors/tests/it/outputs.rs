@@ -26,7 +26,7 @@ async fn a_record_goes_to_the_output_of_its_step_and_skips_the_later_steps() {
     let who = me();
     let tried = engine.processors.dry_run_processor(&who, spec.clone(), StartPosition::Earliest, 9, None, None);
     let rows = tried.await.expect("tried").rows;
-    assert_eq!(Vec::from_iter(rows.iter().map(|row| row.topic.as_str())), ["out", "out", "side", "out"]);
+    assert_eq!(rows.iter().map(|row| row.topic.as_str()).collect::<Vec<_>>(), ["out", "out", "side", "out"]);
     put(&engine, spec).await;
     caught_up(&engine).await;
     assert_eq!(out(&engine, "out", 0).await, ["A", "COPY", "B"]);

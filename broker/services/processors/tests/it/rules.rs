@@ -378,7 +378,8 @@ fn a_topic_that_cannot_have_the_rules_is_named_and_a_webhook_has_none() {
             let spec = parsed(&json!({"steps": [step], "stateful": {"module": "m", "rules_topic": topic}}));
             let refused = engine.processors.put_processor(&me(), &called(P), spec).await;
             let Err(ProcessorError::Document(fields)) = refused else { panic!("{refused:?}") };
-            let pointers: Vec<_> = fields.iter().filter(|it| it.1.contains(text)).map(|it| &*it.0).collect();
+            let pointers: Vec<_> =
+                fields.iter().filter(|field| field.1.contains(text)).map(|field| &*field.0).collect();
             assert_eq!(pointers, ["/steps/0/transform/rules_topic", "/stateful/rules_topic"], "{fields:?}");
         }
         let refused = RecordSteps::check(engine.processors.engine(), &me(), &name("in"), &with_step().steps, "").await;

@@ -119,7 +119,9 @@ impl Broker {
         let mut from = StartPosition::Earliest;
         loop {
             let fetched = fetch(self, topic, 0, from).await.expect("a read");
-            found.extend(fetched.records().map(|it| it.expect("sound")).map(|it| (it.timestamp, it.record)));
+            found.extend(
+                fetched.records().map(|stored| stored.expect("sound")).map(|stored| (stored.timestamp, stored.record)),
+            );
             if fetched.next_offset >= fetched.last_stable_offset {
                 return found;
             }

@@ -226,7 +226,7 @@ fn a_webhook_sends_nothing_while_its_owner_lacks_a_permission() {
         node.try_put(&Principal::named("ada"), &jobs(), document).await.expect("it is allowed");
         let grants = NEEDED[1..]
             .iter()
-            .map(|&it| (AccessChange::Revoke(ada(), grant(it)), AccessChange::Grant(ada(), grant(it))));
+            .map(|&needed| (AccessChange::Revoke(ada(), grant(needed)), AccessChange::Grant(ada(), grant(needed))));
         let [disable, enable] = [true, false].map(|disabled| AccessChange::PutPrincipal {
             name: ada(),
             groups: None,

@@ -155,7 +155,8 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
 async fn an_empty_body_has_a_length_and_a_user_agent_among_the_headers_replaces_the_own() {
     let (listener, address) = listen().await;
     let endpoint = open_http(options(&format!("http://{address}"))).expect("it is allowed");
-    let headers = HeaderMap::from_iter([(reqwest::header::USER_AGENT, HeaderValue::from_static("shop"))]);
+    let mut headers = HeaderMap::new();
+    headers.insert(reqwest::header::USER_AGENT, HeaderValue::from_static("shop"));
     let (_, request) = tokio::join!(endpoint.post(headers, Bytes::new()), async {
         let (mut stream, _) = listener.accept().await.expect("a connection");
         let mut request = Vec::new();
@@ -221,7 +222,8 @@ async fn a_listed_status_is_a_reply_and_gzip_is_unpacked_within_the_limit() {
         };
         assert_eq!(tokio::join!(endpoint.post(HeaderMap::new(), BODY.into()), server).0, expected);
     }
-    let own = HeaderMap::from_iter([(reqwest::header::ACCEPT_ENCODING, "gzip".parse().expect("plain text"))]);
+    let mut own = HeaderMap::new();
+    own.insert(reqwest::header::ACCEPT_ENCODING, "gzip".parse().expect("plain text"));
     let server = respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n");
     let (_, (_, request)) = tokio::join!(endpoint.post(own, BODY.into()), server);
     assert!(request.contains("accept-encoding: gzip"), "{request}");

@@ -19,7 +19,7 @@ fn a_record_that_fails_returns_after_the_backoff_of_its_queue_and_then_is_dead()
             assert_eq!(node.dead_letters().await, ["bad"]);
             let reason = node.last_error().await.expect("it has failed").reason;
             assert_eq!(node.dead_letter_error().await, format!("delivery 4 was the last one, and {reason}"));
-            let percents = Vec::from_iter(receiver.gaps_ms().iter().zip([20, 40, 80]).map(|(gap, part)| gap / part));
+            let percents: Vec<_> = receiver.gaps_ms().iter().zip([20, 40, 80]).map(|(gap, part)| gap / part).collect();
             assert!(percents.iter().all(|percent| (80..=125).contains(percent)), "{percents:?}");
             assert!(percents.iter().any(|percent| !(100..=102).contains(percent)), "no jitter: {percents:?}");
             assert_eq!((receiver.posts().len(), receiver.ids().len()), (4, 1));
@@ -40,7 +40,7 @@ fn a_stopped_endpoint_gets_single_requests_with_a_backoff_and_causes_no_dead_let
             node.add(&["1"; 100]).await;
             node.put(json!({"concurrency": 1})).await;
             pass(170 * SECOND).await;
-            let tenths = Vec::from_iter(receiver.gaps_ms().iter().map(|gap| gap / 100));
+            let tenths: Vec<_> = receiver.gaps_ms().iter().map(|gap| gap / 100).collect();
             assert!(tenths.starts_with(&[0, 0, 0, 0, 1, 2, 4]) && requests.contains(&(tenths.len() + 1)), "{tenths:?}");
             assert_eq!(node.last_error().await.expect("it fails").failures_in_a_row, tenths.len() as u64 + 1);
             receiver.always(status(200));
@@ -61,9 +61,9 @@ fn requests_that_fail_together_are_followed_by_single_ones_and_after_a_success_b
         node.add(&["1"; 60]).await;
         node.put(json!({"concurrency": 20})).await;
         node.until_finished().await;
-        let starts = Vec::from_iter(receiver.posts().iter().map(|post| (post.at - began).as_secs()));
+        let starts: Vec<_> = receiver.posts().iter().map(|post| (post.at - began).as_secs()).collect();
         let [first, failing, working] =
-            [0..1, 1..5, 5..8].map(|seconds| starts.iter().filter(|it| seconds.contains(*it)).count());
+            [0..1, 1..5, 5..8].map(|seconds| starts.iter().filter(|start| seconds.contains(*start)).count());
         // One new record at a time, and one retry.
         assert!(first == 20 && failing <= 8 && working >= 20, "{starts:?}");
         assert_eq!(receiver.0.lock().open_max, 20);

@@ -9,7 +9,7 @@ use super::*;
 /// Checks that each value has one id, and that no two have the same.
 fn assert_one_id_each(receiver: &Receiver, values: usize) {
     let posts = receiver.posts();
-    let pairs = BTreeSet::from_iter(posts.iter().map(|post| (&post.body, post.header("webhook-id"))));
+    let pairs: BTreeSet<_> = posts.iter().map(|post| (&post.body, post.header("webhook-id"))).collect();
     assert_eq!((pairs.len(), receiver.ids().len()), (values, values), "{pairs:?}");
 }
 

@@ -67,7 +67,7 @@ fn a_reply_has_the_status_and_the_body_in_the_form_of_its_bytes() {
             {"status": 200, "body_base64": "/w=="},
             {"status": 204, "body_text": ""},
         ]);
-        assert_eq!(Value::from_iter(replies(&node).await.iter().map(value)), expected);
+        assert_eq!(replies(&node).await.iter().map(value).collect::<Value>(), expected);
     });
 }
 
@@ -102,7 +102,7 @@ fn each_output_of_a_record_has_one_reply_although_its_request_was_repeated() {
         node.add(&["twice"]).await;
         node.put(json!({"reply_topic": "out", "steps": [{"transform": {"module": "m"}}]})).await;
         node.until_finished().await;
-        let bodies = Value::from_iter(replies(&node).await.iter().map(|reply| value(reply)["body"].clone()));
+        let bodies: Value = replies(&node).await.iter().map(|reply| value(reply)["body"].clone()).collect();
         assert_eq!(bodies, json!([3, 4]));
     });
 }
@@ -123,9 +123,9 @@ fn each_record_has_one_reply_after_a_crash_at_the_end_of_its_request() {
             node.until_finished().await;
             // An open transaction of the dead node hides later replies until it times out.
             until("all replies can be read", async || replies(&node).await.len() >= 12).await;
-            let mut ids = Vec::from_iter(replies(&node).await.iter().map(id));
+            let mut ids: Vec<_> = replies(&node).await.iter().map(id).collect();
             ids.sort_unstable();
-            assert_eq!((ids.len(), ids), (12, Vec::from_iter(receiver.ids())), "after {delay_ms} ms");
+            assert_eq!((ids.len(), ids), (12, receiver.ids().into_iter().collect::<Vec<_>>()), "after {delay_ms} ms");
         });
     }
 }

@@ -26,7 +26,7 @@ fn each_value_is_posted_once_with_its_type_the_headers_and_a_signature() {
         node.add(&[r#"{"n": 1}"#, "plain"]).await;
         node.until_finished().await;
         let posts = receiver.posts();
-        let seen = Vec::from_iter(posts.iter().map(|post| (&*post.body, post.header("content-type"))));
+        let seen: Vec<_> = posts.iter().map(|post| (&*post.body, post.header("content-type"))).collect();
         assert_eq!(seen, [(r#"{"n": 1}"#, "application/json"), ("plain", "application/octet-stream")]);
         let secret = webhook.secret.expect("it is generated").0;
         for post in &posts {
@@ -86,7 +86,7 @@ fn a_module_drops_rejects_and_multiplies_records_and_a_failure_repeats_all_outpu
         node.put(json!({"steps": [{"transform": {"module": "m"}}]})).await;
         node.add(&["drop", "trap", "twice"]).await;
         node.until_finished().await;
-        let ids = Vec::from_iter(receiver.posts().iter().map(|post| post.header("webhook-id").to_owned()));
+        let ids: Vec<_> = receiver.posts().iter().map(|post| post.header("webhook-id").to_owned()).collect();
         assert_eq!((ids.len(), receiver.ids().len()), (4, 2), "{:?}", receiver.bodies());
         assert_eq!(ids[..2], ids[2..]);
         assert_eq!(node.dead_letters().await, ["trap"]);
@@ -110,7 +110,7 @@ fn slow_requests_keep_their_locks_and_their_number_also_over_a_change() {
         assert_eq!(node.queue().await.locked, 3);
         node.put(json!({"url": "https://b.example/", "concurrency": 3, "timeout_ms": 60_000})).await;
         node.until_finished().await;
-        let urls = Vec::from_iter(receiver.posts().into_iter().map(|post| post.url));
+        let urls: Vec<_> = receiver.posts().into_iter().map(|post| post.url).collect();
         assert_eq!(urls, [URL, URL, URL, "https://b.example/", "https://b.example/"]);
         assert_eq!(receiver.0.lock().open_max, 3);
     });
@@ -145,7 +145,7 @@ fn a_content_type_among_the_headers_replaces_that_of_each_value() {
         node.add(&["{}", "plain"]).await;
         node.until_finished().await;
         let posts = receiver.posts();
-        let types = Vec::from_iter(posts.iter().flat_map(|post| post.headers.get_all("content-type")));
+        let types: Vec<_> = posts.iter().flat_map(|post| post.headers.get_all("content-type")).collect();
         assert_eq!(types, ["application/cloudevents+json"; 2]);
     });
 }

@@ -149,7 +149,7 @@ impl State {
             Ok(outcome) => outcome,
             Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),
             Err(ProcessError::Record(error)) => {
-                let key = records.first().map(|it| it.group);
+                let key = records.first().map(|record| record.group);
                 let rejection = rejection(&self.operator_plan, &error, error.to_string());
                 tally.reject_of_key(merged.last, key, None, &rejection)?;
                 // A record can be skipped, but a backlog cannot.

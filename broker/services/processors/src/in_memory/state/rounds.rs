@@ -14,7 +14,8 @@ impl State {
     pub(in crate::in_memory) fn follow_stage(&mut self, earlier: &Self) {
         if self.operator_plan.has_stream_time() && (earlier.clock.is_mixed() || earlier.operator_plan.waits_for_time())
         {
-            let tasks = earlier.operators.values().filter_map(|it| it.stream_time().zip(it.pending_from()));
+            let tasks =
+                earlier.operators.values().filter_map(|operator| operator.stream_time().zip(operator.pending_from()));
             self.clock.note_earlier_stage(PendingRows { tasks: tasks.collect() });
         }
     }

@@ -10,7 +10,7 @@ use crate::types::Omission;
 /// The warning for a stream's look-up in a table whose history has rows from before a rebuild. The document began at `starts`.
 pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePosition]) -> Option<&'static str> {
     let table =
-        spec.sources.iter().map(|source| &source.topic).filter(|it| image.rebuilds_of(it) > 0).find(|topic| {
+        spec.sources.iter().map(|source| &source.topic).filter(|topic| image.rebuilds_of(topic) > 0).find(|topic| {
             join_of(spec).is_some_and(|join| {
                 join.right.topic == topic.as_str()
                     && join.right.row.kind == RowKindWord::Table
@@ -29,7 +29,7 @@ pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePos
 
 /// The progress, while a rebuild computes the result in this topic.
 pub(super) fn rebuild_progress(image: &Image, topic: &TopicName) -> Option<Omission> {
-    let (rebuild, result) = image.running_rebuilds().find_map(|it| Some((it, it.result(topic)?)))?;
+    let (rebuild, result) = image.running_rebuilds().find_map(|rebuild| Some((rebuild, rebuild.result(topic)?)))?;
     let key = format!("{} is being rebuilt", result.name);
     let text = match rebuild.is_publishing() {
         true => format!("{key}, and is getting its new rows"),

@@ -147,7 +147,10 @@ impl ModuleStep {
         let rejected: Vec<_> = outcome.rejected.iter().map(|rejected| rejected.offset).collect();
         let outputs = take_rows(outcome, None, judged)?;
         for offset in rejected {
-            judged.rejected.entry(offset).and_modify(|it| it.module = Some(self.extension.module().clone()));
+            judged
+                .rejected
+                .entry(offset)
+                .and_modify(|rejection| rejection.module = Some(self.extension.module().clone()));
         }
         Ok(outputs)
     }
@@ -183,7 +186,8 @@ impl ModuleStep {
             judged.passed[self.index].extend(batch.records().flatten().map(|record| record.offset));
             return Ok(None);
         }
-        let mut outputs = Vec::with_capacity(verdicts.iter().filter(|it| !matches!(it, Verdict::Drop)).count());
+        let mut outputs =
+            Vec::with_capacity(verdicts.iter().filter(|verdict| !matches!(verdict, Verdict::Drop)).count());
         let mut room = OutputRoom::default();
         for (index, (record, verdict)) in batch.records().zip(verdicts).enumerate() {
             let record = record?;
@@ -229,9 +233,10 @@ fn take_rows(outcome: RowOutcome, keying: Option<Keying>, judged: &mut BatchOutc
         note_times(judged, outcome.inputs.into_iter().map(|(offset, _, time)| (offset, time)));
     }
     outcome.passed.into_iter().for_each(|(step, offsets)| judged.passed[step] = offsets);
-    for it in outcome.rejected {
-        let rejection = Rejection { step: it.step, is_too_large: it.is_too_large, ..Rejection::new(it.reason) };
-        judged.rejected.entry(it.offset).or_insert(rejection);
+    for rejected in outcome.rejected {
+        let rejection =
+            Rejection { step: rejected.step, is_too_large: rejected.is_too_large, ..Rejection::new(rejected.reason) };
+        judged.rejected.entry(rejected.offset).or_insert(rejection);
     }
     judged.add_faults(outcome.faults);
     judged.group_rows = outcome.group_rows;
@@ -247,7 +252,10 @@ fn take_rows(outcome: RowOutcome, keying: Option<Keying>, judged: &mut BatchOutc
 
 /// The outputs of a step, as the batch for the next; none without outputs.
 fn next_batch(batch: &CallBatch, outputs: Vec<Output>) -> Option<CallBatch> {
-    let section = batch.sections.first().filter(|_| !outputs.is_empty())?;
+    if outputs.is_empty() {
+        return None;
+    }
+    let section = batch.sections.first()?;
     let records = outputs.into_iter().map(|output| (output.offset, output.timestamp, output.record));
     let section = CallSection::at_offsets(section.topic.clone(), section.partition, &records.collect::<Vec<_>>());
     Some(CallBatch { moment: batch.moment, sections: vec![section] })

@@ -1,4 +1,5 @@
 //! Makes the stages of a document. Consecutive built-in steps share one pass over the records, and so do consecutive SQL steps.
+//! The file is long because one builder makes the stages for all kinds of documents.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -186,7 +187,7 @@ impl Builder {
 
     /// `scan` only finds the time of a record, if a pointer names it.
     fn of_row(scan: Scan, row: &ProcessorRow) -> Result<Self, InvalidDocument> {
-        let stages = Vec::from_iter((!scan.is_empty()).then_some(Stage::Scan(scan)));
+        let stages = if scan.is_empty() { Vec::new() } else { vec![Stage::Scan(scan)] };
         let chain = Some(RowChain::of_source(row).map_err(|error| InvalidDocument::from(error).at("/row"))?);
         Ok(Self { stages, step_count: 0, scan: Scan::default(), chain, columns: Columns::open() })
     }
@@ -428,7 +429,7 @@ fn side_branch(
 /// The steps whose counts the status shows at a topic that the processor reads.
 pub(crate) fn steps_at<'a>(spec: &'a ProcessorSpec, topic: &TopicName) -> &'a [ProcessorStep] {
     let is_source = !topic.is_internal() || StateLayout::is_rows(topic);
-    match spec.operator.as_ref().map(|it| &it.kind) {
+    match spec.operator.as_ref().map(|operator| &operator.kind) {
         _ if let Some(input) = spec.sql.inputs.iter().rfind(|input| input.topic == *topic) => &input.steps,
         Some(OperatorKind::Join { text, steps }) if is_source => {
             let is_left = read_part::<ProcessorJoin>(text).is_ok_and(|join| join.left.topic == topic.as_str());
@@ -447,7 +448,7 @@ fn group_columns(group_by: &KeyPointers, columns: &Columns) -> Option<Vec<String
         let [name] = pointer.names().collect::<Vec<_>>()[..] else { return None };
         columns.named.iter().any(|(column, _)| column == name).then(|| name.to_owned())
     });
-    names.collect::<Option<_>>().filter(|_| !group_by.is_of_key())
+    if group_by.is_of_key() { None } else { names.collect() }
 }
 
 fn emits_of(step: &ProcessorStep) -> Emits {

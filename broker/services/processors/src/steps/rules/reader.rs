@@ -141,8 +141,8 @@ impl RulesReader {
         if !rules
             .partitions
             .iter()
-            .map(|it| Arc::as_ptr(&it.partition))
-            .eq(partitions.iter().map(|it| Arc::as_ptr(&it.0)))
+            .map(|known| Arc::as_ptr(&known.partition))
+            .eq(partitions.iter().map(|(partition, ..)| Arc::as_ptr(partition)))
         {
             let partitions = partitions.iter().map(|(partition, _)| PartitionRules::new(partition.clone())).collect();
             *rules = Rules { partitions, json: None };
@@ -394,8 +394,11 @@ async fn read_next(
     let decoder = engine.schemas().decoder_for(name, setting, &input.batch.sections).await;
     let decoder = decoder.map_err(|error| RulesError::busy(name, error))?;
     // The work of a decoder does not follow from the stored bytes.
-    let bytes =
-        if decoder.is_some() { usize::MAX } else { input.batch.sections.iter().map(|it| it.records.len()).sum() };
+    let bytes = if decoder.is_some() {
+        usize::MAX
+    } else {
+        input.batch.sections.iter().map(|section| section.records.len()).sum()
+    };
     let applied = run_for(who, CpuWork::Parse, bytes, move || {
         rules.apply(index, &input, decoder);
         rules

@@ -99,7 +99,8 @@ impl KeyFields {
                 return Flaw::new(format!("{cause} of a tombstone: {remedy}"), "it has no value");
             }
             let mut all = self.pointers.iter();
-            let missing = all.find(|pointer| document.and_then(|it| pointer.find(it)).is_none_or(|it| it == "null"));
+            let missing = all
+                .find(|pointer| document.and_then(|document| pointer.find(document)).is_none_or(|json| json == "null"));
             let detail = missing.zip(document).map(|(pointer, document)| describe_field(pointer, Some(document)));
             Flaw::new(cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
         });

@@ -69,7 +69,9 @@ impl Store {
             let block = written.changes.blocks.last().expect("each commit has a note");
             state.place = Some(Place::of_block(&log, offset, written.log_epoch, block, note.clone()));
             written.apply(&mut state);
-            (state.note, state.is_migrating, state.is_current) = (note, false, true);
+            state.note = note;
+            state.is_migrating = false;
+            state.is_current = true;
             state
         });
         let state = state.await;

@@ -42,10 +42,11 @@ pub(super) async fn store_emitted(
     }
     let plan = task.plan.clone();
     let now = processors.engine.now();
-    let by_topic = Vec::from_iter(plan.sinks().map(|topic| TopicRecords::new(&plan.spec, topic, emitted, inputs, now)));
+    let by_topic: Vec<_> =
+        plan.sinks().map(|topic| TopicRecords::new(&plan.spec, topic, emitted, inputs, now)).collect();
     if plan.spec.guarantee == Guarantee::ExactlyOnce {
-        let partitions = by_topic.iter().flat_map(TopicRecords::partitions).chain([change_log]);
-        task.session.add_partitions(processors, &Vec::from_iter(partitions)).await?;
+        let partitions: Vec<_> = by_topic.iter().flat_map(TopicRecords::partitions).chain([change_log]).collect();
+        task.session.add_partitions(processors, &partitions).await?;
     }
     for records in &by_topic {
         records.store(task, processors).await?;

@@ -205,7 +205,7 @@ impl OperatorOutput {
             processors,
             topic,
             &late,
-            |it| it.record.size_bytes(),
+            |produced| produced.record.size_bytes(),
             |part| part.iter().map(|index| late[*index].clone()).collect(),
         );
         for (index, rejection) in stored.await? {
@@ -253,9 +253,10 @@ impl Task {
             partitions.insert(TopicPartition { topic: self.plan.sink.id(), partition: same[0] });
         }
         if let Some(topic) = self.plan.late.as_ref().map(|topic| topic.id()) {
-            partitions.extend(late.iter().filter_map(|it| Some(TopicPartition { topic, partition: it.partition? })));
+            partitions
+                .extend(late.iter().filter_map(|record| Some(TopicPartition { topic, partition: record.partition? })));
         }
-        self.session.add_partitions(processors, &Vec::from_iter(partitions)).await
+        self.session.add_partitions(processors, &partitions.into_iter().collect::<Vec<_>>()).await
     }
 }
 
@@ -325,7 +326,7 @@ pub(crate) async fn store_all<T>(
     while next < items.len() {
         let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(&size_bytes));
         // The next part is the last one.
-        let mut parts = vec![Vec::from_iter(next..end)];
+        let mut parts: Vec<Vec<usize>> = vec![(next..end).collect()];
         next = end;
         while let Some(mut part) = parts.pop() {
             match task.produce(processors, topic, build(&part), Origins::Unknown).await? {
@@ -334,7 +335,9 @@ pub(crate) async fn store_all<T>(
                     let indexes: BTreeSet<_> = refused.iter().map(|(at, _)| part[*at]).collect();
                     rejected.extend(refused.into_iter().map(|(at, reason)| (part[at], Rejection::new(reason))));
                     part.retain(|index| !indexes.contains(index));
-                    parts.extend((!part.is_empty()).then_some(part));
+                    if !part.is_empty() {
+                        parts.push(part);
+                    }
                 }
                 Stored::Failed(rejection) if part.len() == 1 => rejected.push((part[0], rejection)),
                 Stored::Failed(_) => parts.extend([part.split_off(part.len() / 2), part]),

@@ -85,12 +85,15 @@ async fn produce_rows(
     let state = task.plan.sink.state_full();
     let count = state.active_count;
     let latest = latest_time(&state, processors.engine.now());
-    let partitions = Vec::from_iter(rows.iter().map(|row| {
-        let window = usize::try_from(row.offset.0).ok().and_then(|index| outcome.rows.get(index));
-        let group = window.filter(|row| row.window.is_some()).map(|row| row.key.as_bytes());
-        let key = group.or(row.record.key.as_deref());
-        key.map_or(PartitionIndex(change_log.partition.0 % count), |key| partition_of(key, count))
-    }));
+    let partitions: Vec<_> = rows
+        .iter()
+        .map(|row| {
+            let window = usize::try_from(row.offset.0).ok().and_then(|index| outcome.rows.get(index));
+            let group = window.filter(|row| row.window.is_some()).map(|row| row.key.as_bytes());
+            let key = group.or(row.record.key.as_deref());
+            key.map_or(PartitionIndex(change_log.partition.0 % count), |key| partition_of(key, count))
+        })
+        .collect();
     // A row that has its time in a column does not need it as its timestamp.
     let keeps_early = rows.iter().any(|row| row.timestamp.0 < 0) && has_sink_time(&task.plan.spec);
     let times = Timestamp(if keeps_early { 0 } else { i64::MIN })..=latest;

@@ -125,9 +125,10 @@ impl Standby {
     async fn is_log_short(&self) -> bool {
         let bytes = self.log.size_bytes();
         let start = self.log.log_start();
-        let Some(replica) = self.log.replica().filter(|_| bytes > self.log_bytes_min) else {
-            return bytes <= self.log_bytes_min;
-        };
+        if bytes <= self.log_bytes_min {
+            return true;
+        }
+        let Some(replica) = self.log.replica() else { return false };
         let deleted = run_blocking(move || {
             replica.reader().size_bytes_from(start).map_or(0, |kept| replica.size_bytes().saturating_sub(kept))
         });

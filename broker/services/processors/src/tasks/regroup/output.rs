@@ -33,13 +33,18 @@ pub(super) struct QueueOrigin {
 impl QueueOrigin {
     pub(super) fn new(task: &Task, processors: &Processors, batch: &Batch, names_versions: bool) -> Self {
         let source = &task.sources[batch.source];
-        let digests = source.pipeline.digests(&batch.versions).filter(|_| names_versions);
+        let versions = if names_versions {
+            let digests = source.pipeline.digests(&batch.versions);
+            digests.map(|(step, module, digest)| (step, module.name.clone(), digest)).collect()
+        } else {
+            Vec::new()
+        };
         Self {
             source: batch.source,
             topic: source.topic.name().clone(),
             partition: source.partition.index(),
             ahead_ms: source.ahead_ms(),
-            versions: digests.map(|(step, module, digest)| (step, module.name.clone(), digest)).collect(),
+            versions,
             numbers_items: task.plan.spec.stateful().is_some()
                 && processors.engine.image().nodes.has(Feature::ModuleRecords),
         }

@@ -93,9 +93,9 @@ impl Task {
                 let Some((first, middle)) = batch.input.first_and_middle() else {
                     return Err(self.unreadable(source, rejection.reason));
                 };
-                let inputs = batch.input.records().map(|it| InputRecord {
-                    offset: it.offset,
-                    stored_at: it.timestamp,
+                let inputs = batch.input.records().map(|record| InputRecord {
+                    offset: record.offset,
+                    stored_at: record.timestamp,
                     time: None,
                 });
                 batch.judged.inputs = inputs.collect();
@@ -195,7 +195,7 @@ impl Task {
             error: &reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect::<String>(),
             module: module.as_ref(),
             attempts: Some(*attempts),
-            step: step.filter(|_| spec.steps.len() > 1),
+            step: if spec.steps.len() > 1 { *step } else { None },
         };
         self.sources[source].is_whole = false;
         let transaction = self.session.output_transaction(processors).await?;
@@ -237,17 +237,20 @@ impl Task {
         if let Some(setting) = processors.engine.topic(source).map(|source| source.state().config.schema_decode)
             && let Some(mut decoder) = processors.engine.schemas().decoder(source, setting)
         {
-            decoder.reframe(records.iter_mut().map(|it| &mut it.record), topic.name());
+            decoder.reframe(records.iter_mut().map(|produced| &mut produced.record), topic.name());
         }
         let encoding = if topic.id() == self.plan.sink.id() { self.plan.encoding.as_deref() } else { None };
-        let has_key_schema = encoding.is_some_and(|it| it.all[RecordPart::Key as usize].is_some());
+        let has_key_schema = encoding.is_some_and(|encoding| encoding.all[RecordPart::Key as usize].is_some());
         let encoding = match encoding {
             Some(encoding) => Encoding { input: JsonInput::Row, origins, ..encoding.clone() }.shared(),
             None if state.config.schema_required == RequiredSchemas::None => None,
             None => Encoding { origins, ..Encoding::default() }.shared(),
         };
         if has_key_schema || state.config.schema_required.has(RecordPart::Key) {
-            records.iter_mut().filter(|it| it.record.key.is_some()).for_each(|it| it.partition = None);
+            records
+                .iter_mut()
+                .filter(|produced| produced.record.key.is_some())
+                .for_each(|produced| produced.partition = None);
         }
         let stored = self.session.produce(processors, &owner, topic, records, encoding);
         if state.has_modules() { self.plan.unless_too_slow(stored).await? } else { stored.await }
@@ -324,9 +327,9 @@ impl Task {
             }
             read => read?,
         };
-        match input.broken.clone().filter(|_| input.next == from) {
-            Some(broken) => self.pass_broken(index, broken).map(|()| None),
-            None => Ok(Some(input)),
+        match input.broken.clone() {
+            Some(broken) if input.next == from => self.pass_broken(index, broken).map(|()| None),
+            _ => Ok(Some(input)),
         }
     }
 

@@ -57,7 +57,9 @@ impl Plan {
     /// Whether a turn may call a module: one of the document, or of a topic that it writes.
     pub(super) fn has_modules(&self) -> bool {
         let letters = match &self.spec.on_error.then {
-            Then::DeadLetter(Some(name)) => self.processors.upgrade().and_then(|it| it.engine.topic(name)),
+            Then::DeadLetter(Some(name)) => {
+                self.processors.upgrade().and_then(|processors| processors.engine.topic(name))
+            }
             _ => None,
         };
         let mut written = self.sinks().chain(&self.late).chain(&letters);

@@ -46,7 +46,10 @@ impl Task {
         job.spawn(async move {
             let _permits = permits;
             let input = Input::read(&engine, user.who(), &topic, &partition, from, None, bytes).await.ok()?;
-            let versions = pipeline.versions(&engine, &user).await.ok().filter(|_| input.next > from)?;
+            let versions = pipeline.versions(&engine, &user).await.ok()?;
+            if input.next <= from {
+                return None;
+            }
             Some(pipeline.run_input(versions, input).await)
         });
         self.sources[index].ahead = Some(ReadAhead { from, job });

@@ -107,7 +107,8 @@ impl Source {
             return Err(Halt::failed(format!("the source topic {} was deleted", self.topic.name())));
         }
         let state = self.topic.state();
-        let exists = state.partition(self.partition.index()).is_some_and(|it| Arc::ptr_eq(it, &self.partition));
+        let exists =
+            state.partition(self.partition.index()).is_some_and(|current| Arc::ptr_eq(current, &self.partition));
         if exists { Ok(()) } else { Err(Halt::Finished) }
     }
 
@@ -208,7 +209,8 @@ impl Source {
 
     /// Reports position and counts, which are committed now. `add_more` changes the same report.
     pub(crate) fn report_commit(&mut self, processors: &Processors, add_more: impl FnOnce(&mut Report)) {
-        let new = Some(mem::take(&mut self.counts)).filter(|_| !self.is_copy).unwrap_or_default();
+        let counts = mem::take(&mut self.counts);
+        let new = if self.is_copy { Counts::default() } else { counts };
         // An earlier task has counted the records of an internal topic.
         if !self.topic.name().is_internal() {
             processors.counters.records_in.add(new.records_in);

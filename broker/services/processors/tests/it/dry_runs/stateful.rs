@@ -126,7 +126,8 @@ fn rows(tried: &ProcessorDryRun) -> Vec<String> {
 /// Each key with its state and its timer.
 fn keys(tried: &ProcessorDryRun) -> Vec<String> {
     let keys = tried.state.as_ref().expect("the run is complete").iter();
-    keys.map(|it| format!("{}={} {:?}", it.key, text(it.value.as_deref()), it.timer.map(|timer| timer.0))).collect()
+    keys.map(|entry| format!("{}={} {:?}", entry.key, text(entry.value.as_deref()), entry.timer.map(|timer| timer.0)))
+        .collect()
 }
 
 #[tokio::test]
@@ -135,8 +136,11 @@ async fn a_sorted_run_names_the_record_of_each_row_and_failure_and_warns_of_wait
     let spec = reminder(json!({"sorted": true, "grace_ms": 10}));
     let tried = try_all(&engine, spec.clone(), None).await;
     assert_eq!(rows(&tried), ["out:x@3=1", "out:x@3=2", "out:x@5=1", "out:x@4=1"]);
-    assert_eq!(Vec::from_iter(tried.rows.iter().map(|row| row.offset.0)), [1, 0, 0, 4]);
-    assert_eq!(Vec::from_iter(tried.failed.iter().map(|it| (it.topic.as_str(), it.offset))), [("a", 2)]);
+    assert_eq!(tried.rows.iter().map(|row| row.offset.0).collect::<Vec<_>>(), [1, 0, 0, 4]);
+    assert_eq!(
+        tried.failed.iter().map(|failure| (failure.topic.as_str(), failure.offset)).collect::<Vec<_>>(),
+        [("a", 2)]
+    );
     let warning = tried.warning.expect("a warning");
     assert!(warning.contains("wait to be sorted: 1;") && warning.contains("1 record beyond the grace"), "{warning}");
     assert_eq!(rows(&try_all(&engine, spec, Some(31)).await)[4..], ["out:x@20=1"]);
@@ -192,7 +196,7 @@ async fn each_key_has_the_records_of_the_running_processor() {
         written.clear();
         for topic in ["out", "due"] {
             let fetched = fetch(&engine, topic, 0, StartPosition::Earliest).await.expect("a read");
-            written.extend(fetched.records().flatten().map(|it| row_text(topic, it.timestamp, &it.record)));
+            written.extend(fetched.records().flatten().map(|stored| row_text(topic, stored.timestamp, &stored.record)));
         }
         written.len() >= tried.len()
     })
@@ -289,7 +293,8 @@ async fn until_closes_windows_and_is_rejected_without_stream_time() {
         let tried = try_all(&engine, document(count.clone()), until).await;
         assert_eq!((tried.rows.len(), tried.rows[0].topic.as_str(), tried.rows[0].partition), (wanted, "out", p(0)));
     }
-    let sides = ["a", "b"].map(|it| json!({"topic": it, "row": {"columns": format!("{it} INT")}, "on": it}));
+    let sides =
+        ["a", "b"].map(|topic| json!({"topic": topic, "row": {"columns": format!("{topic} INT")}, "on": topic}));
     let join = json!({"join": {"kind": "left", "left": sides[0], "right": sides[1], "before_ms": 1, "after_ms": 1, "grace_ms": 0}});
     let engine = history("x@1={\"a\":1}", "").await;
     for (until, wanted) in [(None, 0), (Some(9), 1)] {

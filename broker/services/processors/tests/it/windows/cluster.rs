@@ -111,10 +111,13 @@ fn every_node_reports_the_state_the_log_and_the_explanations_of_all_tasks() {
         let mut lines = Vec::new();
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             assert_eq!(values(&engine).await, ["2"; 3]);
-            assert_eq!(Vec::from_iter(info(&engine).await.tasks.iter().map(|task| task.dropped_late)), [1; 3]);
+            assert_eq!(info(&engine).await.tasks.iter().map(|task| task.dropped_late).collect::<Vec<_>>(), [1; 3]);
             let explained =
                 engine.processors.explain_window(&me(), &called(P), key_of_partition(1, 3), Some(Timestamp(10))).await;
-            assert_eq!(explained.map(|it| (it.matches, it.records.len())).expect("a window"), (Some(true), 2));
+            assert_eq!(
+                explained.map(|explanation| (explanation.matches, explanation.records.len())).expect("a window"),
+                (Some(true), 2)
+            );
             let page = engine.processors.processor_logs(&me(), &called(P), cursor, 1).await.expect("lines");
             cursor = page.next;
             lines.extend(page.lines.into_iter().map(|line| line.message));
@@ -241,7 +244,10 @@ fn the_state_of_a_processor_survives_two_failures_of_five_voters() {
         put(&engine, aggregating(count())).await;
         process(&engine, one_each(1)).await;
         eventually("all topics have grown", async || {
-            engine.describe_cluster().partitions().all(|it| (it.row.isr.len(), it.minimum) == (5, 3))
+            engine
+                .describe_cluster()
+                .partitions()
+                .all(|partition| (partition.row.isr.len(), partition.minimum) == (5, 3))
         })
         .await;
         [1, 2].into_iter().for_each(|node| cluster.lose_disk(node));

@@ -257,7 +257,10 @@ fn a_description_a_waiting_query_and_a_pause_get_deferred_positions_at_once_from
         assert_eq!(engine.processors.find_stopped_writer(&sinks).await, None);
         assert_eq!(engine.processors.sample().await.expect("all nodes answer").len(), 1);
         assert_eq!(stored_positions(engine).await, [0; 3], "the broker's regular questions are no reason");
-        assert_eq!(Vec::from_iter(info(engine).await.tasks.iter().map(|it| (it.lag, it.records_in))), [(0, 1); 3]);
+        assert_eq!(
+            info(engine).await.tasks.iter().map(|task| (task.lag, task.records_in)).collect::<Vec<_>>(),
+            [(0, 1); 3]
+        );
         assert_eq!(stored_positions(engine).await, [1; 3]);
         defer_positions(engine).await;
         engine.processors.wait_for_writers(&sinks, Duration::from_millis(500)).await.expect("it has caught up");
@@ -283,7 +286,7 @@ fn a_sample_asks_in_the_earlier_form_while_a_node_is_older() {
         put(engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![equals("/k", json!("other"))]) }).await;
         defer_positions(engine).await;
         let sample = engine.processors.sample().await.expect("all nodes answer");
-        assert_eq!(Vec::from_iter(sample[0].tasks.iter().map(|it| (it.lag, it.records_in))), [(0, 1); 3]);
+        assert_eq!(sample[0].tasks.iter().map(|task| (task.lag, task.records_in)).collect::<Vec<_>>(), [(0, 1); 3]);
     });
 }
 

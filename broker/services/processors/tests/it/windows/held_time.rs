@@ -207,7 +207,10 @@ fn a_reader_gets_the_windows_of_a_quiet_task_with_shared_time_and_otherwise_a_wa
             pass(Duration::from_secs(10)).await;
             assert_eq!(broker.rows().await, [format!("[][0,100)={counted}")]);
             let omissions = broker.processors.topic_omissions(&me(), &name("out"), Freshness::Latest).await;
-            assert_eq!(omissions.iter().any(|it| it.text.contains("writer has open windows")), !shared_time);
+            assert_eq!(
+                omissions.iter().any(|omission| omission.text.contains("writer has open windows")),
+                !shared_time
+            );
         });
     }
 }

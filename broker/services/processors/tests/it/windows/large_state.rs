@@ -51,8 +51,10 @@ async fn the_state_file_counts_for_the_storage_quota_beside_the_internal_topics(
     let topics: Vec<_> = names.iter().filter_map(|name| engine.topic(name)).collect();
     long_wait()
         .until("the quota counts the topics and the file", async || {
-            let of_topics: u64 =
-                topics.iter().map(|topic| topic.state().partitions().map(|it| it.size_bytes()).sum::<u64>()).sum();
+            let of_topics: u64 = topics
+                .iter()
+                .map(|topic| topic.state().partitions().map(|partition| partition.size_bytes()).sum::<u64>())
+                .sum();
             let of_file = broker.processors.stats().processor_state_file_bytes;
             of_file > 0 && engine.room_for_state(&called(P)).ok() == Some(QUOTA_BYTES - of_topics - of_file)
         })
@@ -99,7 +101,7 @@ async fn a_paused_processor_gives_its_memory_to_one_that_grows() {
     const LIMIT_BYTES: u64 = 1_000_000;
     let broker = Broker::new(1).await;
     let broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
-    let keys = |count| Vec::from_iter((0..count).map(|key| event(&format!("k{key}"), 1)));
+    let keys = |count| (0..count).map(|key| event(&format!("k{key}"), 1)).collect::<Vec<_>>();
     produce(&broker, "in", keys(2_000)).await;
     put(&broker, aggregating(final_count())).await;
     broker.catch_up().await;
@@ -379,7 +381,12 @@ async fn check_state(broker: &Broker, count: usize) {
 async fn until_task_waits(broker: &Broker, words: &str) {
     long_wait()
         .until("the task waits", async || {
-            info(broker).await.tasks.iter().filter_map(|task| task.waiting.as_ref()).any(|it| it.reason.contains(words))
+            info(broker)
+                .await
+                .tasks
+                .iter()
+                .filter_map(|task| task.waiting.as_ref())
+                .any(|waiting| waiting.reason.contains(words))
         })
         .await;
 }

@@ -26,7 +26,7 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
                 .expect("there")
                 .partitions
                 .iter()
-                .any(|it| it.high_watermark.0 > 0)
+                .any(|partition| partition.high_watermark.0 > 0)
         })
         .await;
     broker.cut_power();
@@ -41,8 +41,9 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
 async fn a_record_with_the_most_headers_is_regrouped_and_can_be_late() {
     let broker = Broker::new(2).await;
     let mut full = records("a@1 a@15 a@2");
-    full.iter_mut()
-        .for_each(|it| it.record.headers.resize(1_000, levada_model::Header { name: "h".into(), value: None }));
+    full.iter_mut().for_each(|produced| {
+        produced.record.headers.resize(1_000, levada_model::Header { name: "h".into(), value: None })
+    });
     let last = full.split_off(2);
     put(&broker, aggregating(OperatorSpec { late: Some(name("late")), ..final_count() })).await;
     for part in [full, last] {
@@ -124,7 +125,7 @@ async fn a_regrouped_record_that_is_late_has_its_own_key_and_its_place_in_the_so
     let (_, found) = broker.read("late").await.remove(0);
     assert_eq!((&found.key, &found.value, found.headers.len()), (&late.record.key, &late.record.value, 5));
     assert_eq!(
-        ["original_topic", "original_partition", "original_offset"].map(|it| header(&found, it)),
+        ["original_topic", "original_partition", "original_offset"].map(|name| header(&found, name)),
         ["in", "1", "1"]
     );
 }
@@ -159,7 +160,7 @@ async fn the_steps_of_several_partitions_run_at_once_and_their_records_stay_in_t
     until("the module has a call for each partition", async || broker.host.0.calls.lock().len() == 3).await;
     broker.host.hold(false);
     broker.catch_up().await;
-    assert_eq!(broker.rows().await, Vec::from_iter((0..30).map(|n| format!("a[{},{})=1", n * 10, n * 10 + 10))));
+    assert_eq!(broker.rows().await, (0..30).map(|n| format!("a[{},{})=1", n * 10, n * 10 + 10)).collect::<Vec<_>>());
     assert_eq!(broker.host.0.calls.lock().len(), 3, "no batch passes the steps twice");
 }
 

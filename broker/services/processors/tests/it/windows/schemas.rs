@@ -259,7 +259,8 @@ fn a_stateful_module_reads_json_and_passes_stored_bytes_also_after_a_regrouping(
             let order = keyed(register(&broker, "in-key", SchemaType::Avro, STRING).await, orders.record("a", 7));
             let twice = super::stateful::json_module(json!({}), |_, event| {
                 let value: Value =
-                    serde_json::from_slice(event.record.and_then(|it| it.value).ok_or("no value")?).expect("JSON");
+                    serde_json::from_slice(event.record.and_then(|record| record.value).ok_or("no value")?)
+                        .expect("JSON");
                 Ok(json!({"emit": [{}, {"value": value["n"]}]}))
             });
             broker.host.0.joins_jobs.store(true, std::sync::atomic::Ordering::SeqCst);
@@ -306,7 +307,7 @@ async fn the_rows_of_an_aggregate_get_the_schemas_of_their_sink_row_and_the_part
         let partition = partition_of_key(wanted.key.as_ref().expect("a key"), 5);
         let has_it = async || {
             let fetched = fetch(&broker, "sums", partition, StartPosition::Earliest).await.expect("a read");
-            fetched.records().any(|it| it.expect("sound").record == wanted)
+            fetched.records().any(|stored| stored.expect("sound").record == wanted)
         };
         until("the row is in the partition of its encoded key", has_it).await;
     }
@@ -321,10 +322,13 @@ async fn dry_runs_of_processors_and_modules_get_json_and_list_the_records_that_d
         let tried = broker.processors.dry_run_processor(&me(), document, StartPosition::Earliest, 9, None, None).await;
         let tried = tried.expect("it runs");
         assert_eq!(
-            Vec::from_iter(tried.rows.into_iter().map(|row| row.record)),
+            tried.rows.into_iter().map(|row| row.record).collect::<Vec<_>>(),
             [record("c", r#"{"k":"c","n":9}"#).record]
         );
-        assert_eq!((tried.records_in, Vec::from_iter(tried.failed.iter().map(|it| it.offset))), (3, vec![1]));
+        assert_eq!(
+            (tried.records_in, tried.failed.iter().map(|failure| failure.offset).collect::<Vec<_>>()),
+            (3, vec![1])
+        );
 
         modules::put(&broker, "f", module(&["transform"], json!({}))).await;
         let input = DryRunInput::Topic { topic: name("in"), from: StartPosition::Earliest, max_records: 9 };

@@ -171,7 +171,7 @@ fn a_standby_that_a_sweep_has_overtaken_begins_again() {
         let log_start = || {
             cluster.node(worker).describe_topic(&me(), &name(STATE)).expect("it exists").partitions[0].log_start_offset
         };
-        let long_keys = Vec::from_iter((0..250).map(|key| event(&format!("z{key:04000}"), 1)));
+        let long_keys: Vec<_> = (0..250).map(|key| event(&format!("z{key:04000}"), 1)).collect();
         while log_start() == Offset(0) {
             process(&cluster.node(worker), long_keys.clone()).await;
         }

@@ -217,7 +217,7 @@ fn each_event_gets_another_seed_also_for_the_records_of_one_key_in_one_batch() {
         modules::put(&broker, "seeds", seed_emitter()).await;
         put(&broker, running(StatefulSpec { module: of("seeds"), ..scripted() })).await;
         feed(&broker, vec![event("a", 1); 100]).await;
-        assert_eq!(std::collections::BTreeSet::from_iter(out(&broker, "out", 0).await).len(), 100);
+        assert_eq!(out(&broker, "out", 0).await.into_iter().collect::<std::collections::BTreeSet<_>>().len(), 100);
     });
 }
 
@@ -234,7 +234,7 @@ fn equal_items_have_their_own_seeds_which_regrouping_and_sorting_keep() {
             put(&broker, ProcessorSpec { steps, ..running(stateful) }).await;
             feed(&broker, vec![event("a", 1), event("a", 9)]).await;
             let seeds = out(&broker, "out", 0).await[..40].to_vec();
-            assert_eq!(std::collections::BTreeSet::from_iter(&seeds).len(), 40);
+            assert_eq!(seeds.iter().collect::<std::collections::BTreeSet<_>>().len(), 40);
             assert_eq!(expected.get_or_insert_with(|| seeds.clone()), &seeds);
         }
     });
@@ -314,11 +314,11 @@ fn keys_beyond_the_memory_are_updated_queried_and_fire_their_timers_once_after_a
         assert_eq!(state_files(&broker.disk).len(), 1);
         broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
         broker.catch_up().await;
-        assert_eq!(keys(&broker).await, Vec::from_iter((0..KEYS).map(|key| format!("k{key:04}=2@102"))));
+        assert_eq!(keys(&broker).await, (0..KEYS).map(|key| format!("k{key:04}=2@102")).collect::<Vec<_>>());
         broker.process("z@200").await;
         let mut silent = out(&broker, "out", 0).await.split_off(2 * KEYS + 1);
         silent.sort();
-        assert_eq!(silent, Vec::from_iter((0..KEYS).map(|key| format!(r#"["k{key:04}","silent"]"#))));
+        assert_eq!(silent, (0..KEYS).map(|key| format!(r#"["k{key:04}","silent"]"#)).collect::<Vec<_>>());
     });
 }
 

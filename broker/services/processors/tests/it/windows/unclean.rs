@@ -37,7 +37,9 @@ async fn result_warning(engine: &Node) -> String {
 
 #[test]
 fn all_new_records_are_counted_and_the_log_names_the_lost_ones() {
-    for (operator, pauses) in [count(), by_pointer(count())].iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (operator, pauses) in
+        [count(), by_pointer(count())].iter().flat_map(|operator| [(operator, false), (operator, true)])
+    {
         simulate(1, async {
             let (cluster, engine) = start_unreplicated().await;
             put(&engine, aggregating(operator.clone())).await;

@@ -97,7 +97,7 @@ async fn a_sweep_keeps_the_file_usable_and_a_file_from_before_it_is_rebuilt() {
     let (path, older) = file_of(&first).await;
     // With this limit, only the sweep makes a checkpoint due.
     let broker = first.start_on(first.disk.restart(), u64::MAX);
-    let long_keys = Vec::from_iter((0..250).map(|key| event(&format!("z{key:04000}"), 0)));
+    let long_keys: Vec<_> = (0..250).map(|key| event(&format!("z{key:04000}"), 0)).collect();
     while broker.describe_topic(&me(), &name(STATE)).expect("it exists").partitions[0].log_start_offset == Offset(0) {
         produce(&broker, "in", long_keys.clone()).await;
         broker.catch_up().await;

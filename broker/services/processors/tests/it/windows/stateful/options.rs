@@ -184,7 +184,7 @@ fn with_shared_time_a_task_without_records_fires_its_timers_also_after_a_change_
             let mut broker = start(2).await;
             let [quiet, busy] = [0, 1].map(|partition| key_of_partition(partition, 2));
             let specs = [counting(Some(10)), shared(counting(Some(10)))].map(with_state);
-            let [own, shared] = specs.map(|it| aggregating(if is_regrouped { by_pointer(it) } else { it }));
+            let [own, shared] = specs.map(|spec| aggregating(if is_regrouped { by_pointer(spec) } else { spec }));
             put(&broker, own).await;
             feed(&broker, vec![event(&quiet, 1), event(&busy, 20)]).await;
             assert_eq!(silent_keys(&broker).await, 0, "each task has its own time");
