@@ -160,7 +160,9 @@ impl Client {
             }
             let error = self.read_error(response).await;
             let is_throttled = matches!(error, ClientError::Registry { status: 429, .. })
-                || error.problem().is_some_and(|it| (it.code, it.effect) == (ErrorCode::QuotaExceeded, Effect::None));
+                || error
+                    .problem()
+                    .is_some_and(|problem| (problem.code, problem.effect) == (ErrorCode::QuotaExceeded, Effect::None));
             let pause = backoff.next_pause(error.retry_after());
             match copy {
                 Some(copy) if is_throttled && pause < deadline.saturating_duration_since(Instant::now()) => {
@@ -238,8 +240,9 @@ impl Client {
     /// The error that a response reports.
     async fn read_error(&self, response: Response) -> ClientError {
         let status = response.status();
-        let location = text_header(&response, LOCATION).filter(|_| status.is_redirection());
-        if let Some(location) = location {
+        if status.is_redirection()
+            && let Some(location) = text_header(&response, LOCATION)
+        {
             return ClientError::Redirected { url: self.url().to_owned(), location: location.to_owned() };
         }
         let is_problem =
@@ -315,7 +318,9 @@ fn http_client(base: &Url, options: ClientOptions<'_>, silence_max: Duration) ->
     if let Some(token) = options.token {
         let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| ClientError::Token)?;
         value.set_sensitive(true);
-        builder = builder.default_headers(HeaderMap::from_iter([(AUTHORIZATION, value)]));
+        let mut headers = HeaderMap::new();
+        headers.insert(AUTHORIZATION, value);
+        builder = builder.default_headers(headers);
     }
     if let Some(pem) = options.identity {
         let detail = "expected a certificate and its private key without a password, both as PEM".to_owned();

@@ -178,7 +178,8 @@ impl Client {
     ) -> Result<(Record, Option<String>), ClientError> {
         let query = [("key_base64", BASE64.encode(key)), ("wait_ms", wait_ms.to_string())];
         let response = self.send(self.request(Method::GET, &["v1", "topics", topic, "lookup"])?.query(&query)).await?;
-        let omissions = response.headers().get("levada-omissions").and_then(|it| it.to_str().ok()).map(str::to_owned);
+        let omissions =
+            response.headers().get("levada-omissions").and_then(|header| header.to_str().ok()).map(str::to_owned);
         Ok((self.read_json(response).await?, omissions))
     }
 

@@ -166,7 +166,7 @@ async fn run(
             in_flight.push_back(Arc::clone(&sender).send(std::mem::take(&mut batch).records));
             continue;
         }
-        let due = batch.due.filter(|_| may_send);
+        let due = if may_send { batch.due } else { None };
         tokio::select! {
             biased;
             Some(sent) = in_flight.next(), if !in_flight.is_empty() => {

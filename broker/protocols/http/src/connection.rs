@@ -217,7 +217,8 @@ impl Acceptor {
         let mut is_draining = false;
         loop {
             // The set polls its future only after that was woken. Otherwise each request would take locks that all connections share.
-            let mut watcher = FuturesUnordered::from_iter([self.until_closing(&activity, is_draining)]);
+            let mut watcher = FuturesUnordered::new();
+            watcher.push(self.until_closing(&activity, is_draining));
             tokio::select! {
                 done = connection.as_mut() => return Ok(done?),
                 closing = watcher.select_next_some() => match closing {
@@ -310,7 +311,6 @@ impl Acceptor {
     }
 }
 
-/// When a connection closes.
 enum Closing {
     Now,
     AfterResponse,

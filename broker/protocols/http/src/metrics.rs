@@ -139,7 +139,6 @@ struct CauseLabels {
     code: &'static str,
 }
 
-/// The state of groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
     state: StateLabel,
@@ -245,7 +244,6 @@ impl Metrics {
         self.others.lock().push(registry);
     }
 
-    /// Counts a response.
     pub(crate) fn responded(
         &self,
         recent: &RecentSeries,

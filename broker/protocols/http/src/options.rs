@@ -275,7 +275,9 @@ impl OidcOptions {
         }
         // RFC 6749 §3.3.
         let mut scopes = self.scopes.iter().flatten();
-        if let Some(scope) = scopes.find(|it| it.contains(|c: char| !c.is_ascii_graphic() || matches!(c, '"' | '\\'))) {
+        if let Some(scope) =
+            scopes.find(|scope| scope.contains(|c: char| !c.is_ascii_graphic() || matches!(c, '"' | '\\')))
+        {
             return Err(OptionError::new("--oidc-scopes", scope, "expected names such as openid,profile"));
         }
         Ok(())

@@ -83,7 +83,9 @@ mod tests {
         let first = memory.reserve_for(&many, b"{").await.expect("it runs alone");
         let mut second = pin!(memory.reserve_for(&many, b"{"));
         assert!(second.as_mut().now_or_never().is_none());
-        assert!(memory.reserve_for(&vec![b'x'; many.len()], b"{").now_or_never().is_some_and(|it| it.is_ok()));
+        assert!(
+            memory.reserve_for(&vec![b'x'; many.len()], b"{").now_or_never().is_some_and(|reserved| reserved.is_ok())
+        );
         drop(first);
         let _second = second.await.expect("the memory is free");
         assert_eq!(memory.reserve_for(&many, b"{").await.expect_err("it waits too long").code, ErrorCode::Overloaded);

@@ -57,7 +57,10 @@ impl Decoding {
     fn decode(&mut self, record: &Record) -> [DecodedPart<'_>; 2] {
         let mut parts = [DecodedPart::Plain; 2];
         for ((part, text), message) in RecordPart::BOTH.into_iter().zip(&mut self.texts).zip(&mut self.messages) {
-            let Some(bytes) = record.part(part).filter(|_| self.decoder.decodes(part)) else { continue };
+            let Some(bytes) = record.part(part) else { continue };
+            if !self.decoder.decodes(part) {
+                continue;
+            }
             if self.wasted_bytes > WASTED_BYTES_MAX {
                 parts[part as usize] = DecodedPart::Failed(TOO_MUCH_WASTE);
                 continue;

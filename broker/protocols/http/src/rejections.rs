@@ -33,6 +33,12 @@ struct Entry {
 }
 
 impl Causes {
+    pub(crate) fn of(problem: &Problem) -> Self {
+        let mut causes = Self::default();
+        causes.add(problem);
+        causes
+    }
+
     pub(crate) fn add(&mut self, problem: &Problem) {
         self.0.entry(problem.code).or_insert_with(|| problem.detail.chars().take(DETAIL_CHARS_MAX).collect());
     }
@@ -76,7 +82,8 @@ impl Rejections {
 
     pub(crate) fn of_topic(&self, topic: TopicId, Timestamp(now): Timestamp) -> Vec<RejectedWrites> {
         let entries = self.0.lock();
-        let recent = entries.iter().filter(|((id, _), it)| *id == Some(topic) && now.abs_diff(it.last_at) < KEPT_MS);
+        let recent =
+            entries.iter().filter(|((id, _), entry)| *id == Some(topic) && now.abs_diff(entry.last_at) < KEPT_MS);
         let described = recent.map(|((_, code), entry)| RejectedWrites {
             code: code.as_str().to_owned(),
             count: entry.count,

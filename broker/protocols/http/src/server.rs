@@ -90,7 +90,8 @@ impl Server {
         ));
         let acceptor = Acceptor::new(options, service, phase_changes, Arc::clone(&permits), endpoint);
         let accepting = tokio::spawn(acceptor.run(listener));
-        let mut tasks = JoinSet::from_iter([take_samples(state.clone())]);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(take_samples(state.clone()));
         tasks.spawn(warning);
         Ok(Self { address, state, phase, permits, peers, accepting, tasks })
     }

@@ -238,7 +238,6 @@ impl AppState {
         self.0.heartbeat
     }
 
-    /// The times of WebSockets.
     pub(crate) fn ws(&self) -> WsTimes {
         self.0.ws
     }

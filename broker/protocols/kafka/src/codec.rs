@@ -20,7 +20,6 @@ pub use encoder::Encoder;
 pub use sample::Sample;
 pub use values::{Float, Records};
 
-/// The key of ApiVersions.
 pub(crate) const API_VERSIONS_KEY: i16 = 18;
 
 /// A kind of request.
@@ -50,7 +49,6 @@ pub trait Wire {
     /// If the bytes are not such a value.
     fn decode(&mut self, input: &mut Decoder) -> Result<(), DecodeError>;
 
-    /// Writes the value.
     fn encode(&self, output: &mut Encoder);
 
     /// The length that comes before the value, if any. It decides how null is written.

@@ -46,7 +46,6 @@ const PRODUCE_PATIENCE: Duration = Duration::from_secs(1);
 /// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the log.
 const WARNINGS_A_SECOND_MAX: u32 = 10;
 
-/// What all connections share.
 pub(crate) struct Shared {
     pub(crate) options: KafkaOptions,
     pub(crate) metrics: Metrics,

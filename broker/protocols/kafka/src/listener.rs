@@ -34,7 +34,6 @@ pub struct KafkaListener {
     accepting: JoinSet<()>,
 }
 
-/// The open connections.
 struct Connections {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
@@ -50,12 +49,17 @@ impl KafkaListener {
     /// # Errors
     /// The first address that cannot be listened on, with the reason.
     pub fn start(mut options: KafkaOptions, engine: Arc<SetOnce<Engine>>) -> Result<Self, (SocketAddr, io::Error)> {
-        let sockets = options.endpoints.iter_mut().map(|it| bind(&mut it.listen).map_err(|error| (it.listen, error)));
+        let sockets = options
+            .endpoints
+            .iter_mut()
+            .map(|endpoint| bind(&mut endpoint.listen).map_err(|error| (endpoint.listen, error)));
         let sockets = sockets.collect::<Result<_, _>>()?;
         let shared = Arc::new(Shared::new(options, engine));
         let (tasks, silent) = Default::default();
         let connections = Connections { shared: shared.clone(), tasks, silent, accepted: 0, was_full: false };
-        Ok(Self { shared, accepting: JoinSet::from_iter([connections.run(sockets)]) })
+        let mut accepting = JoinSet::new();
+        accepting.spawn(connections.run(sockets));
+        Ok(Self { shared, accepting })
     }
 
     /// Where it listens, with the ports that the system selected.

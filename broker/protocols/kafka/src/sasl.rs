@@ -55,7 +55,8 @@ pub struct ScramProof {
 /// # Errors
 /// When it is no such message.
 pub fn plain_password(message: &[u8]) -> Result<&str, SaslError> {
-    match Vec::from_iter(text(message)?.splitn(4, '\0'))[..] {
+    let parts: Vec<_> = text(message)?.splitn(4, '\0').collect();
+    match parts[..] {
         [acting_for, user, password] if acting_for.is_empty() || acting_for == user => Ok(password),
         [_, _, _] => Err(SaslError::OtherUser),
         _ => Err(SaslError::Malformed("an authorization id, a user and a password, with zero bytes between them")),

@@ -151,7 +151,8 @@ impl PartitionChanges {
         if self.added.is_subset(old) && self.removed.is_empty() {
             return Ok(old.clone());
         }
-        let new: BTreeSet<_> = old.union(&self.added).filter(|it| !self.removed.contains(it)).copied().collect();
+        let new: BTreeSet<_> =
+            old.union(&self.added).filter(|partition| !self.removed.contains(partition)).copied().collect();
         if new.len() > limits::PARTITIONS_MAX as usize {
             let message =
                 format!("the share session has {} partitions: expected at most {}", new.len(), limits::PARTITIONS_MAX);

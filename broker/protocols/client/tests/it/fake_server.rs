@@ -32,7 +32,6 @@ impl Reply {
     }
 }
 
-/// A recorded request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Request {
     pub(crate) line: String,

@@ -287,8 +287,8 @@ impl Gate {
                 None => client.certificate.as_ref()?.as_ref().map(Presented::External).map_err(login_failed),
             },
         };
-        Some(presented.and_then(|it| {
-            let found = engine.authenticate_again(&mut client.login.lock(), it, client.source(id));
+        Some(presented.and_then(|presented| {
+            let found = engine.authenticate_again(&mut client.login.lock(), presented, client.source(id));
             found.map_err(|error| login_failed(&error))
         }))
     }

@@ -90,7 +90,6 @@ impl HttpService {
         Self { state, routes, cors, ticket_cors, url_ticket_cors }
     }
 
-    /// Responds to one request.
     pub(crate) async fn respond(&self, mut request: Request, client: &Arc<Client>) -> Response {
         trim_confluent_path(request.uri_mut());
         let started = Instant::now();
@@ -405,7 +404,9 @@ mod tests {
     /// The id of a request that was sent with this one.
     fn id_of_request_with(sent: &str) -> HeaderValue {
         let sent = HeaderValue::try_from(sent).expect("a value");
-        request_id(&HeaderMap::from_iter([(X_REQUEST_ID, sent)]))
+        let mut headers = HeaderMap::new();
+        headers.insert(X_REQUEST_ID, sent);
+        request_id(&headers)
     }
 
     #[test]

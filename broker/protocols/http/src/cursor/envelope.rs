@@ -159,7 +159,6 @@ impl Reader {
         Some(partitions)
     }
 
-    /// Reads `count` numbers.
     pub(super) fn numbers(&mut self, count: usize) -> Option<Vec<u64>> {
         self.packed(count, 0)
     }
@@ -191,7 +190,6 @@ impl Reader {
         Some(numbers)
     }
 
-    /// Reads `count` offsets.
     pub(super) fn offsets(&mut self, count: usize) -> Option<Vec<Offset>> {
         let numbers = self.packed(count, least_width(self.partitions))?;
         let are_offsets = numbers.iter().all(|number| *number <= JSON_INTEGER_MAX);

@@ -24,7 +24,7 @@ pub(crate) fn encode_topics(topics: &[Positions]) -> String {
 /// The positions of a cursor of one topic; none if the text is not a cursor of this broker.
 pub(crate) fn decode_topic(text: &str) -> Option<Positions> {
     let mut topics = decode_topics(text)?;
-    topics.pop().filter(|_| topics.is_empty())
+    if topics.len() == 1 { topics.pop() } else { None }
 }
 
 /// The topics of a cursor, by id; none if the text is not a cursor of this broker.

@@ -75,7 +75,9 @@ fn basic_token(base64: &str) -> Option<String> {
 fn in_protocol(headers: &HeaderMap) -> Option<Sent<'_>> {
     let lists = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
     let mut protocols = lists.flat_map(|list| list.split(','));
-    protocols.find_map(|protocol| protocol.trim_ascii().strip_prefix(PROTOCOL_PREFIX)).map(|it| Sent::Bearer(it.into()))
+    protocols
+        .find_map(|protocol| protocol.trim_ascii().strip_prefix(PROTOCOL_PREFIX))
+        .map(|token| Sent::Bearer(token.into()))
 }
 
 #[cfg(test)]
@@ -100,7 +102,8 @@ mod tests {
                 other => prop_assert!(other.is_none()),
             }
             let [authorization, protocols] = [authorization, protocols].map(|text| HeaderValue::try_from(text).expect("a value"));
-            let mut headers = HeaderMap::from_iter([(header::SEC_WEBSOCKET_PROTOCOL, protocols)]);
+            let mut headers = HeaderMap::new();
+            headers.insert(header::SEC_WEBSOCKET_PROTOCOL, protocols);
             prop_assert!(!matches!(Sent::find(&headers, &uri), Some(Sent::Malformed(_))));
             headers.insert(header::AUTHORIZATION, authorization);
             prop_assert!(Sent::find(&headers, &uri).is_some());

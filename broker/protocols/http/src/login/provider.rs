@@ -84,7 +84,9 @@ pub(super) async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Va
 
 /// What to repair: the error of TLS, or else the last error of the chain.
 fn cause(error: &reqwest::Error) -> String {
-    if let Some(cause) = HandshakeError::find(error).filter(|_| !error.is_builder()) {
+    if let Some(cause) = HandshakeError::find(error)
+        && !error.is_builder()
+    {
         return format!(
             "{cause}; {}",
             cause.remedy("the broker's variable SSL_CERT_FILE", "--oidc-issuer or --jwt-keys")

@@ -38,7 +38,9 @@ impl PartitionHealth {
                 out_of_sync.push(partition);
             }
         }
-        out_of_sync.sort_by_key(|it| (it.leader.is_some(), !it.is_below_minimum(), it.topic.is_internal()));
+        out_of_sync.sort_by_key(|partition| {
+            (partition.leader.is_some(), !partition.is_below_minimum(), partition.topic.is_internal())
+        });
         out_of_sync.truncate(NAMED_MAX);
         Self { counts, out_of_sync }
     }

@@ -11,9 +11,9 @@ use crate::backend::Backend;
 pub(super) async fn registry(Backend { engine, processors, .. }: &Backend) -> Registry {
     let (groups, processors) = tokio::join!(engine.group_lags(), processors.processor_lags());
     let mut registry = Registry::with_prefix("levada");
-    let groups = Vec::from_iter(groups.iter().map(|(name, lag)| (name.as_str(), lag)));
+    let groups: Vec<_> = groups.iter().map(|(name, lag)| (name.as_str(), lag)).collect();
     register(&mut registry, &["group", "topic"], &groups);
-    let processors = Vec::from_iter(processors.iter().map(|(name, lag)| (name.as_str(), lag)));
+    let processors: Vec<_> = processors.iter().map(|(name, lag)| (name.as_str(), lag)).collect();
     register(&mut registry, &["processor", "topic"], &processors);
     registry
 }

@@ -34,9 +34,10 @@ impl ModuleMetrics {
         // Locked first, so that no request brings older counts than the one before it.
         let mut series = self.0.lock();
         let counts = read_counts();
-        let ranked =
-            counts.iter().flat_map(|(module, own)| (0_usize..).zip(own).map(move |(rank, it)| (rank, module, it)));
-        let mut ranked = Vec::from_iter(ranked);
+        let ranked = counts
+            .iter()
+            .flat_map(|(module, own)| (0_usize..).zip(own).map(move |(rank, counter)| (rank, module, counter)));
+        let mut ranked: Vec<_> = ranked.collect();
         ranked.sort_unstable();
         let totals = ranked.into_iter().enumerate().map(|(place, (_, module, (name, count)))| {
             // The text format has no escape for most control characters.
@@ -75,11 +76,11 @@ mod tests {
 
     #[test]
     fn modules_with_many_high_counters_leave_a_series_to_another_module() {
-        let flood = BTreeMap::from_iter((0..64).map(|number| (number.to_string(), u64::MAX)));
-        let mut counts = Counts::from_iter((0..20).map(|number| (module(&format!("a{number}")), flood.clone())));
+        let flood: BTreeMap<_, _> = (0..64).map(|number| (number.to_string(), u64::MAX)).collect();
+        let mut counts: Counts = (0..20).map(|number| (module(&format!("a{number}")), flood.clone())).collect();
         counts.insert(module("z"), [("late".to_owned(), 1)].into());
         let samples = samples(counts);
         assert_eq!(samples.len(), METRIC_NAMES_MAX + 1);
-        assert!(samples.iter().any(|it| it == r#"m_total{module="z",counter="late"} 1"#));
+        assert!(samples.iter().any(|sample| sample == r#"m_total{module="z",counter="late"} 1"#));
     }
 }

@@ -52,7 +52,8 @@ impl QueueMetrics {
         }
         let webhooks = webhooks.stats();
         for ((name, help, count), counter) in WEBHOOK_COUNTS.into_iter().zip(&mut *self.webhooks.lock()) {
-            let totals = webhooks.iter().map(|it| (it.queue.to_string(), [it.queue.as_str()], count(it)));
+            let totals =
+                webhooks.iter().map(|webhook| (webhook.queue.to_string(), [webhook.queue.as_str()], count(webhook)));
             registry.register(name, help, counter.advance(LABELS, totals.collect()));
         }
         let failing = webhooks.iter().map(|webhook| (vec![webhook.queue.to_string()], webhook.failures_in_a_row));

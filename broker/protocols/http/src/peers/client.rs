@@ -92,7 +92,7 @@ impl Peers for HttpPeers {
         let mut request = Request::post(format!("{scheme}://{address}{PATH_PREFIX}{name}"))
             .header(header::CONTENT_TYPE, MESSAGE)
             .header(header::USER_AGENT, &self.user_agent);
-        if let Some(secret) = self.secret.as_ref().filter(|_| !is_tls) {
+        if !is_tls && let Some(secret) = self.secret.as_ref() {
             request = request.header(header::AUTHORIZATION, secret.authorization());
         }
         let response = match request.body(MessageBody(message.into_chunks().into_iter())) {
@@ -143,7 +143,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let tls = self.tls.clone().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
+        let tls = if uri.scheme() == Some(&Scheme::HTTPS) { self.tls.clone() } else { None };
         let connecting = self.tcp.call(uri);
         Box::pin(async move {
             let stream = connecting.await?.into_inner();
@@ -251,7 +251,8 @@ mod tests {
         let [caller, receiver] =
             ["a", "b"].map(|name| Arc::new(NodeTls::open(dir.path().join(name)).expect("no file")));
         let [caller_key, receiver_key] = [&caller, &receiver].map(|tls| tls.own_key().expect("a new key"));
-        let [ours, other] = ["a", "b"].map(|it| levada_access::JoinSecrets::parse(&it.repeat(32)).expect("a secret"));
+        let [ours, other] =
+            ["a", "b"].map(|letter| levada_access::JoinSecrets::parse(&letter.repeat(32)).expect("a secret"));
         caller.set_join_secrets(ours.clone());
         for (secrets, is_accepted) in [(ours, true), (other, false)] {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

@@ -6,7 +6,6 @@ use levada_extension::ModuleLoadError;
 
 use super::{cluster, denied, fenced, fetch};
 
-/// A call that failed.
 pub(crate) fn problem(error: ModuleError) -> Problem {
     let detail = error.to_string();
     match error {

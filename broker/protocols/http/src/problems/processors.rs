@@ -5,7 +5,6 @@ use levada_processors::ProcessorError;
 
 use super::{cluster, denied, effect, fenced, invalid_field};
 
-/// A call that failed.
 pub(crate) fn problem(error: ProcessorError) -> Problem {
     let detail = error.to_string();
     match error {

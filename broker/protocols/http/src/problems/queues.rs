@@ -51,10 +51,11 @@ pub(crate) fn problem_with_receipts(error: QueueError, lists: &[(&str, &[String]
         QueueError::Conflict(_) | QueueError::Member(_) => Problem::new(ErrorCode::QueueConflict, detail),
         QueueError::Full(_) => Problem::new(ErrorCode::QueuesFull, detail),
         QueueError::LockLost { refused } => {
-            let reasons: HashMap<_, _> = refused.into_iter().map(|it| (it.receipt, it.reason)).collect();
+            let reasons: HashMap<_, _> = refused.into_iter().map(|refusal| (refusal.receipt, refusal.reason)).collect();
             let mut errors = Vec::new();
             for (pointer, receipts) in lists {
-                let refused = receipts.iter().enumerate().filter_map(|(index, it)| Some((index, reasons.get(it)?)));
+                let refused =
+                    receipts.iter().enumerate().filter_map(|(index, receipt)| Some((index, reasons.get(receipt)?)));
                 errors.extend(refused.map(|(index, reason)| (format!("{pointer}/{index}"), reason.clone())));
             }
             Problem::new(ErrorCode::LockLost, detail).at_each(errors.into_iter())

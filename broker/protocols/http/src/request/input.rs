@@ -67,7 +67,9 @@ impl InputMemory {
     pub(crate) fn remove_control_frame(&mut self, payload_bytes: usize) {
         let control_bytes = self.held.bytes().min(payload_bytes + CONTROL_HEAD_BYTES);
         self.held.give_back(control_bytes);
-        self.since = self.since.filter(|_| self.held.bytes() > 0);
+        if self.held.bytes() == 0 {
+            self.since = None;
+        }
     }
 
     /// Releases all of it: the input has ended.

@@ -136,7 +136,8 @@ mod tests {
     const OFFERED: [&str; 2] = ["application/json", "application/x-ndjson"];
 
     fn best(accept: &'static str) -> Option<&'static str> {
-        let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
+        let mut headers = HeaderMap::new();
+        headers.insert(header::ACCEPT, HeaderValue::from_static(accept));
         accepts(&headers, &OFFERED).ok()
     }
 

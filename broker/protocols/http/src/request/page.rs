@@ -54,12 +54,13 @@ impl<N: PartialOrd> Page<N> {
     {
         let Self { limit, after } = self;
         debug_assert!(all.iter().map(&name).is_sorted(), "a cursor needs a list that is sorted by name");
-        let mut left = all.into_iter().filter(|it| after.as_ref().is_none_or(|after| name(it) > after)).peekable();
+        let mut left =
+            all.into_iter().filter(|entry| after.as_ref().is_none_or(|after| name(entry) > after)).peekable();
         let mut page = Vec::new();
         let mut last = None;
-        for it in left.by_ref().take(limit) {
-            last = Some(next_cursor(&name(&it).to_string()));
-            page.push(convert(it));
+        for entry in left.by_ref().take(limit) {
+            last = Some(next_cursor(&name(&entry).to_string()));
+            page.push(convert(entry));
         }
         (page, left.peek().and(last))
     }
@@ -67,9 +68,11 @@ impl<N: PartialOrd> Page<N> {
 
 /// Cuts the entry beyond `limit` off a page, and returns the cursor of the next page if there was one.
 pub(crate) fn cut_page<T>(entries: &mut Vec<T>, limit: usize, name: fn(&T) -> String) -> Option<String> {
-    let has_more = entries.len() > limit;
+    if entries.len() <= limit {
+        return None;
+    }
     entries.truncate(limit);
-    entries.last().filter(|_| has_more).map(|last| next_cursor(&name(last)))
+    entries.last().map(|last| next_cursor(&name(last)))
 }
 
 /// The cursor of the page after this name.

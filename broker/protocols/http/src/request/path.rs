@@ -28,7 +28,6 @@ pub(crate) async fn segment<T>(
     read(found.expect("the route has the segment").1)
 }
 
-/// `{topic}`.
 pub(crate) struct TopicPath(pub(crate) TopicName);
 
 impl<S: Sync> FromRequestParts<S> for TopicPath {
@@ -40,7 +39,6 @@ impl<S: Sync> FromRequestParts<S> for TopicPath {
     }
 }
 
-/// `{topic}` and `{partition}`.
 pub(crate) struct PartitionPath(pub(crate) TopicName, pub(crate) PartitionIndex);
 
 impl<S: Sync> FromRequestParts<S> for PartitionPath {
@@ -55,7 +53,6 @@ impl<S: Sync> FromRequestParts<S> for PartitionPath {
     }
 }
 
-/// `{inlet}`.
 pub(crate) struct InletPath(pub(crate) InletName);
 
 impl<S: Sync> FromRequestParts<S> for InletPath {
@@ -75,7 +72,6 @@ pub(crate) fn split_inlet_path(path: &str) -> Option<(&str, &str)> {
     Some(below.split_once('/').unwrap_or((below, "")))
 }
 
-/// `{mirror}`.
 pub(crate) struct MirrorPath(pub(crate) MirrorName);
 
 impl<S: Sync> FromRequestParts<S> for MirrorPath {
@@ -89,7 +85,6 @@ impl<S: Sync> FromRequestParts<S> for MirrorPath {
     }
 }
 
-/// `{node}`.
 pub(crate) struct NodePath(pub(crate) NodeId);
 
 impl<S: Sync> FromRequestParts<S> for NodePath {
@@ -102,7 +97,6 @@ impl<S: Sync> FromRequestParts<S> for NodePath {
     }
 }
 
-/// `{group}`.
 pub(crate) struct GroupPath(pub(crate) GroupName);
 
 impl<S: Sync> FromRequestParts<S> for GroupPath {
@@ -114,7 +108,6 @@ impl<S: Sync> FromRequestParts<S> for GroupPath {
     }
 }
 
-/// `{queue}`.
 pub(crate) struct QueuePath(pub(crate) GroupName);
 
 impl<S: Sync> FromRequestParts<S> for QueuePath {
@@ -126,7 +119,6 @@ impl<S: Sync> FromRequestParts<S> for QueuePath {
     }
 }
 
-/// `{group}` and `{member}`.
 pub(crate) struct MemberPath(pub(crate) GroupName, pub(crate) MemberId);
 
 impl<S: Sync> FromRequestParts<S> for MemberPath {
@@ -140,7 +132,6 @@ impl<S: Sync> FromRequestParts<S> for MemberPath {
     }
 }
 
-/// `{module}`.
 pub(crate) struct ModulePath(pub(crate) ModuleName);
 
 impl<S: Sync> FromRequestParts<S> for ModulePath {
@@ -152,7 +143,6 @@ impl<S: Sync> FromRequestParts<S> for ModulePath {
     }
 }
 
-/// `{module}` and `{version}`.
 pub(crate) struct VersionPath(pub(crate) ModuleName, pub(crate) u32);
 
 impl<S: Sync> FromRequestParts<S> for VersionPath {
@@ -178,7 +168,6 @@ impl<S: Sync> FromRequestParts<S> for FilePath {
     }
 }
 
-/// `{processor}`.
 pub(crate) struct ProcessorPath(pub(crate) ProcessorName);
 
 impl<S: Sync> FromRequestParts<S> for ProcessorPath {
@@ -219,7 +208,6 @@ impl<S: Sync> FromRequestParts<S> for TokenPath {
     }
 }
 
-/// `{offset}`.
 pub(crate) struct OffsetPath(pub(crate) Offset);
 
 impl<S: Sync> FromRequestParts<S> for OffsetPath {
@@ -233,7 +221,6 @@ impl<S: Sync> FromRequestParts<S> for OffsetPath {
     }
 }
 
-/// `{transaction}`.
 pub(crate) struct TransactionPath(pub(crate) TransactionHandle);
 
 impl<S: Sync> FromRequestParts<S> for TransactionPath {

@@ -65,13 +65,11 @@ pub(crate) struct RegistryParams {
     limit: usize,
 }
 
-/// `{subject}`.
 pub(crate) struct SchemaSubjectPath(pub(crate) Subject);
 
 /// `{subject}` and `{version}`. None is the latest version.
 pub(crate) struct SchemaVersionPath(pub(crate) Subject, pub(crate) Option<u32>);
 
-/// `{id}`.
 pub(crate) struct SchemaIdPath(pub(crate) SchemaId);
 
 /// A body without a feature that is left out. An invalid field gets Confluent's code `CODE`.
@@ -99,7 +97,7 @@ impl<S: Sync> FromRequestParts<S> for RegistryParams {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ConfluentProblem> {
         let pairs = parts.uri.query().unwrap_or_default().split('&');
         let known = pairs.filter(|pair| pair.split_once('=').is_some_and(|(name, _)| PARAMETERS.contains(&name)));
-        let params = &mut Params::parse(&Vec::from_iter(known).join("&"))?;
+        let params = &mut Params::parse(&known.collect::<Vec<_>>().join("&"))?;
         let deleted_only = flag(params, "deletedOnly")? || flag(params, "deleted_only")?;
         let is_java = parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Java/"));
         let format = params.text("format").unwrap_or_default();
@@ -271,7 +269,8 @@ fn refuse_left_out(body: &[u8]) -> Result<(), Problem> {
         .map_err(|error| Problem::new(ErrorCode::InvalidJson, format!("the body is not JSON: {error}")))?;
     for (name, text) in json::members(body) {
         let small = if text.len() <= EMPTY_BYTES_MAX { serde_json::from_str(text).ok() } else { None };
-        if let Some(field) = left_out_field(&Value::from_iter([(name, small.unwrap_or(Value::Bool(true)))])) {
+        let object: Value = [(name, small.unwrap_or(Value::Bool(true)))].into_iter().collect();
+        if let Some(field) = left_out_field(&object) {
             let detail =
                 "this registry has no metadata, rules, tags or aliases, and does not ignore them: omit the field";
             return Err(invalid_field(format!("/{field}"), detail));

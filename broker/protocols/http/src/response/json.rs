@@ -6,7 +6,6 @@ use levada_api::media::JSON;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-/// A response of `application/json`.
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T);
 

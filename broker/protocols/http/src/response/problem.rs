@@ -34,7 +34,7 @@ impl IntoResponse for ProblemResponse {
             // For the metrics.
             response.extensions_mut().insert(quota);
         }
-        response.extensions_mut().insert(Causes::from_iter([&problem]));
+        response.extensions_mut().insert(Causes::of(&problem));
         let headers = response.headers_mut();
         // The rest of the body is not read, or the connection is one too many.
         if matches!(problem.code, ErrorCode::BodyTooLarge | ErrorCode::RequestTimeout)

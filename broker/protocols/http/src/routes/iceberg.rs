@@ -100,7 +100,6 @@ struct IcebergLoadedTable {
 /// Checks that `{namespace}` is the one that exists.
 struct KnownNamespace;
 
-/// `{table}`.
 struct TablePath(TopicName);
 
 /// Describe the catalog

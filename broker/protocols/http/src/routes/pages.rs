@@ -47,8 +47,12 @@ pub(super) fn routes(dashboard: WebFiles) -> Router<AppState> {
         let file = Arc::new(WebFile { path, content, encoding: OnceCell::new() });
         let any_origin = path.starts_with(CLIENT).then_some([(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")]);
         let handler = get(move |headers: HeaderMap| async move { (any_origin, file.respond(&headers).await) });
-        let screens = SCREENS.into_iter().filter(|_| path == INDEX);
-        for route in screens.chain(paths_of(path)) {
+        if path == INDEX {
+            for screen in SCREENS {
+                router = router.route(screen, handler.clone());
+            }
+        }
+        for route in paths_of(path) {
             router = router.route(route, handler.clone());
         }
     }
@@ -101,9 +105,11 @@ impl WebFile {
             return (StatusCode::NOT_MODIFIED, headers).into_response();
         }
         let media = [(header::CONTENT_TYPE, media_type(self.path))];
-        match encoding.gzip.clone().filter(|_| accepts_gzip(request)) {
-            Some(gzip) => (headers, media, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response(),
-            None => (headers, media, content).into_response(),
+        match encoding.gzip.clone() {
+            Some(gzip) if accepts_gzip(request) => {
+                (headers, media, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response()
+            }
+            _ => (headers, media, content).into_response(),
         }
     }
 }

@@ -212,10 +212,14 @@ async fn run_query(
     }
     let mut request = read_fields(&mut params)?;
     let form = read_form(params, &headers)?;
-    match last_event_id(&headers).filter(|_| form == Form::Lines(Framing::Events)) {
-        Some(END_ID) => return Ok(StatusCode::NO_CONTENT.into_response()),
-        Some(cursor) => (request.from, request.cursor) = (None, Some(cursor.to_owned())),
-        None => {}
+    if form == Form::Lines(Framing::Events)
+        && let Some(cursor) = last_event_id(&headers)
+    {
+        if cursor == END_ID {
+            return Ok(StatusCode::NO_CONTENT.into_response());
+        }
+        request.from = None;
+        request.cursor = Some(cursor.to_owned());
     }
     let request = match (sql, name) {
         (Some(sql), _) => QueryRequest::Own(SqlRequest { sql, ..request }),

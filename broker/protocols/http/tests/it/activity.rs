@@ -41,7 +41,7 @@ impl Viewer {
                 let piece = self.response.chunk().await.expect("a piece").expect("the stream does not end");
                 self.text.push_str(std::str::from_utf8(&piece).expect("ASCII"));
                 let data =
-                    self.text.split_inclusive('\n').filter_map(|it| it.strip_prefix("data: ")?.strip_suffix('\n'));
+                    self.text.split_inclusive('\n').filter_map(|line| line.strip_prefix("data: ")?.strip_suffix('\n'));
                 self.samples = data.map(|json| serde_json::from_str(json).expect("JSON")).collect();
             }
         });
@@ -101,7 +101,11 @@ async fn samples_have_processors_and_their_stream_ends_with_the_broker() {
     put(&harness, "p", &document("t", "out", steps)).await.expect(201);
     store(&harness, "t", &["1", "2", "3"]).await;
     viewer.until(|viewer| viewer.sum("/processors/0/records_in") >= 3).await;
-    viewer.until(|it| it.sum("/processors/0/records_out") >= 2 && it.last()["processors"][0]["records_in"] == 0).await;
+    viewer
+        .until(|viewer| {
+            viewer.sum("/processors/0/records_out") >= 2 && viewer.last()["processors"][0]["records_in"] == 0
+        })
+        .await;
     assert_eq!((viewer.sum("/processors/0/records_in"), viewer.sum("/processors/0/records_out")), (3, 2));
     assert_eq!(viewer.last()["groups"], json!([]), "the group of a processor is internal");
     harness.node.shutdown().await.expect("clean");
@@ -180,7 +184,7 @@ async fn each_node_has_the_rates_streams_and_disks_of_all_and_names_those_that_a
     assert_eq!((&list["missing_nodes"], &list["readers"][0]["name"]), (&json!([2]), &json!("p")));
     Viewer::open(&first, "9000000000000000")
         .await
-        .until(|it| it.last()["cluster"]["missing_nodes"] == json!([2]))
+        .until(|viewer| viewer.last()["cluster"]["missing_nodes"] == json!([2]))
         .await;
 }
 

@@ -170,7 +170,7 @@ async fn a_frame_that_fails_has_an_error_and_other_bytes_have_none() {
     let harness = with_orders(json!({})).await;
     register(&harness, "other-value", "AVRO", r#""long""#).await;
     let [cut, foreign, number] =
-        ["AAAAAAEGdGU=", "AAAAAAL/AQ==", "AAAAAAAAAP8="].map(|it| json!({ "value_base64": it }));
+        ["AAAAAAEGdGU=", "AAAAAAL/AQ==", "AAAAAAAAAP8="].map(|base64| json!({ "value_base64": base64 }));
     produce(&harness, "t", json!([cut, foreign, number, { "value": { "plain": true } }])).await.expect(200);
     let records = read(&harness, "t", "").await;
     let errors: Vec<_> = records.iter().map(|record| record["value_error"].as_str().unwrap_or("none")).collect();

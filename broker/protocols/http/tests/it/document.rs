@@ -119,15 +119,21 @@ fn schemas_suit_generated_clients() {
     assert!(schemas.len() > 1000, "the walk finds them");
     assert_none(
         "clients send a default for what is absent: put it in the description",
-        with(|it| it["default"] != Value::Null),
+        with(|schema| schema["default"] != Value::Null),
     );
-    assert_none("openapi-python-client stops at `items: false`: say `maxItems`", with(|it| it["items"] == false));
-    assert_none("clients in Java send {} for a map that is absent", with(|it| it["additionalProperties"] == true));
+    assert_none(
+        "openapi-python-client stops at `items: false`: say `maxItems`",
+        with(|schema| schema["items"] == false),
+    );
+    assert_none(
+        "clients in Java send {} for a map that is absent",
+        with(|schema| schema["additionalProperties"] == true),
+    );
     let equals = schemas.iter().filter(|(place, _)| place.ends_with("properties/equals")).cloned();
     assert_none("no class in Java can have a property `equals`", equals);
     assert_none(
         "clients in Java and C# read 32 bits of an integer without a format",
-        with(|it| is_of_type(it, "integer") && it["format"].is_null()),
+        with(|schema| is_of_type(schema, "integer") && schema["format"].is_null()),
     );
 }
 

@@ -43,7 +43,6 @@ pub(crate) fn read_json(text: &[u8]) -> serde_json::Result<Value> {
 }
 
 impl Answer {
-    /// The body as JSON.
     pub(crate) fn json(&self) -> Value {
         read_json(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -190,7 +189,6 @@ impl Harness {
         response
     }
 
-    /// `GET path`.
     pub(crate) async fn get(&self, path: &str) -> Answer {
         self.send(self.request(Method::GET, path)).await
     }
@@ -203,7 +201,6 @@ impl Harness {
         value.unwrap_or_else(|| panic!("no {name}: {page}")).parse().expect("a number")
     }
 
-    /// `DELETE path`.
     pub(crate) async fn delete(&self, path: &str) -> Answer {
         self.send(self.request(Method::DELETE, path)).await
     }

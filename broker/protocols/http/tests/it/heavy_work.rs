@@ -97,8 +97,8 @@ impl Teams {
     }
 
     fn work_of(&self, kind: WorkKind) -> Duration {
-        let own = work_times().into_iter().find(|it| it.principal == self.name && it.kind == kind);
-        own.map(|it| it.time).unwrap_or_default()
+        let own = work_times().into_iter().find(|work| work.principal == self.name && work.kind == kind);
+        own.map(|work| work.time).unwrap_or_default()
     }
 
     async fn wait_for_work(&self, kind: WorkKind) {

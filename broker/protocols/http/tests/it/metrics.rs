@@ -16,7 +16,6 @@ use crate::harness::Harness;
 use crate::modules::store;
 use crate::processors::{document, post, put};
 
-/// A page of metrics.
 struct Page(String);
 
 impl Page {
@@ -101,7 +100,8 @@ async fn lags_beyond_the_limit_of_series_count_in_the_sum() {
 async fn the_disk_and_the_process_are_shown_also_while_a_commit_waits_for_the_disk() {
     let disk = new_disk();
     let contract = Arc::new(Contract::load());
-    let mut harness = Harness::start_with(contract, |it| it.engine.watermarks = Watermarks::default(), on(&disk)).await;
+    let mut harness =
+        Harness::start_with(contract, |options| options.engine.watermarks = Watermarks::default(), on(&disk)).await;
     harness.node.opened().await.expect("it opens");
     store(&harness, "t", &["a", "b"]).await;
     let topics = ["t".to_owned()];

@@ -57,7 +57,8 @@ impl Permission {
             operations.retain(|own| (*own, other.kind) != (Operation::Alter, ResourceKind::Cluster));
             other.grant(&operations)
         });
-        Vec::from_iter(grants.collect::<BTreeSet<_>>())
+        let distinct: BTreeSet<_> = grants.collect();
+        distinct.into_iter().collect()
     }
 }
 
@@ -175,8 +176,8 @@ fn each_operation_with_a_login_has_a_row() {
     let contract = Contract::load();
     let mut without_row: BTreeSet<_> = contract
         .operations()
-        .filter(|(_, _, it)| it["security"].is_null())
-        .map(|(_, _, it)| it["operationId"].to_string())
+        .filter(|(_, _, operation)| operation["security"].is_null())
+        .map(|(_, _, operation)| operation["operationId"].to_string())
         .collect();
     for (request, ..) in ROWS {
         let (method, path, _) = split(request);

@@ -300,7 +300,7 @@ async fn what_is_invalid_or_left_out_gets_an_error_and_stores_nothing() {
     ] {
         let error = send(&broker, "POST /subjects/s/versions", &with(int.clone(), &more)).await.expect(422).json();
         assert!(
-            error["error_code"] == 42201 && error["message"].as_str().is_some_and(|it| it.contains(named)),
+            error["error_code"] == 42201 && error["message"].as_str().is_some_and(|message| message.contains(named)),
             "{error}"
         );
     }

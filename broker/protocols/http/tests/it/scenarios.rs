@@ -25,7 +25,6 @@ mod ws;
 
 use crate::harness::Harness;
 
-/// Runs all scenarios.
 pub(crate) async fn run_all(harness: &Harness) {
     all_operations::run(harness).await;
     access::run(harness).await;

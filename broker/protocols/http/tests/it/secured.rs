@@ -68,7 +68,6 @@ impl Secured {
         Self { harness, clock }
     }
 
-    /// The node's engine.
     pub(crate) fn engine(&self) -> &Engine {
         self.node.engine().expect("it is open")
     }

@@ -184,7 +184,7 @@ async fn an_error_is_the_same_whether_a_name_of_another_team_exists_or_not() {
         for (name, document) in &documents {
             answers.push(teams.put(&teams.a, name, document).await);
         }
-        Vec::from_iter(answers.iter().map(|answer| (answer.code(), answer.json()["detail"].clone())))
+        answers.iter().map(|answer| (answer.code(), answer.json()["detail"].clone())).collect::<Vec<_>>()
     };
     let before = errors().await;
     lines(teams.sql(&teams.b, "CREATE STREAM b_x AS SELECT n FROM b_out").await);

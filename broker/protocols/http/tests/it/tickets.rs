@@ -215,7 +215,7 @@ async fn a_page_runs_a_named_query_with_its_own_values_while_the_token_is_valid(
     ] {
         let problem = get(broker, &format!("/v1/sql?{query}"), &ticket).await.json();
         assert!(
-            problem["code"] == code && problem["detail"].as_str().is_some_and(|it| it.contains(words)),
+            problem["code"] == code && problem["detail"].as_str().is_some_and(|detail| detail.contains(words)),
             "{query}: {problem}"
         );
     }
@@ -339,7 +339,10 @@ async fn the_maker_of_a_ticket_gets_the_warnings_about_its_queries() {
     ] {
         let created = shop.try_ticket(&json!({ "queries": { "mine": { "sql": sql } } })).await.expect(201).json();
         let mut warnings = created["warnings"].as_array().expect(sql).iter();
-        assert!(warnings.any(|it| it["query"] == "mine" && it["detail"].to_string().contains(words)), "{created}");
+        assert!(
+            warnings.any(|warning| warning["query"] == "mine" && warning["detail"].to_string().contains(words)),
+            "{created}"
+        );
     }
     // The broker plans with NULL for the values of the page, which is no mistake.
     for source in [

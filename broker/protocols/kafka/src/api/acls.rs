@@ -126,7 +126,7 @@ async fn delete(call: &Call<'_>, filter: &Filter) -> Result<Vec<delete_acls::Mat
         let operations = operations(acl.operation).collect();
         AccessChange::Revoke(acl.subject.clone(), Grant { operations, ..acl.grant.clone() })
     });
-    store_changes(call, &Vec::from_iter(revocations)).await?;
+    store_changes(call, &revocations.collect::<Vec<_>>()).await?;
     let deleted = found.into_iter().map(|acl| delete_acls::MatchingAcl {
         resource_type: acl.resources.kind,
         resource_name: acl.resources.name.to_owned(),
@@ -160,7 +160,7 @@ fn plan(acl: &create_acls::AclCreation) -> Planned {
         (PREFIXED, name) if !name.is_empty() => (Pattern::Prefix, name),
         _ => return Err(invalid("expected a literal name, or a prefix that is not empty")),
     };
-    let operations = Vec::from_iter(operations(acl.operation));
+    let operations: Vec<_> = operations(acl.operation).collect();
     let remedy = match (acl.operation, &operations[..]) {
         // Every principal may do this.
         (IDEMPOTENT_WRITE, _) if is_cluster => return Ok(Vec::new()),
@@ -179,7 +179,9 @@ fn plan(acl: &create_acls::AclCreation) -> Planned {
 
 async fn find<'a>(image: &'a AccessImage, filter: &Filter) -> Vec<Acl<'a>> {
     let mut found = Vec::new();
-    if ![ANY, ALLOW].contains(&filter.permission_type) || filter.host_filter.as_ref().is_some_and(|it| it != WILDCARD) {
+    if ![ANY, ALLOW].contains(&filter.permission_type)
+        || filter.host_filter.as_ref().is_some_and(|host| host != WILDCARD)
+    {
         return found;
     }
     let rows = match filter.principal_filter.as_deref().map(subject) {

@@ -53,7 +53,8 @@ impl Brokers {
             return None;
         }
         let mut in_sync = partition.row.isr.iter().map(|node| node.0.cast_signed());
-        in_sync.find(|id| self.live.iter().any(|it| it.broker_id == *id && it.rack.as_deref() == Some(rack)))
+        in_sync
+            .find(|id| self.live.iter().any(|broker| broker.broker_id == *id && broker.rack.as_deref() == Some(rack)))
     }
 
     /// Without a controller it is this node, whose errors then say what is missing.

@@ -88,11 +88,17 @@ pub(super) async fn describe_configs(
 pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Request) -> alter_configs::Response {
     let mut response = alter_configs::Response::default();
     let validate_only = request.validate_only;
-    for (resource, is_once) in once_each(request.resources, |it| (it.resource_type, it.resource_name.clone())) {
+    for (resource, is_once) in
+        once_each(request.resources, |resource| (resource.resource_type, resource.resource_name.clone()))
+    {
         let alter_configs::Resource { resource_type, resource_name, configs } = resource;
         let set = configs.into_iter().filter(|config| config.value.is_some());
         let operations: &Vec<_> = &set
-            .map(|it| incremental::AlterableConfig { name: it.name, config_operation: SET, value: it.value })
+            .map(|config| incremental::AlterableConfig {
+                name: config.name,
+                config_operation: SET,
+                value: config.value,
+            })
             .collect();
         let alteration =
             Alteration { resource_type, name: &resource_name, operations, resets_others: true, validate_only };
@@ -111,7 +117,9 @@ pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Reque
 pub(super) async fn incremental_alter_configs(call: &Call<'_>, request: incremental::Request) -> incremental::Response {
     let mut responses = Vec::new();
     let validate_only = request.validate_only;
-    for (resource, is_once) in once_each(request.resources, |it| (it.resource_type, it.resource_name.clone())) {
+    for (resource, is_once) in
+        once_each(request.resources, |resource| (resource.resource_type, resource.resource_name.clone()))
+    {
         let incremental::AlterConfigsResource { resource_type, resource_name, configs } = resource;
         let alteration = Alteration {
             resource_type,
@@ -299,7 +307,10 @@ fn new_value(topic: &TopicDescription, config: &incremental::AlterableConfig) ->
             let named = text.unwrap_or_default().split(',').map(str::trim);
             let current = topic.effective_config[name].as_str().unwrap_or_default().split(',');
             let others = current.filter(|policy| named.clone().all(|other| other != *policy));
-            let policies: Vec<_> = others.chain(named.clone().filter(|_| operation == APPEND)).collect();
+            let mut policies: Vec<_> = others.collect();
+            if operation == APPEND {
+                policies.extend(named);
+            }
             Ok(Some(policies.join(",").into()))
         }
         APPEND | SUBTRACT => {

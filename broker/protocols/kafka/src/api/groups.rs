@@ -121,7 +121,8 @@ async fn coordinated_groups(call: &Call<'_>) -> Result<Vec<list_groups::ListedGr
         group_type: "share".to_owned(),
         protocol_type: "share".to_owned(),
     });
-    Brokers::coordinated_here(call, groups.chain(queues).collect(), |it| CoordinatorKey::Group(&it.group_id)).await
+    Brokers::coordinated_here(call, groups.chain(queues).collect(), |group| CoordinatorKey::Group(&group.group_id))
+        .await
 }
 
 async fn describe(call: &Call<'_>, group: &str) -> Result<(KafkaGroup, Vec<KafkaMember>), Failure> {

@@ -30,7 +30,12 @@ pub(super) async fn metadata(call: &Call<'_>, request: Request) -> Response {
     let live = brokers.live.iter().cloned();
     Response {
         brokers: live
-            .map(|it| ResponseBroker { node_id: it.broker_id, host: it.host, port: it.port, rack: it.rack })
+            .map(|broker| ResponseBroker {
+                node_id: broker.broker_id,
+                host: broker.host,
+                port: broker.port,
+                rack: broker.rack,
+            })
             .collect(),
         cluster_id: Some(call.engine.cluster_id().to_string()),
         controller_id: brokers.controller_id(),

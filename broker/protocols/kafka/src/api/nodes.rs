@@ -138,7 +138,8 @@ async fn coordinator(call: &Call<'_>, brokers: &Brokers, key_type: i8, key: Stri
         }
     };
     let (error_code, error_message) = code_and_message(&found);
-    let (node_id, host, port) = found.map_or((-1, String::new(), -1), |it| (it.broker_id, it.host.clone(), it.port));
+    let (node_id, host, port) =
+        found.map_or((-1, String::new(), -1), |broker| (broker.broker_id, broker.host.clone(), broker.port));
     find_coordinator::Coordinator { key, node_id, host, port, error_code, error_message }
 }
 

@@ -24,16 +24,26 @@ pub(super) async fn offset_commit(call: &Call<'_>, mut request: offset_commit::R
     let mut commits = Commits::default();
     let mut topics = Vec::new();
     for offset_commit::RequestTopic { name, topic_id, partitions } in std::mem::take(&mut request.topics) {
-        let topic = learn_topic(call, Operation::Read, &name, topic_id, &partitions, |it| it.partition_index).await;
-        let partitions = partitions.into_iter().map(|it| {
-            let found = find_partition(call, Operation::Read, &topic, it.partition_index);
-            let error_code = commits.add(found, it.committed_offset, it.committed_leader_epoch, it.committed_metadata);
-            offset_commit::ResponsePartition { partition_index: it.partition_index, error_code }
+        let topic =
+            learn_topic(call, Operation::Read, &name, topic_id, &partitions, |partition| partition.partition_index)
+                .await;
+        let partitions = partitions.into_iter().map(|partition| {
+            let found = find_partition(call, Operation::Read, &topic, partition.partition_index);
+            let error_code = commits.add(
+                found,
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                partition.committed_metadata,
+            );
+            offset_commit::ResponsePartition { partition_index: partition.partition_index, error_code }
         });
         topics.push(offset_commit::ResponseTopic { name, topic_id, partitions: partitions.collect() });
     }
     let code = code_of(&commit(call, &request, commits).await);
-    let valid = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.error_code == ErrorCode::NONE);
+    let valid = topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions)
+        .filter(|partition| partition.error_code == ErrorCode::NONE);
     valid.for_each(|partition| partition.error_code = code);
     offset_commit::Response { topics, ..Default::default() }
 }
@@ -45,16 +55,26 @@ pub(super) async fn txn_offset_commit(
     let mut commits = Commits::default();
     let mut topics = Vec::new();
     for txn_offset_commit::RequestTopic { name, partitions } in std::mem::take(&mut request.topics) {
-        let topic = learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |it| it.partition_index).await;
-        let partitions = partitions.into_iter().map(|it| {
-            let found = find_partition(call, Operation::Read, &topic, it.partition_index);
-            let error_code = commits.add(found, it.committed_offset, it.committed_leader_epoch, it.committed_metadata);
-            txn_offset_commit::ResponsePartition { partition_index: it.partition_index, error_code }
+        let topic =
+            learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |partition| partition.partition_index)
+                .await;
+        let partitions = partitions.into_iter().map(|partition| {
+            let found = find_partition(call, Operation::Read, &topic, partition.partition_index);
+            let error_code = commits.add(
+                found,
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                partition.committed_metadata,
+            );
+            txn_offset_commit::ResponsePartition { partition_index: partition.partition_index, error_code }
         });
         topics.push(txn_offset_commit::ResponseTopic { name, partitions: partitions.collect() });
     }
     let code = code_of(&commit_in_transaction(call, &request, commits).await);
-    let valid = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.error_code == ErrorCode::NONE);
+    let valid = topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions)
+        .filter(|partition| partition.error_code == ErrorCode::NONE);
     valid.for_each(|partition| partition.error_code = TransactionCodes::OFFSET_COMMIT.in_version(code, call.version));
     txn_offset_commit::Response { topics, ..Default::default() }
 }
@@ -63,7 +83,9 @@ pub(super) async fn offset_delete(call: &Call<'_>, request: offset_delete::Reque
     let mut existing = Vec::new();
     let mut topics = Vec::new();
     for offset_delete::RequestTopic { name, partitions } in request.topics {
-        let topic = learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |it| it.partition_index).await;
+        let topic =
+            learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |partition| partition.partition_index)
+                .await;
         let partitions = partitions.into_iter().map(|offset_delete::RequestPartition { partition_index }| {
             let found = find_partition(call, Operation::Read, &topic, partition_index);
             existing.extend(topic.as_ref().ok().cloned().zip(found.ok()));
@@ -72,7 +94,10 @@ pub(super) async fn offset_delete(call: &Call<'_>, request: offset_delete::Reque
         topics.push(offset_delete::ResponseTopic { name, partitions: partitions.collect() });
     }
     let deleted = delete(call, &request.group_id, &existing).await;
-    let valid = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.error_code == ErrorCode::NONE);
+    let valid = topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions)
+        .filter(|partition| partition.error_code == ErrorCode::NONE);
     for (index, partition) in valid.enumerate() {
         let is_kept = deleted.as_ref().is_ok_and(|deleted| !deleted[index]);
         partition.error_code = if is_kept { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { code_of(&deleted) };

@@ -83,7 +83,7 @@ async fn read(call: &Call<'_>, group: &str) -> Result<KafkaOffsets, Failure> {
 /// The partitions with offsets, of those topics that the client can see.
 fn all_topics(call: &Call<'_>, offsets: &KafkaOffsets) -> Vec<RequestTopics> {
     let partitions: BTreeSet<_> = offsets.committed.keys().chain(&offsets.pending).collect();
-    let partitions = Vec::from_iter(partitions);
+    let partitions: Vec<_> = partitions.into_iter().collect();
     let topics = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(|of_topic| {
         let topic_id = of_topic[0].topic.0;
         let partition_indexes = of_topic.iter().map(|at| at.partition.0.cast_signed()).collect();

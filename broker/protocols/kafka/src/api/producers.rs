@@ -72,8 +72,8 @@ pub(super) async fn list_transactions(
 ) -> list_transactions::Response {
     let ids = list(call, request.duration_filter, request.transactional_id_pattern).await;
     let error_code = code_of(&ids);
-    let states = BTreeSet::from_iter(request.state_filters);
-    let producers = BTreeSet::from_iter(request.producer_id_filters);
+    let states: BTreeSet<_> = request.state_filters.into_iter().collect();
+    let producers: BTreeSet<_> = request.producer_id_filters.into_iter().collect();
     let transaction_states = ids
         .into_iter()
         .flatten()

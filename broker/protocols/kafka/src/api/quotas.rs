@@ -88,6 +88,6 @@ fn plan(entry: &alter::EntryData) -> Planned {
 
 /// Larger integers than JSON has, such as Java's `Long.MAX_VALUE`, become the largest one.
 fn byte_rate(key: &str, value: f64) -> Result<NonZeroU64, Failure> {
-    let rate = NonZeroU64::new((value as u64).min(JSON_INTEGER_MAX)).filter(|_| value.fract() == 0.0);
+    let rate = if value.fract() == 0.0 { NonZeroU64::new((value as u64).min(JSON_INTEGER_MAX)) } else { None };
     rate.ok_or_else(|| invalid(format!("invalid value {value} for {key}: expected a whole number of 1 or more")))
 }

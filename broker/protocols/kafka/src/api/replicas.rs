@@ -65,15 +65,17 @@ pub(super) async fn list_partition_reassignments(call: &Call<'_>, request: list:
         .flat_map(|topic| topic.partition_indexes.iter().map(|index| (topic.name.as_str(), partition_index(*index))))
         .collect();
     let moving: Vec<_> = (call.engine.describe_cluster().partitions())
-        .filter(|it| it.row.is_reassigning() && !it.topic.is_internal())
-        .filter(|it| request.topics.is_none() || requested.contains(&(it.topic.as_str(), it.partition)))
+        .filter(|partition| partition.row.is_reassigning() && !partition.topic.is_internal())
+        .filter(|partition| {
+            request.topics.is_none() || requested.contains(&(partition.topic.as_str(), partition.partition))
+        })
         .collect();
     let topics = moving.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| {
-        let partitions = of_topic.iter().map(|it| list::OngoingPartitionReassignment {
-            partition_index: it.partition.0.cast_signed(),
-            replicas: broker_ids(&it.row.replicas),
-            adding_replicas: broker_ids(&it.row.adding),
-            removing_replicas: broker_ids(&it.row.removing),
+        let partitions = of_topic.iter().map(|partition| list::OngoingPartitionReassignment {
+            partition_index: partition.partition.0.cast_signed(),
+            replicas: broker_ids(&partition.row.replicas),
+            adding_replicas: broker_ids(&partition.row.adding),
+            removing_replicas: broker_ids(&partition.row.removing),
         });
         list::OngoingTopicReassignment { name: of_topic[0].topic.to_string(), partitions: partitions.collect() }
     });
@@ -88,9 +90,9 @@ async fn elect_all(call: &Call<'_>, election: Election) -> elect::Response {
     };
     outcomes.retain(|(_, outcome)| *outcome != ElectionOutcome::NotNeeded);
     let topics = outcomes.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
-        let entries = of_topic
-            .iter()
-            .map(|(it, outcome)| election_entry(it.partition.0.cast_signed(), &election_result(election, *outcome)));
+        let entries = of_topic.iter().map(|(partition, outcome)| {
+            election_entry(partition.partition.0.cast_signed(), &election_result(election, *outcome))
+        });
         elect::ReplicaElectionResult { topic: of_topic[0].0.topic.to_string(), partition_result: entries.collect() }
     });
     elect::Response { replica_election_results: topics.collect(), ..Default::default() }

@@ -91,7 +91,7 @@ pub(super) fn of_topic(set: &BTreeMap<String, Value>, effective: &BTreeMap<Strin
     let mut set = set.clone();
     set.remove(REPLICATION_FACTOR);
     let ours = ConfigKey::all().iter().map(|key| {
-        let default = effective.get(key.name).filter(|_| !set.contains_key(key.name));
+        let default = if set.contains_key(key.name) { None } else { effective.get(key.name) };
         (key.name, Some(default.cloned().unwrap_or_else(|| key.default_value())), key.effect)
     });
     let others =

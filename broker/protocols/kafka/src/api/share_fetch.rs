@@ -108,14 +108,15 @@ async fn serve(
     let mut changes = PartitionChanges::default();
     if is_fetch {
         let forgotten = request.forgotten_topics_data.iter();
-        let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|it| partition_at(topic.topic_id, *it)));
+        let forgotten =
+            forgotten.flat_map(|topic| topic.partitions.iter().map(|index| partition_at(topic.topic_id, *index)));
         changes = PartitionChanges { added: named.keys().copied().collect(), removed: forgotten.collect() };
     }
     let key = SessionKey { queue: queue.clone(), member, principal: call.who.without_login() };
     let session = call.session.share.enter(call.engine, key, epoch, &changes)?;
     let mut results = PartitionResults::default();
     let fetch = to_fetch(call, request, &session, results.check_acknowledgements(named, request.is_renew_ack));
-    let acknowledged: Vec<_> = fetch.acknowledgements.iter().map(|it| it.partition).collect();
+    let acknowledged: Vec<_> = fetch.acknowledgements.iter().map(|range| range.partition).collect();
     let mut response = Response::default();
     let fetched = tokio::select! {
         biased;
@@ -160,7 +161,7 @@ fn to_fetch(
     acknowledgements: Vec<RangeAcknowledgements>,
 ) -> ShareFetch {
     let (partitions, max_records) = if wants_records(request) {
-        (Vec::from_iter(session.partitions.iter().copied()), request.max_records.unsigned_abs() as usize)
+        (session.partitions.iter().copied().collect::<Vec<_>>(), request.max_records.unsigned_abs() as usize)
     } else {
         (Vec::new(), 0)
     };

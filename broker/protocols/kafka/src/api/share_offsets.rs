@@ -88,8 +88,10 @@ async fn alter_offsets(call: &Call<'_>, request: alter::Request) -> Result<Vec<a
     let mut responses = Vec::new();
     let mut starts = BTreeMap::new();
     for alter::RequestTopic { topic_name, partitions } in request.topics {
-        let topic =
-            learn_topic(call, Operation::Read, &topic_name, Uuid::nil(), &partitions, |it| it.partition_index).await;
+        let topic = learn_topic(call, Operation::Read, &topic_name, Uuid::nil(), &partitions, |partition| {
+            partition.partition_index
+        })
+        .await;
         let mut results = Vec::new();
         for partition in partitions {
             let added = add_start(call, &topic, &partition, &mut starts);
@@ -101,7 +103,7 @@ async fn alter_offsets(call: &Call<'_>, request: alter::Request) -> Result<Vec<a
     }
     // The call would create a missing queue.
     if !starts.is_empty() {
-        call.engine.alter_share_offsets(call.who, &queue, Vec::from_iter(starts)).await?;
+        call.engine.alter_share_offsets(call.who, &queue, starts.into_iter().collect()).await?;
     }
     Ok(responses)
 }
@@ -133,7 +135,7 @@ async fn delete_offsets(call: &Call<'_>, request: delete::Request) -> Result<Vec
         let error_code = found.err().unwrap_or_default();
         responses.push(delete::ResponseTopic { topic_name, topic_id, error_code, error_message: None });
     }
-    call.engine.delete_share_offsets(call.who, &queue, Vec::from_iter(topics)).await?;
+    call.engine.delete_share_offsets(call.who, &queue, topics.into_iter().collect()).await?;
     Ok(responses)
 }
 

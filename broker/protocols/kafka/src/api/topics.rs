@@ -139,7 +139,10 @@ pub(super) async fn change_topic(
 
 async fn create(call: &Call<'_>, topic: &CreatableTopic, validate_only: bool) -> Result<CreatableTopicResult, Failure> {
     let name = TopicName::new(&topic.name).map_err(|error| Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error))?;
-    let config = topic.configs.iter().map(|it| Ok((it.name.clone(), settings::parse(&it.name, it.value.as_deref())?)));
+    let config = topic
+        .configs
+        .iter()
+        .map(|config| Ok((config.name.clone(), settings::parse(&config.name, config.value.as_deref())?)));
     let Layout { partitions, factor, assignments } = layout(call, topic)?;
     let mut new = CreateTopic { name, partitions, config: config.collect::<Result<_, Failure>>()? };
     new.config.extend(factor.map(|factor| (REPLICATION_FACTOR.to_owned(), factor.into())));
@@ -182,7 +185,8 @@ fn layout(call: &Call<'_>, topic: &CreatableTopic) -> Result<Layout, Failure> {
             assignments: Vec::new(),
         }),
         (-1, -1, all) => {
-            let by_number: BTreeMap<_, _> = all.iter().map(|it| (it.partition_index, &it.broker_ids)).collect();
+            let by_number: BTreeMap<_, _> =
+                all.iter().map(|assignment| (assignment.partition_index, &assignment.broker_ids)).collect();
             let assignments: Vec<_> = by_number.range(0..all.len() as i32).map(|(_, ids)| node_ids(ids)).collect();
             let factor = all[0].broker_ids.len().max(1);
             check_replicas(call, &assignments, all.len(), factor)?;
@@ -235,7 +239,8 @@ fn growth(call: &Call<'_>, topic: &TopicDescription, wanted: &create_partitions:
             format!("invalid number {count} of partitions: expected more than the {listed} that the topic has");
         return Err(Failure::new(ErrorCode::INVALID_PARTITIONS, message));
     }
-    let mut assignments: Vec<_> = wanted.assignments.iter().flatten().map(|it| node_ids(&it.broker_ids)).collect();
+    let mut assignments: Vec<_> =
+        wanted.assignments.iter().flatten().map(|assignment| node_ids(&assignment.broker_ids)).collect();
     if !assignments.is_empty() {
         let factor = topic.effective_config[REPLICATION_FACTOR].as_u64().map_or(1, |factor| factor as usize);
         check_replicas(call, &assignments, (count - listed) as usize, factor)?;

@@ -53,7 +53,9 @@ pub(super) async fn add_partitions_to_txn(
         None => ErrorCode::OPERATION_NOT_ATTEMPTED,
     };
     let results = topics.iter_mut().flat_map(|topic| &mut topic.results_by_partition);
-    results.filter(|it| it.partition_error_code == ErrorCode::NONE).for_each(|it| it.partition_error_code = code);
+    results
+        .filter(|result| result.partition_error_code == ErrorCode::NONE)
+        .for_each(|result| result.partition_error_code = code);
     add_partitions_to_txn::Response { results_by_topic_v3_and_below: topics, ..Default::default() }
 }
 

@@ -104,9 +104,12 @@ async fn create(client: &mut TestClient, creations: Vec<create_acls::AclCreation
 /// Each ACL as its principal, the type, pattern and name of its resources, and its operation.
 async fn list(client: &mut TestClient, filter: describe_acls::Request) -> Vec<String> {
     let resources = client.call(&filter).await.resources;
-    let acls = resources.iter().flat_map(|it| it.acls.iter().map(move |acl| (it, acl)));
-    acls.map(|(it, acl)| {
-        format!("{} {} {} {} {}", acl.principal, it.resource_type, it.pattern_type, it.resource_name, acl.operation)
+    let acls = resources.iter().flat_map(|resource| resource.acls.iter().map(move |acl| (resource, acl)));
+    acls.map(|(resource, acl)| {
+        format!(
+            "{} {} {} {} {}",
+            acl.principal, resource.resource_type, resource.pattern_type, resource.resource_name, acl.operation
+        )
     })
     .collect()
 }
@@ -177,7 +180,7 @@ async fn an_acl_without_an_exact_counterpart_is_rejected_alone() {
     creations.extend([10, 11, 12].map(|operation| acl("User:a", TOPIC, "t", operation)));
     creations.extend(
         ["a", "User:everyone", "User:group:shop", "User:operator", "User:CN=a", "Group:*"]
-            .map(|it| acl(it, TOPIC, "t", READ)),
+            .map(|principal| acl(principal, TOPIC, "t", READ)),
     );
     let expected = [vec![42; creations.len()], vec![0]].concat();
     assert_eq!(create(&mut client, [creations, vec![valid]].concat()).await, expected);
@@ -189,7 +192,7 @@ async fn a_filter_removes_its_operations_also_from_all_and_leaves_the_grants_of_
     let (broker, mut client) = start().await;
     broker
         .change_access(
-            Preset::Consume.grants("x").into_iter().map(|it| AccessChange::Grant(subject("a"), it)).collect(),
+            Preset::Consume.grants("x").into_iter().map(|grant| AccessChange::Grant(subject("a"), grant)).collect(),
         )
         .await;
     create(&mut client, vec![acl("User:b", TOPIC, "*", ALL)]).await;
@@ -200,7 +203,7 @@ async fn a_filter_removes_its_operations_also_from_all_and_leaves_the_grants_of_
     ];
     let results = client.call(&delete_acls::Request { filters }).await.filter_results;
     assert_eq!(
-        Vec::from_iter(results.iter().map(|it| (it.error_code, it.matching_acls.len()))),
+        results.iter().map(|result| (result.error_code, result.matching_acls.len())).collect::<Vec<_>>(),
         [(NONE, 2), (NONE, 0), (NONE, 1)]
     );
     assert_eq!(grants(&broker), ["a: read on module x*", "b: describe, read, create, alter, delete on topic *"]);
@@ -297,13 +300,14 @@ async fn users_and_the_default_user_have_byte_rates_and_nothing_else_has_a_quota
         quota("user", Some("a"), "request_percentage", 1.0),
         quota("user", Some("everyone"), "producer_byte_rate", 1.0),
     ];
-    entries
-        .extend([0.0, -1.0, 1.5, f64::NAN, f64::INFINITY].map(|it| quota("user", Some("a"), "consumer_byte_rate", it)));
+    entries.extend(
+        [0.0, -1.0, 1.5, f64::NAN, f64::INFINITY].map(|rate| quota("user", Some("a"), "consumer_byte_rate", rate)),
+    );
     let results = client.call(&alter_client_quotas::Request { entries, validate_only: false }).await.entries;
-    assert_eq!(Vec::from_iter(results.iter().map(|it| it.error_code.0)), [&[0; 4][..], &[42; 8]].concat());
+    assert_eq!(results.iter().map(|result| result.error_code.0).collect::<Vec<_>>(), [&[0; 4][..], &[42; 8]].concat());
     let quotas = broker.engine.describe_own_access(&Principal::named("a")).expect("its own").quotas;
     assert_eq!(
-        [Quota::BytesIn, Quota::BytesOut].map(|it| quotas.get(it).map(u64::from)),
+        [Quota::BytesIn, Quota::BytesOut].map(|quota| quotas.get(quota).map(u64::from)),
         [Some(1_000), Some(1_000_000_000)]
     );
 
@@ -320,10 +324,9 @@ async fn users_and_the_default_user_have_byte_rates_and_nothing_else_has_a_quota
             r#match: name.map(Into::into),
         }];
         let entries = client.call(&describe_client_quotas::Request { components, strict: true }).await.entries;
-        let found = entries
-            .into_iter()
-            .flatten()
-            .map(|it| format!("{:?} {} {}", it.entity[0].entity_name, it.values[0].key, it.values[0].value.0));
-        assert_eq!(Vec::from_iter(found), expected);
+        let found = entries.into_iter().flatten().map(|entry| {
+            format!("{:?} {} {}", entry.entity[0].entity_name, entry.values[0].key, entry.values[0].value.0)
+        });
+        assert_eq!(found.collect::<Vec<_>>(), expected);
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn describe(
     result
         .configs
         .into_iter()
-        .map(|it| format!("{}={}/{}", it.name, it.value.as_deref().unwrap_or("null"), it.config_source))
+        .map(|config| format!("{}={}/{}", config.name, config.value.as_deref().unwrap_or("null"), config.config_source))
         .collect()
 }
 
@@ -190,7 +190,10 @@ async fn each_deleted_topic_has_a_result_by_name_or_by_id() {
     let request = delete_topics::Request { topics, topic_names: vec!["c".into(), "a".into()], timeout_ms: 0 };
     for (version, expected) in [(1, [(Some("c"), 3), (Some("a"), 0)]), (6, [(None, 100), (Some("b"), 0)])] {
         let results = client.call_in(version, &request).await.responses;
-        assert_eq!(results.iter().map(|it| (it.name.as_deref(), it.error_code.0)).collect::<Vec<_>>(), expected);
+        assert_eq!(
+            results.iter().map(|result| (result.name.as_deref(), result.error_code.0)).collect::<Vec<_>>(),
+            expected
+        );
     }
 }
 
@@ -233,7 +236,10 @@ async fn a_topic_that_a_request_names_twice_gets_one_error_and_does_not_change()
     let mut client = broker.client().await;
     let wanted = ["twice", "t", "twice"].map(|name| new_topic(name, 1, 1, &[])).into();
     let created = client.call(&create_topics::Request { topics: wanted, ..Default::default() }).await.topics;
-    assert_eq!(Vec::from_iter(created.iter().map(|it| (it.name.as_str(), it.error_code.0))), [("twice", 42), ("t", 0)]);
+    assert_eq!(
+        created.iter().map(|topic| (topic.name.as_str(), topic.error_code.0)).collect::<Vec<_>>(),
+        [("twice", 42), ("t", 0)]
+    );
     assert_eq!(topics(&mut client, &["twice"], false).await[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 
     let wanted = [2, 3].map(|count| create_partitions::Topic { name: "t".into(), count, assignments: None }).into();
@@ -302,7 +308,7 @@ async fn a_topic_without_a_number_of_partitions_gets_that_of_the_broker() {
         .call(&create_topics::Request { topics: vec![new_topic("created", -1, -1, &[])], ..Default::default() })
         .await;
     let found = topics(&mut client, &["created", "automatic"], true).await;
-    assert_eq!(Vec::from_iter(found.iter().map(|topic| topic.partitions.len())), [3, 3]);
+    assert_eq!(found.iter().map(|topic| topic.partitions.len()).collect::<Vec<_>>(), [3, 3]);
     assert_eq!(describe(&mut client, BROKER, "1", Some(&["num.partitions"])).await, ["num.partitions=3/4"]);
 }
 

@@ -273,9 +273,9 @@ async fn the_topics_and_partitions_of_a_consumer_are_known_and_only_its_topics_k
         client.call(&request).await;
 
         let member = broker.engine.describe_group(&me(), &group()).await.expect("a group").members.remove(0);
-        assert_eq!(member.topics, Vec::from_iter(is_known.then(|| name("u"))));
-        let assigned = (protocol_type == "consumer").then(|| (name("u"), PartitionIndex(1)));
-        assert_eq!(member.assignment, Vec::from_iter(assigned));
+        assert_eq!(member.topics, if is_known { vec![name("u")] } else { Vec::new() });
+        let assigned = if protocol_type == "consumer" { vec![(name("u"), PartitionIndex(1))] } else { Vec::new() };
+        assert_eq!(member.assignment, assigned);
         let codes = [offsets::delete(&mut client, "t").await, offsets::delete(&mut client, "u").await];
         assert_eq!(codes, if is_known { [ErrorCode::NONE, kept] } else { [unknown; 2] });
         assert_eq!(offsets::fetch(&mut client, false).await.1, if is_known { -1 } else { 5 });

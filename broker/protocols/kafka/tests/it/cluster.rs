@@ -52,7 +52,7 @@ impl Peers for Engines {
         // After a change, this call makes the other nodes ask the controller.
         let is_refused = name == "catch-up" && lag.is_some();
         let is_held = name == "quorum-raft" && address == "node-3:8080";
-        let engine = self.by_address.lock().get(address).filter(|_| !is_refused).cloned();
+        let engine = if is_refused { None } else { self.by_address.lock().get(address).cloned() };
         Box::pin(async move {
             lag_start.wait_for(|start| !is_held || start.is_none()).await.map_err(|_| PeerError::Refused)?;
             Ok(engine.ok_or(PeerError::Refused)?.serve_peer(name, message).await?)
@@ -75,7 +75,7 @@ impl Cluster {
                     .into_iter()
                     .collect(),
                 rack: Some(format!("rack-{node}")),
-                join: Vec::from_iter((node > 1).then(|| "node-1:8080".to_owned())),
+                join: if node > 1 { vec!["node-1:8080".to_owned()] } else { Vec::new() },
                 voters: 1,
                 timing: ClusterTiming {
                     session_ms: never,
@@ -129,10 +129,14 @@ impl Cluster {
         let mut client = self.client(1).await;
         let wait = Wait::within(LONG);
         loop {
-            let found = topics(&mut client, &["t"], false).await.remove(0).partitions.into_iter().map(|it| {
+            let found = topics(&mut client, &["t"], false).await.remove(0).partitions.into_iter().map(|partition| {
                 format!(
                     "{} e{} {:?} {:?} {:?}",
-                    it.leader_id, it.leader_epoch, it.replica_nodes, it.isr_nodes, it.offline_replicas
+                    partition.leader_id,
+                    partition.leader_epoch,
+                    partition.replica_nodes,
+                    partition.isr_nodes,
+                    partition.offline_replicas
                 )
             });
             let found: Vec<_> = found.collect();
@@ -173,7 +177,7 @@ async fn elect(client: &mut TestClient, election_type: i8, partitions: Option<Ve
         .replica_election_results
         .iter()
         .flat_map(|topic| &topic.partition_result)
-        .map(|it| it.error_code.0)
+        .map(|result| result.error_code.0)
         .collect()
 }
 
@@ -184,13 +188,16 @@ async fn clients_learn_all_nodes_and_leaders_and_what_a_stopped_node_changes() {
     cluster.wait_for(&["3 e0 [3, 2] [3, 2] []", "1 e0 [1, 2] [1, 2] []"]).await;
     let mut client = cluster.client(2).await;
     let all = client.call(&metadata::Request::default()).await;
-    let brokers: Vec<_> =
-        all.brokers.iter().map(|it| (it.node_id, &*it.host, it.rack.as_deref().expect("a rack"))).collect();
+    let brokers: Vec<_> = all
+        .brokers
+        .iter()
+        .map(|broker| (broker.node_id, &*broker.host, broker.rack.as_deref().expect("a rack")))
+        .collect();
     assert_eq!(brokers, [(1, "node-1", "rack-1"), (2, "127.0.0.1", "rack-2"), (3, "node-3", "rack-3")]);
     assert_eq!((all.controller_id, store(&mut client, 0, batch(&["a"])).await), (1, 0));
     let logs =
         cluster.client(1).await.call(&describe_log_dirs::Request { topics: None }).await.results.remove(0).topics;
-    assert_eq!(Vec::from_iter(logs[0].partitions.iter().map(|it| it.partition_index)), [1]);
+    assert_eq!(logs[0].partitions.iter().map(|partition| partition.partition_index).collect::<Vec<_>>(), [1]);
 
     cluster.stop(3).await;
     cluster.wait_for(&["2 e1 [3, 2] [2] [3]", "1 e0 [1, 2] [1, 2] []"]).await;
@@ -199,7 +206,7 @@ async fn clients_learn_all_nodes_and_leaders_and_what_a_stopped_node_changes() {
     assert_eq!(page.topics[0].partitions[0].eligible_leader_replicas, Some(vec![3]));
     for (include_fenced_brokers, fenced) in [(false, &[false; 2][..]), (true, &[false, false, true])] {
         let found = client.call(&describe_cluster::Request { include_fenced_brokers, ..Default::default() }).await;
-        assert_eq!(Vec::from_iter(found.brokers.iter().map(|it| it.is_fenced)), fenced);
+        assert_eq!(found.brokers.iter().map(|broker| broker.is_fenced).collect::<Vec<_>>(), fenced);
     }
     for (acks, code) in [(-1, ErrorCode::NOT_ENOUGH_REPLICAS), (1, ErrorCode::NONE)] {
         let request = produce::Request { acks, ..produce_request(0, batch(&["b"])) };
@@ -263,7 +270,7 @@ async fn another_broker_serves_the_partitions_and_groups_of_a_node_without_a_lis
     }
     for node in [1, 2] {
         let listed = cluster.client(node).await.call(&list_groups::Request::default()).await.groups;
-        assert_eq!(Vec::from_iter(listed.into_iter().map(|group| group.group_id)), by_broker[&node]);
+        assert_eq!(listed.into_iter().map(|group| group.group_id).collect::<Vec<_>>(), by_broker[&node]);
     }
 }
 
@@ -339,11 +346,14 @@ async fn a_client_gets_the_addresses_of_its_own_endpoint_for_the_nodes_that_have
     for (endpoint, (addresses, leader)) in third.listener.endpoints().iter().zip(expected) {
         let mut client = TestClient::connect(endpoint.listen).await;
         let brokers = client.call(&metadata::Request::default()).await.brokers;
-        assert_eq!(Vec::from_iter(brokers.iter().map(|it| format!("{}:{}", it.host, it.port))).join(" "), addresses);
+        assert_eq!(
+            brokers.iter().map(|broker| format!("{}:{}", broker.host, broker.port)).collect::<Vec<_>>().join(" "),
+            addresses
+        );
         assert_eq!(topics(&mut client, &["t"], false).await[0].partitions[0].leader_id, leader);
         let request = find_coordinator::Request { key: "g".into(), key_type: 0, coordinator_keys: vec!["g".into()] };
         let found = client.call(&request).await.coordinators.remove(0);
-        assert!(brokers.iter().any(|it| (&it.host, it.port) == (&found.host, found.port)), "{found:?}");
+        assert!(brokers.iter().any(|broker| (&broker.host, broker.port) == (&found.host, found.port)), "{found:?}");
         store(&mut client, 0, batch(&["a"])).await;
     }
 }

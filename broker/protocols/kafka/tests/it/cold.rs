@@ -39,7 +39,7 @@ async fn cold_records_are_fetched_and_found_and_a_missing_object_is_a_storage_er
     assert_eq!((outline(&cold).as_str(), cold.log_start_offset), ("0-2", 0));
 
     BUCKET.with(|bucket| {
-        bucket.paths().iter().filter(|path| path.ends_with(".batches")).for_each(|it| bucket.remove(it))
+        bucket.paths().iter().filter(|path| path.ends_with(".batches")).for_each(|path| bucket.remove(path))
     });
     assert_eq!(fetch(&mut client, &request(1)).await[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR);
     assert_eq!(outline(&fetch(&mut client, &request(3)).await[0]), "3-3");

@@ -17,8 +17,12 @@ struct AllRequests(Vec<(String, Vec<u8>)>);
 impl ApiVisitor for AllRequests {
     fn visit<R: ApiRequest>(&mut self) {
         for version in R::API.versions.clone() {
+            let mut requests: Vec<R> = vec![Sample::message(version)];
             // An empty Produce has acks=0, and so no response.
-            for request in [Sample::message(version)].into_iter().chain((R::API.name != "Produce").then(R::default)) {
+            if R::API.name != "Produce" {
+                requests.push(R::default());
+            }
+            for request in requests {
                 self.0
                     .push((format!("{} {version} {request:?}", R::API.name), TestClient::frame(version, 1, &request)));
             }

@@ -89,8 +89,10 @@ async fn a_member_over_http_gets_its_share_when_the_kafka_member_has_released_it
     let request = consumer_group_describe::Request { group_ids: vec![GROUP.into()], ..Default::default() };
     let described = client.call(&request).await.groups.remove(0);
     assert_eq!((described.group_state.as_str(), described.group_epoch), ("Stable", epoch));
-    let members =
-        described.members.iter().map(|it| (it.client_id.as_str(), it.assignment.topic_partitions[0].partitions.len()));
+    let members = described
+        .members
+        .iter()
+        .map(|member| (member.client_id.as_str(), member.assignment.topic_partitions[0].partitions.len()));
     assert_eq!(members.collect::<Vec<_>>(), [("curl", 2), ("test", 2)]);
     let for_older_tools = classic::describe(&mut client, 0).await.members.remove(0).member_assignment;
     assert_eq!(for_older_tools[..13], [0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2]);

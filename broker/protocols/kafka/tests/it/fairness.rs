@@ -36,7 +36,8 @@ async fn fetches_of_many_small_parts_stay_within_the_memory_for_reads() {
     let mut unsent = Vec::new();
     for _ in 0..6 {
         let (results, held) = broker.engine.kafka_fetch(&me(), request.clone()).await;
-        let bytes: usize = results.iter().flatten().flat_map(|read| &read.batches).map(|it| it.bytes().len()).sum();
+        let bytes: usize =
+            results.iter().flatten().flat_map(|read| &read.batches).map(|batch| batch.bytes().len()).sum();
         assert!(bytes > 0 && bytes == held.bytes());
         unsent.push(held);
     }
@@ -112,7 +113,7 @@ async fn costly_produces_take_turns_and_end_soon_after_their_clients_have_left()
         client.send(BY_NAME, &produce_request(0, batch(&[costly.as_str(); 140]))).await;
     }
     patiently("the work is counted", async || {
-        work_times().iter().any(|it| it.principal == "costly" && it.kind == WorkKind::Schema)
+        work_times().iter().any(|work| work.principal == "costly" && work.kind == WorkKind::Schema)
     })
     .await;
     let (mut other, _) = broker.user("other", WRITE).await;

@@ -77,7 +77,7 @@ async fn each_mechanism_logs_in_over_tls_as_the_principal_of_its_credential() {
         let (id, token) = broker.token(principal, None).await;
         for mechanism in ["PLAIN", "OAUTHBEARER", "SCRAM-SHA-256", "SCRAM-SHA-512"] {
             let mut client = tls_client(&broker, &authority, &[]).await;
-            let response = match ScramMechanism::ALL.into_iter().find(|it| it.as_str() == mechanism) {
+            let response = match ScramMechanism::ALL.into_iter().find(|known| known.as_str() == mechanism) {
                 Some(mechanism) => scram(&mut client, mechanism, &id.to_string(), &token).await,
                 None if mechanism == "PLAIN" => exchange(&mut client, mechanism, &format!("\0anyone\0{token}")).await,
                 None => log_in(&mut client, &token).await,

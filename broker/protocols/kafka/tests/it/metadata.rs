@@ -29,8 +29,9 @@ async fn the_offered_versions_are_the_whole_ranges_of_one_release_and_produce_be
                     60:0-2 61:0-0 65:0-0 66:0-2 68:0-1 69:0-1 74:0-1 75:0-0 76:1-1 77:1-1 78:1-2 79:1-2 90:0-1 91:0-0 \
                     92:0-0";
     assert_eq!(offered.collect::<Vec<_>>().join(" "), expected);
-    let features = response.finalized_features.iter().map(|it| format!("{}={}", it.name, it.max_version_level));
-    assert_eq!(Vec::from_iter(features), ["group.version=1", "share.version=1", "transaction.version=2"]);
+    let features =
+        response.finalized_features.iter().map(|feature| format!("{}={}", feature.name, feature.max_version_level));
+    assert_eq!(features.collect::<Vec<_>>(), ["group.version=1", "share.version=1", "transaction.version=2"]);
     assert_eq!(response.finalized_features_epoch, 0);
 }
 
@@ -88,7 +89,7 @@ async fn a_missing_topic_is_created_and_described_at_once_if_client_and_broker_a
 async fn one_request_creates_a_limited_number_of_topics_and_the_next_one_creates_the_others() {
     let broker = Broker::start_with(|options| options.auto_create_topics = true).await;
     let names: Vec<_> = (0..KAFKA_AUTO_CREATED_TOPICS_MAX + 2).map(|number| format!("t{number}")).collect();
-    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
     let mut client = broker.client().await;
     for (create, code) in [(true, 5), (false, 3), (true, 0)] {
         let codes: Vec<_> = topics(&mut client, &names, create).await.iter().map(|topic| topic.error_code.0).collect();
@@ -122,7 +123,7 @@ async fn retiring_partitions_are_listed_without_gaps_and_accept_batches_until_th
     broker.engine.alter_topic(&me(), &name("t"), change).await.expect("it shrinks");
     let listed = topics(&mut client, &["t"], false).await.remove(0).partitions;
     assert_eq!(
-        listed.iter().map(|it| (it.partition_index, it.leader_id)).collect::<Vec<_>>(),
+        listed.iter().map(|partition| (partition.partition_index, partition.leader_id)).collect::<Vec<_>>(),
         [(0, 1), (1, 1), (2, 1)]
     );
     assert_eq!((store(&mut client, 1, batch(&["b"])).await, store(&mut client, 2, batch(&["c"])).await), (0, 1));
@@ -147,7 +148,8 @@ async fn a_partition_without_a_leader_has_the_error_and_its_last_epoch() {
     }
     let broker = broker.restart().await;
     let listed = topics(&mut broker.client().await, &["t"], false).await.remove(0).partitions;
-    let found: Vec<_> = listed.iter().map(|it| (it.error_code.0, it.leader_id, it.leader_epoch)).collect();
+    let found: Vec<_> =
+        listed.iter().map(|partition| (partition.error_code.0, partition.leader_id, partition.leader_epoch)).collect();
     assert_eq!(found, [(0, 1, 0), (5, -1, 0)]);
 }
 

@@ -81,7 +81,7 @@ async fn offset_metadata_and_leader_epoch_of_every_version_survive_a_restart() {
     let found = all.topics[0]
         .partitions
         .iter()
-        .map(|it| (it.committed_offset, it.committed_leader_epoch, it.metadata.as_deref()));
+        .map(|partition| (partition.committed_offset, partition.committed_leader_epoch, partition.metadata.as_deref()));
     let expected = (2..=10).map(|version| (version, if version < 6 { -1 } else { 7 }, Some("note")));
     assert_eq!(found.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
     for version in 1..=10 {

@@ -76,7 +76,8 @@ impl Table {
         assert_eq!(self.state().await, before, "{} without a login", api.name);
         for missing in needs {
             let all = ResourceKind::ALL.into_iter().flat_map(|kind| Operation::ALL.map(|operation| (kind, operation)));
-            let others: Vec<_> = all.filter(|(kind, it)| *kind != missing.0 || !it.includes(missing.1)).collect();
+            let others: Vec<_> =
+                all.filter(|(kind, operation)| *kind != missing.0 || !operation.includes(missing.1)).collect();
             let (response, has_changed) = self.send(&others, &frame).await;
             let text = print_response(response);
             let is_rejected = match effect {
@@ -118,7 +119,7 @@ impl Table {
         let of_queue = (engine.describe_queue(who, queue).await, engine.queue_settings(who, queue).await);
         let transactions = engine.list_transactional_ids(who, None).await;
         let access = engine.describe_access(who);
-        format!("{:?}", (topics, Vec::from_iter(groups), of_group, of_queue, transactions, access))
+        format!("{:?}", (topics, groups.collect::<Vec<_>>(), of_group, of_queue, transactions, access))
     }
 
     async fn records(&mut self) {
@@ -514,7 +515,7 @@ async fn a_client_lists_only_its_own_transactional_ids() {
     let _ = producer(&broker, "other").await;
     let (mut client, _) = producer(&broker, "own").await;
     let listed = client.call(&m::list_transactions::Request::default()).await.transaction_states;
-    assert_eq!(Vec::from_iter(listed.iter().map(|state| state.transactional_id.as_str())), ["own"]);
+    assert_eq!(listed.iter().map(|state| state.transactional_id.as_str()).collect::<Vec<_>>(), ["own"]);
 }
 
 /// NATS CVE-2026-33215.

@@ -34,7 +34,9 @@ impl Broker {
     /// Replaces the grants of a principal with these operations on all names.
     pub(crate) async fn allow_only(&self, principal: &str, allowed: &[(ResourceKind, Operation)]) {
         let old = ResourceKind::ALL.map(|kind| AccessChange::Revoke(subject(principal), on_all(kind, &Operation::ALL)));
-        let new = allowed.iter().map(|(kind, it)| AccessChange::Grant(subject(principal), on_all(*kind, &[*it])));
+        let new = allowed
+            .iter()
+            .map(|(kind, operation)| AccessChange::Grant(subject(principal), on_all(*kind, &[*operation])));
         self.change_access(old.into_iter().chain(new).collect()).await;
     }
 

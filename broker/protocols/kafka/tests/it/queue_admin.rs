@@ -35,7 +35,8 @@ pub(crate) fn describe_request() -> share_group_describe::Request {
 
 /// For these partitions of `t`, or for all.
 pub(crate) fn offsets_request(partitions: Option<&[i32]>) -> offsets::Request {
-    let topics = partitions.map(|it| vec![offsets::RequestTopic { topic_name: "t".into(), partitions: it.into() }]);
+    let topics =
+        partitions.map(|indexes| vec![offsets::RequestTopic { topic_name: "t".into(), partitions: indexes.into() }]);
     offsets::Request { groups: vec![offsets::RequestGroup { group_id: QUEUE.into(), topics }] }
 }
 
@@ -55,7 +56,12 @@ pub(crate) fn delete_offsets(topics: &[&str]) -> delete::Request {
 async fn starts(client: &mut TestClient, partitions: Option<&[i32]>) -> Vec<(i64, i64)> {
     let group = client.call(&offsets_request(partitions)).await.groups.remove(0);
     assert_eq!(group.error_code, ErrorCode::NONE);
-    group.topics.iter().flat_map(|topic| &topic.partitions).map(|it| (it.start_offset, it.lag)).collect()
+    group
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|partition| (partition.start_offset, partition.lag))
+        .collect()
 }
 
 async fn delete_queue(client: &mut TestClient) -> ErrorCode {
@@ -64,10 +70,14 @@ async fn delete_queue(client: &mut TestClient) -> ErrorCode {
 
 async fn list(client: &mut TestClient, types: &[&str]) -> Vec<String> {
     let request =
-        list_groups::Request { types_filter: types.iter().map(|it| (*it).into()).collect(), ..Default::default() };
+        list_groups::Request { types_filter: types.iter().map(|kind| (*kind).into()).collect(), ..Default::default() };
     let response = client.call(&request).await;
     assert_eq!(response.error_code, ErrorCode::NONE);
-    response.groups.iter().map(|it| format!("{} {} {}", it.group_id, it.group_type, it.group_state)).collect()
+    response
+        .groups
+        .iter()
+        .map(|group| format!("{} {} {}", group.group_id, group.group_type, group.group_state))
+        .collect()
 }
 
 #[tokio::test]
@@ -107,12 +117,12 @@ async fn offsets_show_the_oldest_unfinished_record_and_change_only_without_membe
 
     client.call(&heartbeat(-1)).await;
     let altered = client.call(&alter_offsets(&[(0, 2), (0, 3), (1, -1), (7, 0)])).await.responses.remove(0);
-    assert_eq!(Vec::from_iter(altered.partitions.iter().map(|it| it.error_code.0)), [0, 42, 42, 3]);
+    assert_eq!(altered.partitions.iter().map(|partition| partition.error_code.0).collect::<Vec<_>>(), [0, 42, 42, 3]);
     assert_eq!(worker.acknowledge(&[(3, 3, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
     assert_eq!(worker.receive(None).await, "2-3#1");
 
     let deleted = worker.client.call(&delete_offsets(&["missing", "t"])).await.responses;
-    assert_eq!(Vec::from_iter(deleted.iter().map(|it| it.error_code.0)), [3, 0]);
+    assert_eq!(deleted.iter().map(|topic| topic.error_code.0).collect::<Vec<_>>(), [3, 0]);
     assert_eq!(starts(&mut worker.client, None).await, []);
 }
 

@@ -161,7 +161,7 @@ async fn each_member_gets_all_partitions_and_a_new_queue_starts_where_its_settin
             let join = share_group_heartbeat::Request { member_id: member_id.into(), ..heartbeat(0) };
             let joined = worker.client.call(&join).await;
             let all = share_group_heartbeat::TopicPartitions { topic_id, partitions: vec![0, 1] };
-            assert_eq!(joined.assignment.map(|it| it.topic_partitions), Some(vec![all]));
+            assert_eq!(joined.assignment.map(|assignment| assignment.topic_partitions), Some(vec![all]));
             assert_eq!((joined.heartbeat_interval_ms, joined.member_id.as_deref()), (700, Some(member_id)));
         }
         store(&mut worker.client, 0, batch(&["new"])).await;

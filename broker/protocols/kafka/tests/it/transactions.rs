@@ -148,7 +148,9 @@ async fn committed(broker: &Broker) -> Vec<i64> {
         }
         while !bytes.is_empty() {
             let header = *BatchBuf::parse(&mut bytes).expect("a valid batch").header();
-            numbers.extend((!header.is_control()).then_some(header.max_timestamp.0));
+            if !header.is_control() {
+                numbers.push(header.max_timestamp.0);
+            }
             fetch_offset = header.next_offset().0.cast_signed();
         }
     }

@@ -80,7 +80,8 @@ async fn log_in(
     mut params: Params,
     headers: &HeaderMap,
 ) -> Result<HeaderValue, String> {
-    let attempt = Cookie::of_oidc_attempt(engine, visitor.is_secure).find(headers).map(|it| OidcAttempt(it.to_owned()));
+    let attempt =
+        Cookie::of_oidc_attempt(engine, visitor.is_secure).find(headers).map(|cookie| OidcAttempt(cookie.to_owned()));
     let attempt = attempt.filter(|attempt| params.text("state") == Some(attempt.state()));
     let attempt = attempt.ok_or("this browser has not begun the login at this address, or too long ago; try again")?;
     if params.text("iss").is_some_and(|issuer| issuer != oidc.issuer()) {

@@ -90,14 +90,15 @@ pub(super) async fn delete(
 }
 
 fn find(image: &AccessImage, name: &Subject) -> Result<Json<Principal>, ProblemResponse> {
-    match image.subject(name.as_str()).filter(|_| name.is_principal()) {
-        Some(row) => Ok(Json(principal(image, name, row))),
-        None => Err(Problem::new(ErrorCode::PrincipalNotFound, format!("there is no principal {name}")).into()),
+    match image.subject(name.as_str()) {
+        Some(row) if name.is_principal() => Ok(Json(principal(image, name, row))),
+        _ => Err(Problem::new(ErrorCode::PrincipalNotFound, format!("there is no principal {name}")).into()),
     }
 }
 
 fn principal(image: &AccessImage, name: &Subject, row: &SubjectImage) -> Principal {
-    let mechanisms = ScramMechanism::ALL.into_iter().filter(|it| image.password(name.as_str(), *it).is_some());
+    let mechanisms =
+        ScramMechanism::ALL.into_iter().filter(|mechanism| image.password(name.as_str(), *mechanism).is_some());
     let passwords = mechanisms.map(|mechanism| mechanism.as_str().to_owned()).collect();
     Principal { name: name.to_string(), groups: group_names(&row.groups), disabled: row.disabled, passwords }
 }

@@ -27,13 +27,10 @@ pub(super) fn add_up(members: BTreeMap<u32, Option<OwnSample>>, interval_ms: u64
         broker = add(&broker, &sample.broker, scale);
         nodes.push(NodeSample { node, broker: add(&BrokerSample::default(), &sample.broker, scale) });
     }
-    let mut topics =
-        Vec::from_iter(topics.into_iter().map(|(topic, [records_in, records_out, bytes_in])| TopicSample {
-            topic,
-            records_in,
-            records_out,
-            bytes_in,
-        }));
+    let mut topics: Vec<_> = topics
+        .into_iter()
+        .map(|(topic, [records_in, records_out, bytes_in])| TopicSample { topic, records_in, records_out, bytes_in })
+        .collect();
     topics.sort_by_key(|topic| Reverse(topic.records_in + topic.records_out));
     topics.truncate(SAMPLE_ENTRIES_MAX);
     ClusterSample { broker, topics, nodes, missing_nodes }
@@ -82,8 +79,14 @@ mod tests {
         ];
         let ClusterSample { broker, topics, nodes, missing_nodes } = add_up(members.into(), 1_000);
         assert_eq!((broker.records_in, broker.log_bytes, broker.topics, broker.write_p99_ms), (110, 21, 2, Some(3.0)));
-        assert_eq!(Vec::from_iter(topics.iter().map(|it| (&*it.topic, it.records_in))), [("b", 60), ("a", 50)]);
-        assert_eq!(Vec::from_iter(nodes.iter().map(|it| (it.node, it.broker.records_in))), [(1, 50), (3, 40), (4, 20)]);
+        assert_eq!(
+            topics.iter().map(|topic| (&*topic.topic, topic.records_in)).collect::<Vec<_>>(),
+            [("b", 60), ("a", 50)]
+        );
+        assert_eq!(
+            nodes.iter().map(|sample| (sample.node, sample.broker.records_in)).collect::<Vec<_>>(),
+            [(1, 50), (3, 40), (4, 20)]
+        );
         assert_eq!(missing_nodes, [2]);
     }
 }

@@ -41,7 +41,9 @@ pub(super) async fn list(
     let (mut streams, mut omitted) = call.answer(&state, &backend);
     let mut missing_nodes = Vec::new();
     for (node, answer) in answers {
-        missing_nodes.extend(answer.is_none().then_some(node));
+        if answer.is_none() {
+            missing_nodes.push(node);
+        }
         let (listed, others) = answer.unwrap_or_default();
         streams.extend(listed);
         omitted += others;

@@ -98,7 +98,9 @@ fn sample(state: &AppState, engine: &Engine, before: &Snapshot, now: &Snapshot) 
     let omitted = OmittedSamples {
         topics: keep_highest(&mut topics, |topic| topic.records_in + topic.records_out),
         groups: new.group_count.saturating_sub(groups.len() as u64),
-        processors: keep_highest(&mut processors, |it| (it.state == ProcessorState::Failed, it.lag, it.records_in)),
+        processors: keep_highest(&mut processors, |sample| {
+            (sample.state == ProcessorState::Failed, sample.lag, sample.records_in)
+        }),
     };
     // Viewers continue after a time, so it must grow even if the clock goes back.
     let time = engine.now().0.max(state.samples().newest_time() + 1);
@@ -158,7 +160,9 @@ fn processor_totals(progress: &ProcessorProgress, earlier: &ProcessorTotals) -> 
         levada_processors::ProcessorState::Failed { .. } => ProcessorState::Failed,
     };
     // It has no tasks while its positions are loaded. Zeros would make the next sample count everything again.
-    if let Some(earlier) = earlier.get(&progress.name).filter(|_| progress.tasks.is_empty()) {
+    if progress.tasks.is_empty()
+        && let Some(earlier) = earlier.get(&progress.name)
+    {
         return ProcessorSample { state, ..earlier.clone() };
     }
     ProcessorSample {

@@ -87,7 +87,8 @@ async fn dry_run(
 ) -> Result<Json<RebalancePlan>, ProblemResponse> {
     let levada_engine::RebalancePlan { moves, nodes } = engine.plan_rebalance(&who).await?;
     let nodes = nodes.into_iter().map(|(node, loads)| {
-        let [before, after] = loads.map(|it| NodeLoad { replicas: it.replicas, leaders: it.leaders, bytes: it.bytes });
+        let [before, after] =
+            loads.map(|load| NodeLoad { replicas: load.replicas, leaders: load.leaders, bytes: load.bytes });
         PlannedNode { id: node.0, before, after }
     });
     Ok(Json(RebalancePlan {

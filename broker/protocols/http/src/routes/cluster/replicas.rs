@@ -58,7 +58,7 @@ async fn describe(
         commit: state.commit().map(str::to_owned),
         feature_level: Some(cluster.feature_level()),
         node: cluster.node.0,
-        controller: cluster.controller.filter(|_| warning.is_none()).map(|node| node.0),
+        controller: if warning.is_none() { cluster.controller.map(|node| node.0) } else { None },
         warning,
         secured: engine.is_cluster_secured(),
         nodes: nodes(&engine, &cluster, &programs),
@@ -219,7 +219,7 @@ fn nodes(engine: &Engine, cluster: &ClusterDescription, programs: &BTreeMap<Node
             pending_level: programs.get(&node.id).copied().filter(|program| *program > level),
             leaders,
             replicas,
-            disk: engine.disk_of(node.id).filter(|_| node.is_live).map(disk),
+            disk: if node.is_live { engine.disk_of(node.id).map(disk) } else { None },
             clock_skew: engine.clock_skew_of(node.id),
         }
     });

@@ -91,7 +91,7 @@ async fn respond(state: &AppState, visitor: Visitor, request: Request) -> Result
                 Ok(to_response(response.or_else(|| inlet.settings.response.clone().map(InletResponse::text)), counts))
             }
             Err(problem) => {
-                state.note_rejections(inlet.topic(), Causes::from_iter([&problem]));
+                state.note_rejections(inlet.topic(), Causes::of(&problem));
                 inlet.note(failed(delivery, &problem));
                 Err(problem.into())
             }

@@ -214,10 +214,11 @@ pub(super) async fn wasm(
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
     let versions = engine.module(&who, &name).await.map_err(problem)?.versions;
-    let found = versions.iter().find(|it| it.version == version);
+    let found = versions.iter().find(|stored| stored.version == version);
     // Not as JavaScript: browsers trust the scripts of the origin of the dashboard.
-    let media = if found.is_some_and(|it| it.interpreter.is_some()) { "text/plain; charset=utf-8" } else { WASM };
-    let size_bytes = found.map_or(0, |it| it.size_bytes);
+    let media =
+        if found.is_some_and(|stored| stored.interpreter.is_some()) { "text/plain; charset=utf-8" } else { WASM };
+    let size_bytes = found.map_or(0, |stored| stored.size_bytes);
     // Reserved before the module is read, since many clients may request it at once.
     let size_bytes = usize::try_from(size_bytes).unwrap_or(usize::MAX);
     let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size_bytes)?;

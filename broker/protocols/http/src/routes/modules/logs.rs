@@ -113,7 +113,6 @@ fn whole_us(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Reads `version=`.
 fn version(params: &mut Params) -> Result<Option<u32>, Problem> {
     params.value("version", |text| digits(text).filter(|version| *version > 0).ok_or("a number of 1 or more"))
 }
@@ -175,7 +174,6 @@ impl LogReader for Reader {
 }
 
 impl Reader {
-    /// Writes new lines.
     async fn read_new(&mut self, out: &mut String) -> Result<(), ModuleError> {
         let version = resolve(&self.backend, &self.who, &self.name, self.version).await?;
         let from = match self.position {

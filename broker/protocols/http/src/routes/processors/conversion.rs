@@ -29,7 +29,12 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         }
     };
     let warning = info.warning.as_deref().unwrap_or_default();
-    let omissions = info.omissions.into_iter().filter(|it| !it.is_named_in(warning)).map(|it| it.text).collect();
+    let omissions = info
+        .omissions
+        .into_iter()
+        .filter(|omission| !omission.is_named_in(warning))
+        .map(|omission| omission.text)
+        .collect();
     let restore_warning = service.restore_warning(&info.name).filter(|text| warning.contains(text));
     Processor {
         name: info.name.into(),

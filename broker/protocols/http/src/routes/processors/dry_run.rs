@@ -83,7 +83,7 @@ pub(super) async fn dry_run(
         .state
         .iter()
         .flatten()
-        .map(|it| size_of_val(it) + it.key.len() + it.value.as_deref().map_or(0, <[u8]>::len));
+        .map(|entry| size_of_val(entry) + entry.key.len() + entry.value.as_deref().map_or(0, <[u8]>::len));
     let late = report.late.iter().map(|late| size_of_val(late) + late.key.len());
     let size = rows.chain(keys).chain(late).chain(report.logs.iter().map(|(_, _, message)| message.len())).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
@@ -143,7 +143,7 @@ fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
         warning: report.warning,
         differences,
         truncated: report.truncated || room.is_exceeded(),
-        state: state.filter(|_| !room.is_exceeded()),
+        state: if room.is_exceeded() { None } else { state },
         logs,
     }
 }

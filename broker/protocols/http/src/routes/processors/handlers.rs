@@ -58,7 +58,7 @@ pub(super) async fn list(
     params.finish()?;
     let (infos, has_more) = processors.processors(&who, page.after.as_ref(), page.limit).await.map_err(problem)?;
     let processors = join_all(infos.into_iter().map(|info| processor(&processors, info))).await;
-    let next_cursor = processors.last().filter(|_| has_more).map(|last| next_cursor(&last.name));
+    let next_cursor = if has_more { processors.last().map(|last| next_cursor(&last.name)) } else { None };
     Ok(Json(ProcessorList { processors, next_cursor }))
 }
 

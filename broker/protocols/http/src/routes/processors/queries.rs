@@ -48,7 +48,7 @@ pub(super) async fn state(
     let has_pages = !query.largest_first;
     let (entries, has_more) = processors.processor_state(&who, &name, query).await.map_err(problem)?;
     let entries: Vec<_> = entries.into_iter().map(entry).collect();
-    let next_cursor = entries.last().filter(|_| has_pages && has_more).map(Cursor::after);
+    let next_cursor = if has_pages && has_more { entries.last().map(Cursor::after) } else { None };
     let page = StatePage { entries, next_cursor, omissions: omissions(&processors, &who, &name).await };
     Ok(throttle.count_response(Json(page).into_response()))
 }
@@ -119,7 +119,12 @@ impl TryFrom<String> for Cursor {
 }
 
 async fn omissions(processors: &ProcessorService, who: &Principal, name: &ProcessorName) -> Vec<String> {
-    processors.processor_omissions(who, name, Freshness::Recent).await.into_iter().map(|it| it.text).collect()
+    processors
+        .processor_omissions(who, name, Freshness::Recent)
+        .await
+        .into_iter()
+        .map(|omission| omission.text)
+        .collect()
 }
 
 fn read_query(mut params: Params) -> Result<StateQuery, Problem> {

@@ -136,14 +136,15 @@ impl Upload {
             }
         }
         let may_store_more = self.refused >= LEADING_REFUSED_LINES_MAX && self.intake.is_reading();
-        let refusal = self.refusal.take().filter(|_| self.accepted == 0 && !may_store_more);
-        match refusal.and_then(|refusal| refusal.problem(self.intake.problem().cloned())) {
-            Some(problem) => Err(problem),
-            None => {
-                self.report_causes();
-                Ok(Bytes::from_owner(CountedPiece::new(results, held)))
-            }
+        if let Some(refusal) = self.refusal.take()
+            && self.accepted == 0
+            && !may_store_more
+            && let Some(problem) = refusal.problem(self.intake.problem().cloned())
+        {
+            return Err(problem);
         }
+        self.report_causes();
+        Ok(Bytes::from_owner(CountedPiece::new(results, held)))
     }
 
     /// The next lines of the response; none after the last.

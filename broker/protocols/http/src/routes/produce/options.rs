@@ -38,14 +38,12 @@ pub(super) fn finish_without_partition(params: Params) -> Result<(), Problem> {
     params.finish()
 }
 
-/// Reads `partition=`.
 pub(super) fn partition(params: &mut Params) -> Result<Option<PartitionIndex>, Problem> {
     params.value("partition", |text| {
         digits(text).map(PartitionIndex).ok_or_else(|| format!("an integer from 0 to {}", u32::MAX))
     })
 }
 
-/// Reads `acks=`.
 pub(super) fn acks(params: &mut Params) -> Result<Acks, Problem> {
     Ok(engine_acks(params.value("acks", AcksWord::read)?.unwrap_or_default()))
 }
@@ -148,7 +146,6 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     }
 }
 
-/// Reads `Transaction`.
 pub(super) fn transaction(headers: &HeaderMap, acks: Acks) -> Result<Option<TransactionHandle>, Problem> {
     let transaction = text(headers, &TRANSACTION)?.map(transaction_handle).transpose()?;
     if transaction.is_some() && acks != Acks::All {
@@ -171,7 +168,6 @@ fn check_producer(transaction: TransactionHandle, id: Option<i64>, epoch: Option
     Ok(())
 }
 
-/// Reads `Expected-Offset`.
 pub(super) fn expected_offset(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
     Ok(number(headers, &EXPECTED_OFFSET, JSON_INTEGER_MAX)?.map(Offset))
 }

@@ -13,7 +13,6 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    /// Adds a refused line.
     pub(super) fn add(&mut self, line: u64, problem: &Problem) {
         if self.errors.len() < PROBLEM_ERRORS_MAX {
             let pointer = problem.errors.first().map(|error| error.pointer.clone()).unwrap_or_default();

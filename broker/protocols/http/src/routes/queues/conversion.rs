@@ -61,7 +61,6 @@ pub(crate) fn receipts(pointer: &str, texts: &[String]) -> Result<Vec<QueueRecei
     receipts.collect()
 }
 
-/// Checks the field `lock_ms`.
 pub(crate) fn lock_ms(value: Option<u64>) -> Result<Option<u64>, Problem> {
     within("/lock_ms", value, QUEUE_LOCK_MS)
 }

@@ -127,8 +127,10 @@ impl FedReader {
         let events = read.forms::<ReadTexts>().events[rendering.form as usize].get_or_init(|| {
             Box::pin(async move {
                 let before = before.clone();
-                let events =
-                    run_writing(&self.permissions.who, read.fetched(), move |it| write(it, before, rendering)).await?;
+                let events = run_writing(&self.permissions.who, read.fetched(), move |fetched| {
+                    write(fetched, before, rendering)
+                })
+                .await?;
                 self.subscriptions[part.topic].count_form(read, events.text.len());
                 Some(events)
             })
@@ -166,9 +168,10 @@ impl FedReader {
         let objects = read.forms::<ReadTexts>().objects[form as usize].get_or_init(|| {
             Box::pin(async move {
                 let name = self.permissions.topics[topic].clone();
-                let objects =
-                    run_writing(&self.permissions.who, read.fetched(), move |it| RecordObjects::write(it, &name, form))
-                        .await?;
+                let objects = run_writing(&self.permissions.who, read.fetched(), move |fetched| {
+                    RecordObjects::write(fetched, &name, form)
+                })
+                .await?;
                 self.subscriptions[topic].count_form(read, objects.memory_bytes());
                 Some(Arc::new(objects))
             })

@@ -81,7 +81,6 @@ pub(crate) fn form_of(format: Option<FormatWord>) -> ValueForm {
     }
 }
 
-/// Reads `isolation=`.
 pub(super) fn isolation(params: &mut Params) -> Result<Isolation, Problem> {
     Ok(match params.value("isolation", IsolationWord::read)?.unwrap_or_default() {
         IsolationWord::ReadCommitted => Isolation::ReadCommitted,
@@ -89,7 +88,6 @@ pub(super) fn isolation(params: &mut Params) -> Result<Isolation, Problem> {
     })
 }
 
-/// The rule for `offset=`.
 pub(super) const OFFSET_RULE: &str = "an offset, earliest, latest, time:MS (milliseconds since 1970), time:DATE (like 2026-01-31T12:00:00Z) or tail:N (the last N records)";
 
 /// Parses `offset=`.
@@ -105,10 +103,8 @@ pub(super) fn topic_start(text: &str) -> Option<TopicStart> {
     named_start(text).map(TopicStart::From).or_else(|| decode_topic(text).map(TopicStart::Positions))
 }
 
-/// The rule for `filter=`.
 pub(crate) const FILTER_RULE: &str = "module:NAME, or module:NAME@VERSION";
 
-/// A requested filter.
 pub(super) struct FilterRequest {
     module: ModuleRef,
     config: Option<String>,

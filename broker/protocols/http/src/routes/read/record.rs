@@ -141,7 +141,10 @@ pub(super) async fn find_record(
     let freshness = if wait.is_zero() { Freshness::Recent } else { Freshness::Latest };
     let omissions = backend.processors.topic_omissions(&who, &topic, freshness).await;
     let omissions: Vec<_> = omissions.into_iter().map(|omission| omission.text).chain(found.warnings).collect();
-    let mut response = match found.record.and_then(|mut it| Some((RecordWriter::new(&it), it.take_records().next()?))) {
+    let mut response = match found
+        .record
+        .and_then(|mut fetched| Some((RecordWriter::new(&fetched), fetched.take_records().next()?)))
+    {
         Some((writer, found)) => {
             throttle.count_response(respond(writer, found.map_err(|error| fetch::undecodable(&error))?, form))
         }

@@ -41,7 +41,7 @@ pub(super) async fn list(
     }
     let response = run_for(&who, CpuWork::Parse, size_bytes, move || {
         let versions = page.iter().map(|found| subject_schema(found, content(&found.schema, &params), &params));
-        Json(Vec::from_iter(versions)).into_response()
+        Json(versions.collect::<Vec<_>>()).into_response()
     });
     Ok(response.await)
 }
@@ -75,11 +75,12 @@ pub(super) async fn describe(
 ) -> Reply<SchemaContent> {
     let found = engine.schema(&who, SchemaKey::Id(id)).await?;
     let versions = found.versions.iter().rev();
-    let named = versions.max_by_key(|it| (params.subject.as_deref() == Some(it.subject.as_str()), !it.is_deleted));
+    let named =
+        versions.max_by_key(|usage| (params.subject.as_deref() == Some(usage.subject.as_str()), !usage.is_deleted));
     let named = if params.is_old_client { None } else { named };
     Ok(Json(SchemaContent {
-        subject: named.map(|it| it.subject.to_string()),
-        version: named.map(|it| it.version),
+        subject: named.map(|usage| usage.subject.to_string()),
+        version: named.map(|usage| usage.version),
         max_id: params.fetch_max_id.then_some(found.last_id.0),
         ..formatted(&engine, &who, id, &found.schema, &params).await?
     }))
@@ -153,7 +154,10 @@ pub(super) async fn list_versions(
     SchemaIdPath(id): SchemaIdPath,
 ) -> Reply<Vec<SubjectVersion>> {
     let versions = shown(engine.schema(&who, SchemaKey::Id(id)).await?, &params);
-    Ok(Json(params.page(versions.map(|it| SubjectVersion { subject: it.subject.to_string(), version: it.version }))))
+    Ok(Json(
+        params
+            .page(versions.map(|usage| SubjectVersion { subject: usage.subject.to_string(), version: usage.version })),
+    ))
 }
 
 fn shown(found: FoundSchema, params: &RegistryParams) -> impl Iterator<Item = FoundVersion> {

@@ -158,7 +158,8 @@ async fn store(
 ) -> Result<Response, ConfluentProblem> {
     let media = content_type(request.headers());
     let known = MEDIA_TYPES.into_iter().find(|(name, _)| Some(*name) == media.as_deref());
-    let (_, format) = known.ok_or_else(|| unsupported_media_type(request.headers(), &MEDIA_TYPES.map(|it| it.0)))?;
+    let (_, format) =
+        known.ok_or_else(|| unsupported_media_type(request.headers(), &MEDIA_TYPES.map(|known| known.0)))?;
     let trace = Trace::of(request.headers());
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let wire = target.engine.wire_format(&target.who, &target.topic).await.map_err(refusal)?;

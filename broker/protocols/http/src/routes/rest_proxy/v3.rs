@@ -168,7 +168,9 @@ pub(super) async fn produce_stream(
     let mut upload = Upload { to, intake, is_empty: true, is_lost: false };
     let first = if has_length { upload.step().await } else { None };
     if let Some(results @ [Err(refusal), ..]) = first.as_deref()
-        && results.iter().all(|result| result.as_ref().is_err_and(|it| is_about_request(&it.problem, upload.is_empty)))
+        && results
+            .iter()
+            .all(|result| result.as_ref().is_err_and(|refusal| is_about_request(&refusal.problem, upload.is_empty)))
     {
         return Err(ConfluentProblem { problem: refusal.problem.clone(), code: refusal.code });
     }
@@ -262,10 +264,10 @@ impl Destination {
     }
 
     async fn store(&self, prepared: &[Result<Prepared, Problem>]) -> Vec<Result<ProxyReport, Problem>> {
-        let mut results: Vec<_> = prepared.iter().map(|it| it.as_ref().err().cloned().map(Err)).collect();
+        let mut results: Vec<_> = prepared.iter().map(|record| record.as_ref().err().cloned().map(Err)).collect();
         loop {
             let waiting = prepared.iter().enumerate().filter(|(at, _)| results[*at].is_none());
-            let waiting: Vec<_> = waiting.filter_map(|(at, it)| Some((at, it.as_ref().ok()?))).collect();
+            let waiting: Vec<_> = waiting.filter_map(|(at, record)| Some((at, record.as_ref().ok()?))).collect();
             if waiting.is_empty() {
                 return results.into_iter().flatten().collect();
             }

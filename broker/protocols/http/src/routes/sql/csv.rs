@@ -69,7 +69,7 @@ pub(super) async fn respond(
     }
     // The warnings of the first chunk are about the text. A named query has no such warnings, but perhaps one from its memberships.
     let of_first = if output.is_named() { completeness } else { Completeness::Optional };
-    let mut waiting = VecDeque::from_iter(next_chunk(&mut output, of_first).await?);
+    let mut waiting: VecDeque<_> = next_chunk(&mut output, of_first).await?.into_iter().collect();
     let mut bytes = 0;
     while bytes < WAITING_BYTES
         && let Some(chunk) = next_chunk(&mut output, completeness).await?

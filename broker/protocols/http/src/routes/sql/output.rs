@@ -138,7 +138,8 @@ impl QueryOutput {
 
     /// The quota for which the next lines wait.
     pub(super) fn paused_by(&self) -> Option<QuotaExceeded> {
-        self.throttle.check(Quota::BytesOut).err().filter(|_| !self.is_admitted)
+        let exceeded = self.throttle.check(Quota::BytesOut).err();
+        if self.is_admitted { None } else { exceeded }
     }
 }
 

@@ -78,7 +78,7 @@ pub(super) async fn summarize(
             candidates.push(Candidate {
                 name,
                 partitions,
-                has_stopped_table: table.is_some_and(|it| it.error.is_some()),
+                has_stopped_table: table.is_some_and(|table| table.error.is_some()),
             });
         }
     }
@@ -129,8 +129,9 @@ impl Order {
 
 fn add_topic(totals: &mut TopicTotals, partitions: &[PartitionDescription]) {
     totals.topics += 1;
-    totals.tiered_topics += u64::from(partitions.iter().any(|it| it.tier.is_some()));
-    totals.unavailable_topics += u64::from(partitions.iter().any(|it| it.unavailable.is_some() || it.leader.is_none()));
+    totals.tiered_topics += u64::from(partitions.iter().any(|partition| partition.tier.is_some()));
+    totals.unavailable_topics +=
+        u64::from(partitions.iter().any(|partition| partition.unavailable.is_some() || partition.leader.is_none()));
     for partition in partitions {
         totals.partitions += 1;
         totals.partitions_not_in_sync += u64::from(partition.isr.len() < partition.replicas.len());
@@ -148,5 +149,5 @@ fn newest_rates(state: &AppState) -> BTreeMap<String, u64> {
     let Some(newest) = state.samples().after(state.samples().newest_time() - 1) else { return BTreeMap::new() };
     let sample: Sample = serde_json::from_slice(&newest.json).expect("the sampler has serialized it");
     let topics = sample.cluster.map_or(sample.topics, |cluster| cluster.topics);
-    topics.into_iter().map(|it| (it.topic, it.records_in)).collect()
+    topics.into_iter().map(|sample| (sample.topic, sample.records_in)).collect()
 }

@@ -91,7 +91,6 @@ impl Backlog {
         self.topics.push(topic);
     }
 
-    /// The number of topics.
     pub(super) fn topic_count(&self) -> usize {
         self.topics.len()
     }
@@ -116,7 +115,6 @@ impl Backlog {
         }));
     }
 
-    /// Removes everything.
     pub(super) fn clear(&mut self) {
         self.parts.clear();
     }
@@ -384,7 +382,8 @@ impl BatchesHeader<'_> {
     /// The whole frame: the header's length (32 bits, big-endian), the header, the batches.
     fn before(&self, batches: &[Batch]) -> Vec<u8> {
         let header = serde_json::to_vec(self).expect("a header is plain data");
-        let mut out = Vec::with_capacity(4 + header.len() + batches.iter().map(|it| it.bytes().len()).sum::<usize>());
+        let mut out =
+            Vec::with_capacity(4 + header.len() + batches.iter().map(|batch| batch.bytes().len()).sum::<usize>());
         out.put_u32(u32::try_from(header.len()).expect("a header is short"));
         out.put_slice(&header);
         batches.iter().for_each(|batch| out.put_slice(batch.bytes()));

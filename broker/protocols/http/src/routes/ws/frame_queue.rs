@@ -45,7 +45,6 @@ impl FrameQueue {
         self.ready.push(frame.to_json().into());
     }
 
-    /// Adds an error.
     pub(super) fn push_error(&mut self, problem: Problem) {
         self.ready.push(error_frame(self.id.clone(), problem));
     }
@@ -61,7 +60,6 @@ impl FrameQueue {
         self.backlog.is_empty()
     }
 
-    /// Whether credit is left.
     pub(super) fn has_credit(&self) -> bool {
         self.credit.has_credit()
     }
@@ -124,7 +122,6 @@ impl FrameQueue {
     }
 }
 
-/// An `error` frame.
 pub(super) fn error_frame(id: FrameId, problem: Problem) -> Outgoing {
     ServerFrame::Error { id: Some(id), problem: Box::new(problem) }.to_json().into()
 }

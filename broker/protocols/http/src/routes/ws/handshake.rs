@@ -59,8 +59,9 @@ pub(super) fn read(parts: &mut Parts) -> Result<Offer, Problem> {
 
 /// Whether a header that is a list contains this token, in upper or lower case.
 fn names(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
-    let mut tokens = headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).flat_map(|it| it.split(','));
-    tokens.any(|it| it.trim().eq_ignore_ascii_case(token))
+    let mut tokens =
+        headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).flat_map(|list| list.split(','));
+    tokens.any(|sent| sent.trim().eq_ignore_ascii_case(token))
 }
 
 /// The only value of a header; empty if the header is absent.

@@ -316,7 +316,8 @@ impl Member {
             return false;
         }
         let Membership { assignment, revoked, .. } = &self.membership;
-        let kept: BTreeSet<(&TopicName, PartitionIndex)> = assignment.iter().map(|it| (&it.0, it.1)).collect();
+        let kept: BTreeSet<(&TopicName, PartitionIndex)> =
+            assignment.iter().map(|assigned| (&assigned.0, assigned.1)).collect();
         let revoked: BTreeSet<&Partition> = revoked.iter().collect();
         self.out.backlog().retain(|topic, partition| kept.contains(&(topic, partition)));
         self.uncommitted
@@ -393,7 +394,6 @@ fn problem(group: &GroupName, error: GroupError) -> Problem {
 enum End {
     /// The socket is closed.
     Gone,
-    /// The client has unsubscribed.
     Unsubscribed,
     /// An error that does not pass.
     Failed(Box<Problem>),

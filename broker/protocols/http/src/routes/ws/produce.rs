@@ -46,7 +46,7 @@ pub(super) async fn begin(
     let (accepted, count) = match begun {
         Ok(accepted) => accepted,
         Err(problem) => {
-            note(state, &topic, Causes::from_iter([&problem]));
+            note(state, &topic, Causes::of(&problem));
             let finished = FinishedProduce { response: error_frame(id, problem), bytes: frame_bytes };
             return (Box::pin(std::future::ready(finished)), frame_bytes);
         }
@@ -60,7 +60,7 @@ pub(super) async fn begin(
                 ServerFrame::Produced { id, records }
             }
             Err(problem) => {
-                note(&state, &topic, Causes::from_iter([&problem]));
+                note(&state, &topic, Causes::of(&problem));
                 error_frame(id, problem)
             }
         };
@@ -92,7 +92,7 @@ async fn begin_records(
     let (records, encoding) = encoding::convert_all(parsed, Encoding::default());
     let request = ProduceRequest { records, acks: engine_acks(acks), encoding, ..ProduceRequest::default() };
     let accepted = engine.begin_produce(who, &topic, request).await;
-    accepted.map(|it| (it, count)).map_err(|error| produce::problem(error, produce::in_records))
+    accepted.map(|accepted| (accepted, count)).map_err(|error| produce::problem(error, produce::in_records))
 }
 
 /// Counts a frame as a request with its bytes. A rejected one does not count, so that its retry passes after the wait.

@@ -63,7 +63,6 @@ const GOING_AWAY: Close = Close { code: 1001, reason: "the server is shutting do
 
 const MESSAGE_TIMEOUT: Duration = Duration::from_millis(WS_MESSAGE_TIMEOUT_MS);
 
-/// Why a session ends.
 enum End {
     /// The connection is closed.
     Gone,

@@ -44,7 +44,6 @@ const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 
 const FULL: Close = Close { code: 1013, reason: "the messages of all clients together exceed max_all_messages_bytes" };
 
-/// A message to send.
 #[derive(Clone, Debug)]
 pub(super) enum Outgoing {
     /// JSON.
@@ -71,7 +70,6 @@ impl From<Vec<u8>> for Outgoing {
 pub(super) enum Event {
     /// The peer has accepted all data.
     AllSent,
-    /// A text message.
     Text(Bytes),
     /// Another sign that the peer is there.
     Alive,
@@ -96,7 +94,6 @@ struct Sending {
     opcode: OpCode,
 }
 
-/// A WebSocket.
 pub(super) struct Socket {
     inner: WebSocketStream<Transport<TokioIo<Upgraded>>>,
     receiving: InputMemory,
@@ -172,7 +169,6 @@ impl Socket {
         self.send_frame();
     }
 
-    /// Sends a ping.
     pub(super) fn ping(&mut self) {
         self.send_control(Message::Ping(Bytes::new()));
     }

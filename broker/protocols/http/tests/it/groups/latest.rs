@@ -61,7 +61,7 @@ async fn records_stored_while_a_second_member_joins_are_delivered_once() {
         seen.extend(places(&member.fetch("wait_ms=0").await));
     }
     seen.sort_unstable();
-    assert_eq!(seen, Vec::from_iter((0..2).flat_map(|partition| (0..10).map(move |offset| (partition, offset)))));
+    assert_eq!(seen, (0..2).flat_map(|partition| (0..10).map(move |offset| (partition, offset))).collect::<Vec<_>>());
 }
 
 #[tokio::test]

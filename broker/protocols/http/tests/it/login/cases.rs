@@ -38,7 +38,9 @@ async fn without_a_credential_every_route_but_the_open_ones_is_401() {
     for (path, method, operation) in broker.contract.operations() {
         let answer = broker.send(broker.request_without_login(method_of(method), &filled(path))).await;
         assert_eq!(answer.status != 401, operation["security"] == json!([]), "{method} {path}: {answer:?}");
-        open.extend((answer.status != 401).then(|| format!("{method} {path}")));
+        if answer.status != 401 {
+            open.push(format!("{method} {path}"));
+        }
     }
     let session = ["post /v1/session", "get /v1/session/oidc", "get /v1/session/oidc/callback"];
     open.sort_by_key(|operation| operation.split_once(' ').expect("two words").1.to_owned());
@@ -81,8 +83,8 @@ async fn each_request_of_one_connection_has_its_own_principal() {
     let broker = Secured::start(|_| {}).await;
     broker.topic("t").await;
     broker.grant("a", "consume", "t").await;
-    let [a, b] =
-        [broker.token("a").await, broker.token("b").await].map(|it| format!("authorization: Bearer {}\r\n", it.secret));
+    let [a, b] = [broker.token("a").await, broker.token("b").await]
+        .map(|token| format!("authorization: Bearer {}\r\n", token.secret));
     let mut connection = Raw::connect(broker.node.address()).await;
     for (header, status) in [(a.as_str(), 200), (&b, 403), ("", 401), (&a, 200)] {
         connection.send(format!("GET /v1/topics/t/records HTTP/1.1\r\nhost: localhost\r\n{header}\r\n")).await;

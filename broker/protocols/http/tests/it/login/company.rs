@@ -235,8 +235,10 @@ async fn begin(broker: &Secured) -> Attempt {
 
 #[track_caller]
 fn assert_shows(answer: &Answer, words: &str) {
-    let error =
-        answer.header("location").strip_prefix("/#login-error=").map(|it| percent_decode_str(it).decode_utf8_lossy());
+    let error = answer
+        .header("location")
+        .strip_prefix("/#login-error=")
+        .map(|error| percent_decode_str(error).decode_utf8_lossy());
     assert!(
         error.is_some_and(|error| error.contains(words)) && answer.header("set-cookie").is_empty(),
         "{words}: {answer:?}"

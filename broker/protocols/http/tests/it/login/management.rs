@@ -57,7 +57,7 @@ async fn a_change_of_grants_returns_what_it_has_changed() {
         ("/v1/grants/revoke", &["read"], &[]),
     ] {
         let answer = broker.json(Method::POST, path, &json!({ "grants": [grant("a", "t", sent)] })).await.expect(200);
-        let expected = Vec::from_iter((!changed.is_empty()).then(|| grant("a", "t", changed)));
+        let expected = if changed.is_empty() { Vec::new() } else { vec![grant("a", "t", changed)] };
         assert_eq!(answer.json()["grants"], json!(expected), "{path} {sent:?}");
     }
 }

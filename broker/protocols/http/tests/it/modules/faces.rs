@@ -67,7 +67,10 @@ async fn a_validator_rejects_records_in_every_kind_of_produce_request() {
     for (problem, pointer) in problems {
         assert_eq!((&problem["code"], &problem["effect"]), (&json!("record-rejected"), &json!("none")), "{problem}");
         assert_eq!(problem["errors"][0]["pointer"].as_str(), pointer, "{problem}");
-        assert!(problem["detail"].as_str().is_some_and(|it| it.contains("reject this is not for us")), "{problem}");
+        assert!(
+            problem["detail"].as_str().is_some_and(|detail| detail.contains("reject this is not for us")),
+            "{problem}"
+        );
     }
     assert_eq!(count(&harness, "t").await, 0);
     assert_eq!(lines(&harness, &two).await.last(), Some(&json!({ "done": true, "accepted": 1, "refused": 1 })));
@@ -92,7 +95,10 @@ async fn a_validators_timeout_has_its_own_code_in_every_kind_of_produce_request(
         ] {
             let reported = (&problem["code"], &problem["retryable"], &problem["effect"], &problem["status"]);
             assert_eq!(reported, (&json!(code), &json!(retryable), &json!("none"), &json!(503)), "{problem}");
-            assert!(problem["detail"].as_str().is_some_and(|it| it.contains("validator v failed")), "{problem}");
+            assert!(
+                problem["detail"].as_str().is_some_and(|detail| detail.contains("validator v failed")),
+                "{problem}"
+            );
         }
     }
     assert_eq!(count(&harness, "t").await, 0);

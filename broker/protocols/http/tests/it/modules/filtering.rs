@@ -18,7 +18,8 @@ async fn a_filtered_read_of_a_partition_continues_after_removed_records() {
     let harness = three_records().await;
     let read = harness.get("/v1/topics/t/partitions/0/records?filter=module:f").await.expect(200).json();
     assert_eq!(texts(&read["records"]), ["one", "twice/1", "twice/2"]);
-    let offsets: Vec<_> = read["records"].as_array().expect("records").iter().map(|it| it["offset"].clone()).collect();
+    let offsets: Vec<_> =
+        read["records"].as_array().expect("records").iter().map(|record| record["offset"].clone()).collect();
     assert_eq!((offsets, &read["next_offset"]), (vec![json!(0), json!(2), json!(2)], &json!(3)));
 
     let path = "/v1/topics/t/partitions/0/records?filter=module:f@1&filter_config=%7B%22drop%22:%22n%22%7D";
@@ -77,7 +78,7 @@ async fn a_failed_filter_is_a_named_error_that_is_not_retryable() {
     let refused = answer.json();
     assert_eq!((&refused["code"], &refused["retryable"]), (&json!("module-failed"), &json!(false)));
     assert!(
-        refused["detail"].as_str().is_some_and(|it| it.contains("filter f") && it.contains("trapped")),
+        refused["detail"].as_str().is_some_and(|detail| detail.contains("filter f") && detail.contains("trapped")),
         "{refused}"
     );
 }

@@ -16,7 +16,7 @@ async fn a_record_that_the_validator_rejects_has_a_pointer_and_nothing_is_stored
     let records = json!({ "records": [{ "value_text": "fine" }, { "value_text": "reject this" }] });
     let refused = harness.json(Method::POST, "/v1/topics/t/records", &records).await.expect(422).json();
     assert_eq!((&refused["code"], &refused["errors"][0]["pointer"]), (&json!("record-rejected"), &json!("/records/1")));
-    assert!(refused["errors"][0]["detail"].as_str().is_some_and(|it| it.contains("reject this is not for us")));
+    assert!(refused["errors"][0]["detail"].as_str().is_some_and(|detail| detail.contains("reject this is not for us")));
     assert_eq!(harness.get("/v1/topics/t").await.expect(200).json()["partitions"][0]["high_watermark"], 0);
 
     let line = harness.body(

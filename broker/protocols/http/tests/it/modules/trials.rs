@@ -21,14 +21,17 @@ async fn a_dry_run_compares_two_versions_of_a_transform() {
     let trial = json!({ "world": "transform", "version": 2, "records": records, "compare_with": 1 });
     let report = try_out(&harness, trial.clone()).await.expect(200).json();
     assert_eq!((&report["version"], &report["inputs"], &report["fault"]), (&json!(2), &json!(4), &Value::Null));
-    let words: Vec<_> = report["verdicts"].as_array().expect("a list").iter().map(|it| it["verdict"].clone()).collect();
+    let words: Vec<_> =
+        report["verdicts"].as_array().expect("a list").iter().map(|verdict| verdict["verdict"].clone()).collect();
     assert_eq!(words, ["emit", "drop", "reject", "emit"]);
     assert_eq!(report["verdicts"][2]["reason"], "reject is not for us");
     let outputs: Vec<_> = report["outputs"]
         .as_array()
         .expect("a list")
         .iter()
-        .map(|it| (it["input"].as_u64().expect("a place"), it["record"]["value_text"].as_str().expect("a text")))
+        .map(|output| {
+            (output["input"].as_u64().expect("a place"), output["record"]["value_text"].as_str().expect("a text"))
+        })
         .collect();
     assert_eq!(outputs, [(0, "A"), (3, "twice/1"), (3, "twice/2")]);
     assert_eq!(report["outputs"][0]["record"]["timestamp"], 7);
@@ -115,7 +118,7 @@ async fn a_failed_version_has_an_error() {
 }
 
 fn inputs_of(list: &Value) -> Vec<Value> {
-    list.as_array().expect("a list").iter().map(|it| it["input"].clone()).collect::<Vec<_>>()
+    list.as_array().expect("a list").iter().map(|entry| entry["input"].clone()).collect::<Vec<_>>()
 }
 
 #[tokio::test]

@@ -90,11 +90,11 @@ async fn a_processor_that_is_deleted_while_it_runs_leaves_nothing() {
     let harness = start().await;
     put(&harness, "p", &counting(json!({ "commit_interval_ms": 60_000 }))).await.expect(201);
     produce(&harness, "in", &"a@1 ".repeat(2000)).await;
-    get_until(&harness, "/v1/topics/out", |it| it["partitions"][0]["high_watermark"] != 0).await;
+    get_until(&harness, "/v1/topics/out", |topic| topic["partitions"][0]["high_watermark"] != 0).await;
     harness.delete("/v1/processors/p").await.expect(204);
     harness.get("/v1/processors/p/state").await.expect(404);
     harness.get("/v1/topics/__processor.p.state").await.expect(404);
-    get_until(&harness, "/v1/transactions", |it| it["transactions"] == json!([])).await;
+    get_until(&harness, "/v1/transactions", |list| list["transactions"] == json!([])).await;
 
     put(&harness, "p", &counting(json!({ "sources": [{ "topic": "in", "start": "tail:1" }] }))).await.expect(201);
     task_at(&harness, "p", 2000).await;
@@ -108,7 +108,7 @@ async fn a_source_that_is_created_again_is_read_from_its_start_with_the_same_sta
     put(&harness, "p", &counting(json!({}))).await.expect(201);
     task_at(&harness, "p", 2).await;
     harness.delete("/v1/topics/in").await.expect(204);
-    let failed = get_until(&harness, "/v1/processors/p", |it| it["state"] == "failed").await;
+    let failed = get_until(&harness, "/v1/processors/p", |processor| processor["state"] == "failed").await;
     assert!(failed["failure"]["reason"].as_str().is_some_and(|reason| reason.contains(" in ")), "{failed}");
     harness.topic("in").await;
     produce(&harness, "in", "a@3").await;

@@ -53,7 +53,7 @@ async fn an_explanation_says_when_a_limit_cuts_it() {
     assert_eq!(summary(&explain(&harness, "a", 0).await), json!([2, 1, null, true, false]));
     let many = explain(&harness, "b", 0).await;
     assert_eq!(summary(&many), json!([1_001, 1_001, true, true, false]));
-    assert_eq!(column(&many["offsets"], "/offset"), Value::from_iter(1..=1_000));
+    assert_eq!(column(&many["offsets"], "/offset"), (1..=1_000).collect::<Value>());
 }
 
 #[tokio::test]
@@ -131,7 +131,10 @@ async fn the_response_of_a_dry_run_stays_within_the_limit_although_json_is_longe
     let mut copying = document("in", "out", json!([]));
     let dropping = document("in", "out", json!([{ "filter": { "json": "/a", "exists": true } }]));
     for (compare_with, rows) in [(None, 5), (Some(dropping), 2)] {
-        copying.as_object_mut().expect("an object").extend(compare_with.map(|it| ("compare_with".to_owned(), it)));
+        copying
+            .as_object_mut()
+            .expect("an object")
+            .extend(compare_with.map(|other| ("compare_with".to_owned(), other)));
         let report = dry_run(&harness, &copying).await;
         assert_eq!((report["rows"].as_array().map(Vec::len), &report["truncated"]), (Some(rows), &json!(true)));
     }

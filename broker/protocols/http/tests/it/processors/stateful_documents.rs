@@ -54,8 +54,11 @@ async fn check_permissions(document_of: fn([&str; 4]) -> Value, wasm: Bytes) {
     broker.token("c").await;
     broker.grant("c", "develop", "a_").await;
     broker.json(Method::PUT, &format!("{path}/owner"), &json!({ "owner": "c" })).await.expect(200);
-    let stopped = get_until(&broker, path, |it| it["state"] == "failed").await;
-    assert!(stopped["failure"]["reason"].as_str().is_some_and(|it| it.contains("write topic b_alerts")), "{stopped}");
+    let stopped = get_until(&broker, path, |processor| processor["state"] == "failed").await;
+    assert!(
+        stopped["failure"]["reason"].as_str().is_some_and(|reason| reason.contains("write topic b_alerts")),
+        "{stopped}"
+    );
 }
 
 #[tokio::test]
@@ -71,7 +74,8 @@ async fn a_dead_letter_goes_back_to_its_source_and_counts_once_after_a_change_of
     produce(&harness, "in", "a@1").await;
     produce(&harness, "more", r#"x@2={"k":"a"}"#).await;
     put(&harness, "p", &wanted).await.expect(201);
-    get_until(&harness, "/v1/topics/more.dead-letter/partitions/0/records", |it| it["records"][0].is_object()).await;
+    get_until(&harness, "/v1/topics/more.dead-letter/partitions/0/records", |read| read["records"][0].is_object())
+        .await;
 
     wanted["stateful"]["config"] = json!({});
     put(&harness, "p", &wanted).await.expect(200);

@@ -55,12 +55,12 @@ pub(crate) async fn get_until(harness: &Harness, path: &str, is_done: impl Fn(&V
 /// The first task of a processor, after it has committed this position.
 pub(crate) async fn task_at(harness: &Harness, name: &str, position: u64) -> Value {
     let path = format!("/v1/processors/{name}");
-    get_until(harness, &path, |it| it["tasks"][0]["position"] == position).await["tasks"][0].take()
+    get_until(harness, &path, |processor| processor["tasks"][0]["position"] == position).await["tasks"][0].take()
 }
 
 /// One field of each record of `out`, after it has this number of records.
 pub(super) async fn sink(harness: &Harness, count: usize, pointer: &str) -> Value {
-    let read = get_until(harness, "/v1/topics/out/partitions/0/records", |it| it["records"][count - 1].is_object());
+    let read = get_until(harness, "/v1/topics/out/partitions/0/records", |read| read["records"][count - 1].is_object());
     column(&read.await["records"], pointer)
 }
 
@@ -123,7 +123,7 @@ async fn steps_filter_rekey_and_map_and_each_has_a_count() {
     put(&harness, "p", &document("in", "out", steps)).await.expect(201);
     assert_eq!(sink(&harness, 1, "/key").await, json!(["7"]));
     assert_eq!(sink(&harness, 1, "/value").await, json!([{ "n": 2, "city": "Porto", "unit": null }]));
-    let processor = get_until(&harness, "/v1/processors/p", |it| it["tasks"][0]["records_in"] == 3).await;
+    let processor = get_until(&harness, "/v1/processors/p", |processor| processor["tasks"][0]["records_in"] == 3).await;
     assert_eq!(
         (&processor["tasks"][0]["steps_out"], &processor["tasks"][0]["skipped"]),
         (&json!([2, 1, 1]), &json!(1))
@@ -146,7 +146,8 @@ async fn a_running_aggregate_of_two_sources_is_grouped_by_several_pointers() {
     let key = r#"["A",1]"#;
     assert_eq!(sink(&harness, 2, "/value").await, json!([{ "key": key, "value": 5 }, { "key": key, "value": -2 }]));
     assert_eq!(sink(&harness, 2, "/key").await, json!([key, key]));
-    let explained = get_until(&harness, &format!("/v1/processors/p/explain?key={key}"), |it| it["value"] == -2).await;
+    let explained =
+        get_until(&harness, &format!("/v1/processors/p/explain?key={key}"), |explained| explained["value"] == -2).await;
     assert_eq!((column(&explained["offsets"], "/topic"), &explained["matches"]), (json!(["in", "more"]), &json!(true)));
 }
 
@@ -194,7 +195,7 @@ async fn the_log_stream_continues_after_its_last_event_and_ends_with_the_process
     let harness = start().await;
     produce(&harness, "in", "a@11 a@1").await;
     put(&harness, "p", &counting(json!({}))).await.expect(201);
-    let log = get_until(&harness, "/v1/processors/p/logs", |it| it["lines"].to_string().contains("offset 1")).await;
+    let log = get_until(&harness, "/v1/processors/p/logs", |log| log["lines"].to_string().contains("offset 1")).await;
     let last = log["next"].as_u64().expect("a number") - 1;
     let request = harness.request(Method::GET, "/v1/processors/p/logs").header("accept", "text/event-stream");
     let mut stream = harness.stream(request.header("last-event-id", last)).await;
@@ -213,7 +214,7 @@ async fn the_state_of_a_stateful_module_has_values_and_timers_and_no_windows() {
     let harness = start().await;
     // The value of a record is its state. The key `b` gets no timer, and `ab` only a timer.
     let module = stateful_fn(json!({}), |_, event| {
-        let value = event.record.and_then(|record| record.value).filter(|_| event.key != "ab");
+        let value = if event.key == "ab" { None } else { event.record.and_then(|record| record.value) };
         let state = value.map_or(Update::Keep, |value| Update::Set(value.to_vec().into()));
         let timer = if event.key == "b" { Update::Keep } else { Update::Set(Timestamp(event.time.0 + 100)) };
         Ok(Reaction { state, timer, emit: Vec::new() })

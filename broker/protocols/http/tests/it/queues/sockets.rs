@@ -30,7 +30,7 @@ async fn a_subscription_locks_only_as_many_records_as_it_has_credit() {
     assert_eq!(describe(&harness).await["locked"], 0);
     // They need several frames.
     client.credit(900).await;
-    assert_eq!(offsets(&client.records(900).await), Vec::from_iter(0..900));
+    assert_eq!(offsets(&client.records(900).await), (0..900).collect::<Vec<_>>());
     client.is_quiet().await;
     assert_eq!(describe(&harness).await["locked"], 900);
 

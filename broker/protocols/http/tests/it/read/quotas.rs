@@ -164,7 +164,7 @@ async fn a_filtered_read_that_uses_up_the_module_time_returns_the_position_that_
     let node = Secured::with_topics(|_| {}).await;
     let user = node.user("user").await;
     let records: Vec<_> =
-        [["drop"; 5].as_slice(), &["last"]].concat().iter().map(|it| json!({ "value_text": it })).collect();
+        [["drop"; 5].as_slice(), &["last"]].concat().iter().map(|text| json!({ "value_text": text })).collect();
     node.json(Method::POST, "/v1/topics/t/records", &json!({ "records": records })).await.expect(200);
     node.set_quota(&user, Quota::ModuleMs, 1000).await;
     for (path, position) in [("partitions/0/records?offset=", "next_offset"), ("records?from=", "cursor")] {

@@ -162,8 +162,9 @@ impl Secured {
     pub(crate) async fn upload(&self, user: &User, first: &str) -> (mpsc::UnboundedSender<String>, Lines) {
         let (sender, mut pieces) = mpsc::unbounded_channel();
         sender.send(first.to_owned()).expect("it is open");
-        let pieces =
-            stream::poll_fn(move |cx| pieces.poll_recv(cx).map(|it| it.map(Bytes::from).map(Ok::<_, Infallible>)));
+        let pieces = stream::poll_fn(move |cx| {
+            pieces.poll_recv(cx).map(|piece| piece.map(Bytes::from).map(Ok::<_, Infallible>))
+        });
         let request = self.request_as(&user.token, Method::POST, "/v1/topics/t/records");
         let request = request.header("content-type", "application/x-ndjson").body(reqwest::Body::wrap_stream(pieces));
         (sender, self.lines(request).await)
@@ -187,7 +188,7 @@ impl Lines {
         loop {
             let block = self.until("\n\n").await?;
             let [name, data, id] =
-                ["event: ", "data: ", "id: "].map(|field| block.lines().find_map(|it| it.strip_prefix(field)));
+                ["event: ", "data: ", "id: "].map(|field| block.lines().find_map(|line| line.strip_prefix(field)));
             if let Some(data) = data {
                 let data = serde_json::from_str(data).expect("JSON");
                 return Some((name.unwrap_or("message").to_owned(), data, id.unwrap_or_default().to_owned()));

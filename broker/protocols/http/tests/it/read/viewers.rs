@@ -50,7 +50,7 @@ async fn event_streams_get_the_same_records_and_each_id_resumes_after_its_record
         let rest = node.get(&format!("{PATH}?from={id}")).await.expect(200).json();
         let rest = sorted(rest["records"].as_array().expect("a list").clone());
         let values: Vec<_> = rest.iter().map(|record| record["value"].as_u64().expect("a number") as usize).collect();
-        assert_eq!(values, Vec::from_iter(value + 1..40));
+        assert_eq!(values, (value + 1..40).collect::<Vec<_>>());
     }
 }
 

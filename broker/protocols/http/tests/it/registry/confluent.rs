@@ -178,7 +178,7 @@ async fn an_import_keeps_a_schema_that_does_not_compile_with_its_id_and_its_guid
     let guid = "9dd4917f-f869-3a34-8c90-f3f5adc886f5";
     let numbered = json!({ "guid": guid, "metadata": { "properties": { "confluent:version": "1" } } });
     let imported = import(&broker, "s", with(broken.clone(), &numbered), 9).await;
-    assert!(imported["warnings"][0].as_str().is_some_and(|it| it.contains("cannot decode")), "{imported}");
+    assert!(imported["warnings"][0].as_str().is_some_and(|warning| warning.contains("cannot decode")), "{imported}");
     assert_eq!(broker.get(&format!("/schemas/guids/{guid}")).await.json()["schema"], broken["schema"]);
     for path in ["s", "s?normalize=true", "s/versions"] {
         assert_eq!(id_of(&broker, path, &broken).await, 9);

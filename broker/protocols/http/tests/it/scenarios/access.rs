@@ -15,7 +15,6 @@ use crate::secured::Secured;
 
 const NO_TOKEN: &str = "/v1/tokens/0000000000000000";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let broker = Secured::start_under(Arc::clone(&harness.contract), |_| {}, |_| {}).await;
     rejected_by_the_gate(&broker).await;

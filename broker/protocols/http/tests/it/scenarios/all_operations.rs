@@ -12,7 +12,6 @@ use crate::contract::{is_catalog, is_confluent};
 use crate::harness::Harness;
 use crate::raw;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     for (path, method, operation) in harness.contract.operations().filter(|(path, ..)| !is_catalog(path)) {
         let method = method_of(method);
@@ -126,7 +125,9 @@ async fn with_small_limits(harness: &Harness) {
     })
     .await;
     for (path, method, operation) in harness.contract.operations() {
-        let (Some(media), method, path) = (media_of(operation), method_of(method), filled(path)) else { continue };
+        let Some(media) = media_of(operation) else { continue };
+        let method = method_of(method);
+        let path = filled(path);
         let answer = small.body(method.clone(), &path, media, " ".repeat(65)).await.expect(413);
         let setting = if operation["operationId"] == "put_module" { "--max-module-bytes" } else { "--max-body-bytes" };
         let reported = answer.json();

@@ -7,7 +7,6 @@ use serde_json::json;
 
 use crate::harness::Harness;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     assert_eq!(harness.get("/healthz").await.expect(200).json(), json!({ "status": "alive" }));
     assert_eq!(harness.get("/readyz").await.expect(200).json(), json!({ "status": "ready" }));

@@ -6,7 +6,6 @@ use serde_json::json;
 use crate::harness::{Answer, Harness};
 use crate::produce::{store, topic};
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     topic(harness, "compacted", 2, json!({ "cleanup.policy": "compact" })).await;
     let done = compact(harness, "compacted", "").await.expect(200).json();

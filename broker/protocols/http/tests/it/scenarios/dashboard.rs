@@ -7,7 +7,6 @@ use crate::groups::member::Member;
 use crate::harness::Harness;
 use crate::redrive::redrive;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("viewed").await;
     for (path, status) in [
@@ -36,11 +35,12 @@ pub(crate) async fn run(harness: &Harness) {
 async fn settings(harness: &Harness) {
     let list = harness.get("/v1/topic-settings").await.expect(200).json();
     let settings = list["settings"].as_array().expect("a list");
-    let defaults = settings.iter().map(|it| (it["name"].as_str().expect("a name"), it["default_value"].clone()));
+    let defaults =
+        settings.iter().map(|setting| (setting["name"].as_str().expect("a name"), setting["default_value"].clone()));
     let topic = harness.get("/v1/topics/viewed").await.json();
     assert_eq!(defaults.collect::<serde_json::Value>(), topic["effective_config"]);
     for (name, unit) in [("retention.ms", Some("ms")), ("segment.bytes", Some("bytes")), ("cleanup.policy", None)] {
-        assert_eq!(settings.iter().find(|it| it["name"] == name).expect("a setting")["unit"].as_str(), unit);
+        assert_eq!(settings.iter().find(|setting| setting["name"] == name).expect("a setting")["unit"].as_str(), unit);
     }
 }
 
@@ -60,7 +60,8 @@ async fn summaries(harness: &Harness) {
         ("prefix=summed&tables=true", vec![], 0, 0),
     ] {
         let summary = harness.get(&format!("/v1/topic-summary?{query}")).await.expect(200).json();
-        let found: Vec<_> = summary["topics"].as_array().expect("a list").iter().map(|it| it["name"].clone()).collect();
+        let found: Vec<_> =
+            summary["topics"].as_array().expect("a list").iter().map(|topic| topic["name"].clone()).collect();
         assert_eq!(found, names, "{query}");
         assert_eq!(summary["totals"]["topics"], topics, "{query}");
         assert_eq!(summary["totals"]["offsets"], offsets, "{query}");

@@ -7,7 +7,6 @@ use crate::harness::{Answer, Harness};
 
 const PATH: &str = "/v1/groups/billing/offsets";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let topic = json!({ "name": "invoices", "partitions": 3 });
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);

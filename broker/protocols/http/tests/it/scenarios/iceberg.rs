@@ -8,7 +8,6 @@ use crate::harness::{Answer, Harness};
 
 const TABLES: &str = "/iceberg/v1/namespaces/topics/tables";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("no-table").await;
     let config = json!({ "iceberg.enable": true, "iceberg.schema": { "properties": { "n": { "type": "integer" } } } });

@@ -9,7 +9,6 @@ use serde_json::json;
 use crate::harness::Harness;
 use crate::inlets::put;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let harness = &Harness::start_under(Arc::clone(&harness.contract), |_| {}).await;
     for (document, status) in [(json!({ "id": "" }), 422), (json!({}), 201), (json!({}), 200)] {

@@ -9,7 +9,6 @@ use serde_json::json;
 use crate::harness::Harness;
 use crate::mirrors::Database;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let database = Database::start().await;
     let harness = &Harness::start_under(Arc::clone(&harness.contract), |options| database.allow(options)).await;

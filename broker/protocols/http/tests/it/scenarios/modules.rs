@@ -8,7 +8,6 @@ use serde_json::json;
 use crate::harness::Harness;
 use crate::modules::{module, put, put_transform};
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("judged").await;
     let wasm = module(&["transform"], json!({}));

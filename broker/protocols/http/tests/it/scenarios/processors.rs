@@ -10,7 +10,6 @@ use crate::modules;
 use crate::processors::windows::{counting, produce, task_at};
 use crate::processors::{document, post, put};
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("raw").await;
     harness.topic("done").await;

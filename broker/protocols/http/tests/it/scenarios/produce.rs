@@ -15,7 +15,6 @@ const RECORDS: &str = "/v1/topics/produced/records";
 const VALUES: &str = "/v1/topics/produced/values";
 const RAW: &str = "/v1/topics/produced/raw";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let topic = json!({ "name": "produced", "partitions": 3, "config": { "max.message.bytes": 100 } });
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);

@@ -14,7 +14,6 @@ use crate::queues::{post, put, receive, store};
 
 const WEBHOOK: &str = "/v1/queues/jobs/webhook";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let endpoint = Endpoint::start().await;
     let allowing = Harness::start_under(Arc::clone(&harness.contract), |options| endpoint.allow(options)).await;

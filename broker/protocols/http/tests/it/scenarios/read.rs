@@ -11,7 +11,6 @@ use crate::harness::Harness;
 const PARTITION: &str = "/v1/topics/read/partitions/0/records";
 const TOPIC: &str = "/v1/topics/read/records";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("read").await;
     let records = json!({ "records": [{ "value": 1 }, { "key": "k", "value": { "n": 2 } }, { "value": null }] });

@@ -6,12 +6,11 @@ use serde_json::{Value, json};
 use super::all_operations::method_of;
 use crate::harness::Harness;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let int = json!({ "schema": r#""int""#, "compatibility": "BACKWARD", "mode": "READWRITE" });
     let operations = harness.contract.operations();
     for (template, method, operation) in
-        operations.filter(|(path, _, it)| it["tags"][0] == "Schemas" && !path.starts_with("/v1"))
+        operations.filter(|(path, _, operation)| operation["tags"][0] == "Schemas" && !path.starts_with("/v1"))
     {
         let stored = harness.json(Method::POST, "/subjects/known/versions", &int).await.expect(200).json();
         for path in ["/config/known", "/mode/known"] {

@@ -9,7 +9,6 @@ use crate::harness::Harness;
 
 const AVRO: &str = "application/vnd.kafka.avro.v2+json";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let contract = Arc::clone(&harness.contract);
     let harness = Harness::start_under(contract, |options| options.engine.auto_create_topics = Some(false)).await;

@@ -6,7 +6,6 @@ use serde_json::json;
 use crate::harness::Harness;
 use crate::sql::{lines, path, produce, run as post};
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     produce(harness, "asked", json!([{ "key": "k", "value": { "n": 1 } }])).await;
     harness.get("/v1/topics/asked/lookup?key=k").await.expect(200);
@@ -66,7 +65,8 @@ async fn dry_run_of_a_schema(harness: &Harness) {
         [&report["compatible"], &report["read"], &report["failed"][0]["offset"]],
         [&json!(false), &json!(1), &json!(0)]
     );
-    let breaks = report["breaks"].as_array().expect("a list").iter().map(|it| json!([it["kind"], it["column"]]));
+    let breaks =
+        report["breaks"].as_array().expect("a list").iter().map(|broken| json!([broken["kind"], broken["column"]]));
     let expected = json!([["declaration", "n"], ["declaration", "m"], ["table", "n"], ["table", "m"]]);
     assert_eq!(json!(breaks.collect::<Vec<_>>()), expected);
     for wrong in [json!({ "schema": "{" }), json!({ "schema": schema, "from": "soon" })] {

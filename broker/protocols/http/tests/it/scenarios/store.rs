@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use crate::harness::{Answer, Harness};
 use crate::modules::store;
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     while_it_is_unused(harness).await;
     let dir = tempfile::tempdir().expect("a directory");

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use crate::harness::{Answer, Harness};
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     created_and_described(harness).await;
     refused_at_creation(harness).await;

@@ -12,7 +12,6 @@ use crate::transactions::{add_offsets, begin, end, group_offsets, init, producin
 
 const EXECUTE: &str = "/v1/transactions/execute";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     harness.topic("ledger").await;
     ends_succeed_and_are_rejected(harness).await;

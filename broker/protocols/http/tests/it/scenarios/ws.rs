@@ -7,7 +7,6 @@ use crate::raw;
 
 const KEY: &str = "dGhlIHNhbXBsZSBub25jZQ==";
 
-/// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     let good = [
         ("connection", "keep-alive, Upgrade"),

@@ -125,7 +125,9 @@ async fn no_route_shows_the_records_of_another_customer() {
     let (shop, ticket) = prepare().await;
     let broker = &shop.broker;
     let mut tried = 0;
-    for (template, method, operation) in broker.contract.operations().filter(|(_, _, it)| it["security"].is_null()) {
+    for (template, method, operation) in
+        broker.contract.operations().filter(|(_, _, operation)| operation["security"].is_null())
+    {
         let method: Method = method.to_uppercase().parse().expect("a method");
         for topic in TOPICS {
             let parts = template.split('/').map(|part| match part {

@@ -245,7 +245,8 @@ async fn with_on_error_skip_a_bad_record_of_a_beacon_loses_no_good_one() {
     ] {
         let request = from_page(broker, Method::POST, path, &ticket).header("content-type", media).body(body);
         let answer = broker.send(request).await.expect(207).json();
-        let found = answer["records"].as_array().expect("records").iter().map(|it| it["problem"]["code"].clone());
+        let found =
+            answer["records"].as_array().expect("records").iter().map(|record| record["problem"]["code"].clone());
         assert_eq!(found.collect::<Value>(), codes, "{answer}");
     }
     post(broker, &values, &ticket, &json!(6)).await.expect(200);

@@ -15,7 +15,6 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use crate::harness::{Harness, read_json};
 use crate::raw::PATIENCE;
 
-/// A socket.
 pub(crate) struct Client {
     pub(crate) inner: WebSocketStream<TcpStream>,
 }
@@ -43,7 +42,7 @@ impl Client {
             Ok((inner, response)) => {
                 let protocol = response.headers().get("sec-websocket-protocol").cloned();
                 let asked = headers.iter().any(|(name, _)| *name == "sec-websocket-protocol");
-                assert_eq!(protocol.is_some_and(|it| it == "levada.v1"), asked);
+                assert_eq!(protocol.is_some_and(|protocol| protocol == "levada.v1"), asked);
                 Ok(Self { inner })
             }
             Err(Error::Http(response)) => Err(response.status()),
@@ -51,12 +50,10 @@ impl Client {
         }
     }
 
-    /// Sends a frame.
     pub(crate) async fn send(&mut self, frame: Value) {
         self.text(frame.to_string()).await;
     }
 
-    /// Sends a text.
     pub(crate) async fn text(&mut self, text: impl Into<String>) {
         self.inner.send(Message::Text(text.into().into())).await.expect("the server reads");
     }
@@ -174,7 +171,6 @@ impl Client {
     }
 }
 
-/// Offsets of records.
 pub(crate) fn offsets(records: &[Value]) -> Vec<u64> {
     records.iter().map(|record| record["offset"].as_u64().expect("an offset")).collect()
 }

@@ -415,7 +415,7 @@ async fn a_member_with_a_thousand_partitions_gets_batches() {
     }
     peer.send_commit().await;
     let committed = peer.client.expect("committed").await;
-    let ends = committed["committed"].as_array().expect("a list").iter().filter(|it| it["offset"] == 1).count();
+    let ends = committed["committed"].as_array().expect("a list").iter().filter(|commit| commit["offset"] == 1).count();
     assert_eq!((ends, &committed["refused"]), (20, &json!([])));
 }
 

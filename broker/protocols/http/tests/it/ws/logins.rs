@@ -259,6 +259,6 @@ async fn a_handshake_without_the_protocol_does_not_repeat_the_token() {
         ("sec-websocket-protocol", &format!("levada.token.{token}")),
     ];
     let request = node.request_without_login(Method::GET, "/v1/ws");
-    let answer = node.send(headers.iter().fold(request, |it, (name, value)| it.header(*name, *value))).await;
+    let answer = node.send(headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))).await;
     assert!(!format!("{:?}", answer.expect(400)).contains(&token[20..]));
 }

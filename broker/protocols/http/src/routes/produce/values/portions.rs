@@ -67,7 +67,6 @@ pub(super) struct Collector {
     pub(super) bytes_max: usize,
 }
 
-/// Why a portion ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PortionEnd {
     Body,

@@ -78,8 +78,8 @@ fn offsets_in(frame: &Outgoing) -> (Vec<(u64, bool)>, usize) {
         Outgoing::Text(text) => {
             let frame: Value = serde_json::from_slice(&text.to_vec()).expect("JSON");
             match frame["records"].as_array() {
-                Some(records) => (records.iter().map(|it| (number(&it["offset"]), true)).collect(), text.len()),
-                None => ((number(&frame["from"])..number(&frame["to"])).map(|it| (it, false)).collect(), 0),
+                Some(records) => (records.iter().map(|record| (number(&record["offset"]), true)).collect(), text.len()),
+                None => ((number(&frame["from"])..number(&frame["to"])).map(|offset| (offset, false)).collect(), 0),
             }
         }
         Outgoing::Binary(bytes) => {
@@ -90,7 +90,7 @@ fn offsets_in(frame: &Outgoing) -> (Vec<(u64, bool)>, usize) {
             let mut offsets = Vec::new();
             while !rest.is_empty() {
                 let head = *Batch::parse(&mut rest).expect("a batch").header();
-                offsets.extend((head.base_offset.0..head.next_offset().0).map(|it| (it, true)));
+                offsets.extend((head.base_offset.0..head.next_offset().0).map(|offset| (offset, true)));
             }
             (offsets, bytes.len())
         }
@@ -183,8 +183,8 @@ proptest! {
     ) {
         let fetched = fetched(&log);
         let end = fetched.next_offset.0;
-        let largest = log.iter().flat_map(|it| &it.sizes).max().map_or(0, |size| size + 1_000);
-        let whole_batch = log.iter().map(|it| it.sizes.iter().sum::<usize>() + 1_000).max().unwrap_or(0);
+        let largest = log.iter().flat_map(|batch| &batch.sizes).max().map_or(0, |size| size + 1_000);
+        let whole_batch = log.iter().map(|batch| batch.sizes.iter().sum::<usize>() + 1_000).max().unwrap_or(0);
         let mut backlog = Backlog::new(FrameId::Number(1), form);
         backlog.add_topic(TopicName::new("t").expect("a name"));
         if end > 0 {
@@ -198,7 +198,7 @@ proptest! {
         for (step, grant) in credits.iter().chain([&all]).enumerate() {
             credit.add(*grant);
             granted += grant.records.unwrap_or(0);
-            let named = credits[..credits.len().min(step + 1)].iter().all(|it| it.records.is_some());
+            let named = credits[..credits.len().min(step + 1)].iter().all(|credit| credit.records.is_some());
             while let Some(frame) = backlog.next(&mut credit, &mut position, 0).expect("sound") {
                 let (offsets, bytes) = offsets_in(&frame);
                 prop_assert!(bytes <= PIECE_BYTES + largest.max(whole_batch), "{bytes}");

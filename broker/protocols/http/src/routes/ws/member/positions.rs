@@ -27,7 +27,8 @@ impl MemberPositions {
     }
 
     fn build_index(&mut self) {
-        let partitions = self.cursor.positions.iter().enumerate().map(|(at, it)| ((it.topic, it.partition), at));
+        let partitions =
+            self.cursor.positions.iter().enumerate().map(|(at, position)| ((position.topic, position.partition), at));
         self.index = partitions.collect();
     }
 
