@@ -145,7 +145,6 @@ impl MirrorContext {
         self.engine.wait_for_image(|image| self.mirror_in(image).is_some_and(|mirror| mirror.copies > after)).await;
     }
 
-    /// See [`Database::connect`].
     pub(crate) async fn connect(&self) -> Result<Connection, PostgresError> {
         self.database.connect().await
     }

@@ -11,10 +11,8 @@ use thiserror::Error;
 /// Why a call on a mirror was refused.
 #[derive(Debug, Error)]
 pub enum MirrorError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// It does not exist.
     #[error("mirror {0} does not exist")]
     NotFound(MirrorName),
     /// A field of the document is wrong.

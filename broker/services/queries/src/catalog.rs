@@ -265,7 +265,9 @@ impl plan::Catalog for Catalog<'_> {
     fn has_retention(&self, topic: &str) -> bool {
         let topic = TopicName::new(topic).ok().and_then(|name| self.image.topics.get(&name));
         let config = topic.and_then(|topic| TopicConfig::new(&topic.config).ok());
-        config.is_some_and(|it| it.cleanup.delete && (it.retention_ms.is_some() || it.retention_bytes.is_some()))
+        config.is_some_and(|config| {
+            config.cleanup.delete && (config.retention_ms.is_some() || config.retention_bytes.is_some())
+        })
     }
 
     fn source_names(&self) -> Vec<String> {
@@ -314,7 +316,7 @@ impl plan::Catalog for Catalog<'_> {
         }
         let schema = self.engine.schemas().compiled(registry, id);
         let schema = schema.map_err(|error| format!("the schema {id} cannot be used: {error}"))?;
-        let message = named.full_name.clone().filter(|_| schema.kind() == SchemaType::Protobuf);
+        let message = if schema.kind() == SchemaType::Protobuf { named.full_name.clone() } else { None };
         let found = schema.message(message.as_deref()).map_err(|error| format!("in the schema {id}, {error}"))?;
         let stored = schema.shape(found);
         let stored_type = type_of(&stored);

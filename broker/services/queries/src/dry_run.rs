@@ -127,7 +127,7 @@ impl Trial {
             Some(written_with) => (&decoded[..], written_with.message),
             None => (stored, None),
         };
-        let message = message.filter(|_| self.schema.kind() == SchemaType::Protobuf);
+        let message = if self.schema.kind() == SchemaType::Protobuf { message } else { None };
         let mut out = Vec::new();
         let encoded = self.schema.message(message).and_then(|message| match part {
             RecordPart::Key => self

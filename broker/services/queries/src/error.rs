@@ -16,7 +16,6 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[error("{cause}")]
 pub struct QueryError {
-    /// What happened.
     pub cause: QueryCause,
     /// The place in the text, if one is the cause.
     pub position: Option<Position>,
@@ -43,7 +42,6 @@ pub enum QueryCause {
     /// Another field of the request is wrong.
     #[error("{field}: {reason}")]
     Field {
-        /// Its name.
         field: &'static str,
         /// Why, and what to do.
         reason: String,
@@ -64,7 +62,6 @@ pub enum QueryCause {
     EndedEarly {
         /// So many are changed. If the cause leaves a doubt, the rows of one more append may be.
         rows: u64,
-        /// Why.
         cause: Box<QueryCause>,
     },
     /// The node cannot do it now. A retry may succeed.
@@ -99,7 +96,6 @@ pub enum QueryCause {
         /// What is wrong with the file.
         reason: String,
     },
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// A topic cannot be read, or the engine is closing.

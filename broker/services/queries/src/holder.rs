@@ -70,7 +70,11 @@ impl QueryService {
         let context = context_of(who, query, request_of(query, Vec::new()));
         let mut statements = parse_statements(&query.sql)?;
         if statements.len() != 1 || !statements[0].is_query() {
-            let span = statements.iter().rfind(|it| !it.is_query()).or(statements.last()).map(|it| it.span);
+            let span = statements
+                .iter()
+                .rfind(|statement| !statement.is_query())
+                .or(statements.last())
+                .map(|statement| statement.span);
             return Err(SqlError::invalid(span.unwrap_or_default(), "a query of a ticket is exactly one SELECT").into());
         }
         check_fields(&context.request, &statements)?;

@@ -273,7 +273,11 @@ impl KeyIndexes {
             *index = KeyIndex::of_mirror(self.memory.for_index());
         }
         index.follow_partitions(topic)?;
-        if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
+        if index
+            .partitions
+            .iter()
+            .any(|partition| partition.reader.next < partition.reader.partition.last_stable_offset())
+        {
             index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
         }
         let read = std::mem::take(&mut index.read);

@@ -110,12 +110,12 @@ pub(crate) fn check_order(statements: &[Statement], is_read_only: bool) -> Resul
         return Err(SqlError::invalid(statement.span, detail));
     }
     let other = earlier.iter().find(|statement| !statement.is_set()).or(Some(last).filter(|last| !last.is_query()));
-    match other.filter(|_| is_read_only) {
-        Some(other) => Err(SqlError::invalid(
+    match other {
+        Some(other) if is_read_only => Err(SqlError::invalid(
             other.span,
             "this request takes one SELECT: send others with POST /v1/sql, and accept JSON",
         )),
-        None => Ok(()),
+        _ => Ok(()),
     }
 }
 

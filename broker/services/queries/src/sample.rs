@@ -74,7 +74,9 @@ async fn last_records(
 ) -> Result<Sample, FetchError> {
     let state = topic.state_full();
     refresh_marks(state.partitions()).await?;
-    let with_records = state.partitions().filter(|it| it.is_available() && it.last_stable_offset() > it.log_start());
+    let with_records = state
+        .partitions()
+        .filter(|partition| partition.is_available() && partition.last_stable_offset() > partition.log_start());
     let partitions: Vec<_> = with_records.take(records).collect();
     let mut sample = Sample::default();
     let count = partitions.len().max(1);

@@ -61,7 +61,6 @@ pub struct QueryStats {
     pub limited: u64,
     /// The memory of queries and key indexes.
     pub memory_bytes: u64,
-    /// Its limit.
     pub memory_bytes_max: u64,
     /// The indexes of keys and of columns.
     pub key_indexes: u64,

@@ -48,9 +48,9 @@ pub(crate) async fn check_query(
         let rows: Vec<_> =
             rows.filter(|(row, _)| has_fields(row)).map(|(row, steps)| (row.clone(), steps.to_vec())).collect();
         let Some(format) = rows.first().map(|(row, _)| row.format.value) else { continue };
-        let name = TopicName::new(&source.name).ok().filter(|_| source.is_declared);
+        let name = if source.is_declared { TopicName::new(&source.name).ok() } else { None };
         let declaration = name.and_then(|name| stored_declaration(&service.engine.image(), &name));
-        let message = declaration.and_then(|it| it.named_schema(RecordPart::Value).full_name);
+        let message = declaration.and_then(|declaration| declaration.named_schema(RecordPart::Value).full_name);
         let used = move || rows.iter().flat_map(|(row, steps)| read_columns(row, steps).unwrap_or_default()).collect();
         warnings.extend(check(service, who, (&source.topic, format), message, used).await);
     }
@@ -65,7 +65,10 @@ pub(crate) async fn check_declaration(
     declaration: &Declaration,
 ) -> Vec<String> {
     let Declaration { topic, row, .. } = declaration;
-    let Some(text) = row.columns.clone().filter(|_| has_fields(row)) else { return Vec::new() };
+    if !has_fields(row) {
+        return Vec::new();
+    }
+    let Some(text) = row.columns.clone() else { return Vec::new() };
     let message = declaration.named_schema(RecordPart::Value).full_name;
     check(service, who, (topic, row.format.value), message, move || parse_columns(&text).unwrap_or_default()).await
 }
@@ -100,7 +103,9 @@ async fn last_message(service: &QueryService, who: &Principal, topic: &Arc<Topic
     let engine = &service.engine;
     let state = topic.state_full();
     let mut decoder = engine.schemas().decoder(topic.name(), state.config.schema_decode)?;
-    let partition = state.partitions().find(|it| it.is_available() && it.last_stable_offset() > it.log_start())?;
+    let partition = state
+        .partitions()
+        .find(|partition| partition.is_available() && partition.last_stable_offset() > partition.log_start())?;
     let from =
         engine.resolve_position(who, topic, partition, StartPosition::Tail(LAST_RECORDS.records as u64)).await.ok()?;
     let offsets = from..partition.last_stable_offset();
@@ -122,7 +127,8 @@ impl Reading {
         if message == schema.message(self.message.as_deref()).unwrap_or_default() {
             return None;
         }
-        let missing = self.misfits(&type_of(&schema.shape(message))).into_iter().find(|it| it.types.is_none())?;
+        let missing =
+            self.misfits(&type_of(&schema.shape(message))).into_iter().find(|misfit| misfit.types.is_none())?;
         Some(format!(
             "the last records of {} have the message {name}, which has no field {}: declare a stream or a table with \
              VALUE_FORMAT='PROTOBUF' and VALUE_SCHEMA_FULL_NAME='{name}'",
@@ -134,7 +140,7 @@ impl Reading {
     fn other_versions(&self, engine: &EngineHandle) -> Vec<String> {
         let image = engine.image();
         let subject = Subject::of(&self.topic, RecordPart::Value);
-        let live = image.registry.subjects.get(&subject).into_iter().flat_map(|it| it.live_versions().rev());
+        let live = image.registry.subjects.get(&subject).into_iter().flat_map(|subject| subject.live_versions().rev());
         let versions = live.take(VERSIONS_MAX).filter_map(|(number, id)| {
             let schema = engine.schemas().compiled(&image.registry, id).ok()?;
             let values = type_of(&schema.shape(schema.message(self.message.as_deref()).unwrap_or_default()));
@@ -147,7 +153,10 @@ impl Reading {
             for Misfit { path, types } in found {
                 levada_model::cancellation_point();
                 let fitting = versions.iter().find(|(_, found, _)| found.iter().all(|other| other.path != *path));
-                let Some((.., fitting)) = fitting.filter(|_| !paths.contains(&path)) else { continue };
+                let Some((.., fitting)) = fitting else { continue };
+                if paths.contains(&path) {
+                    continue;
+                }
                 let cause = match types {
                     Some([field, column]) => format!(
                         "gives {field} for {path}, which is {column}, so its records can be NULL or wrong there: declare the \
@@ -172,8 +181,9 @@ impl Reading {
     /// A field beside the missing one that only `values` has, and that the statement does not read.
     fn other_name(&self, missing: &str, values: &Type, fitting: &Type) -> Option<String> {
         let read = self.misfits(fitting);
-        let mut only_there = misfits(values, fitting).into_iter().filter(|it| it.types.is_none() && !read.contains(it));
-        only_there.find(|it| parent(&it.path) == parent(missing)).map(|it| it.path)
+        let mut only_there =
+            misfits(values, fitting).into_iter().filter(|misfit| misfit.types.is_none() && !read.contains(misfit));
+        only_there.find(|misfit| parent(&misfit.path) == parent(missing)).map(|misfit| misfit.path)
     }
 
     fn misfits(&self, values: &Type) -> Vec<Misfit> {

@@ -149,9 +149,10 @@ impl Watcher {
         let mut partitions = self.partitions.lock().await;
         let state = self.topic.state_full();
         let is_intact = partitions.len() == state.partitions().count()
-            && partitions.iter().all(|it| it.reader.is_in(&state) && it.can_continue());
+            && partitions.iter().all(|partition| partition.reader.is_in(&state) && partition.can_continue());
         if !is_intact {
-            *partitions = state.partitions().map(|it| WatchedPartition::at_end(&self.topic, it)).collect();
+            *partitions =
+                state.partitions().map(|partition| WatchedPartition::at_end(&self.topic, partition)).collect();
             self.tags.lock().report(&[Tag::EVERYTHING]);
         }
         let may_be_compacted = partitions.iter_mut().fold(false, |found, watched| found | watched.may_be_compacted());

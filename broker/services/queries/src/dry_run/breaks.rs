@@ -38,10 +38,11 @@ pub(super) fn find(catalog: &Catalog<'_>, topic: &Topic, subject: &Subject, sche
     let latest = registry.latest(subject).and_then(|id| catalog.engine.schemas().compiled(registry, id).ok());
     let change = Change::new(subject.part(), latest.as_deref(), schema, None);
     let mut breaks = Vec::new();
-    let has_records = topic.state().partitions().any(|it| it.last_stable_offset() > it.log_start());
+    let has_records =
+        topic.state().partitions().any(|partition| partition.last_stable_offset() > partition.log_start());
     let moves_keys = change.part == RecordPart::Key
         && latest.as_ref().map_or(has_records, |latest| latest.normal_form() != schema.normal_form());
-    let moved = Vec::from_iter(moves_keys.then(|| ("ROWKEY".to_owned(), MOVES.to_owned())));
+    let moved = if moves_keys { vec![("ROWKEY".to_owned(), MOVES.to_owned())] } else { Vec::new() };
     if topic.state().config.cleanup.compact {
         add(SchemaBreakKind::Table, name.as_str(), moved.clone(), &mut breaks);
     }
@@ -67,7 +68,9 @@ pub(super) fn find(catalog: &Catalog<'_>, topic: &Topic, subject: &Subject, sche
             );
         }
     }
-    if let Some(table) = topic.state().config.table.as_ref().filter(|_| change.part == RecordPart::Value) {
+    if change.part == RecordPart::Value
+        && let Some(table) = topic.state().config.table.as_ref()
+    {
         add(SchemaBreakKind::Table, name.as_str(), change.of_table(catalog, name, table), &mut breaks);
     }
     breaks

@@ -147,7 +147,8 @@ impl Router {
                 }
             }
         }
-        let for_all: Vec<_> = routes.iter().filter(|it| it.route == Route::All).map(|it| it.offset).collect();
+        let for_all: Vec<_> =
+            routes.iter().filter(|record| record.route == Route::All).map(|record| record.offset).collect();
         if !for_all.is_empty() {
             self.viewers.values_mut().for_each(|viewer| viewer.want(partition, &for_all, tail, woken));
         }
@@ -275,7 +276,9 @@ impl RoutedSubscription {
     /// Keeps how far the viewer may skip, because its positions may be seconds behind those of the feed.
     fn leave(&mut self, tail: &Tail) {
         let Membership::Joined(wanted) = &self.membership else { return };
-        let until = tail.ends().map(|(it, end)| (it, first_wanted(wanted, it).map_or(end, |first| first.min(end))));
+        let until = tail
+            .ends()
+            .map(|(partition, end)| (partition, first_wanted(wanted, partition).map_or(end, |first| first.min(end))));
         self.membership = Membership::Left(until.collect());
     }
 

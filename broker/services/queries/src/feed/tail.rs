@@ -113,7 +113,8 @@ impl FedRead {
         for_all.skip(FOR_ALL_MAX).for_each(|record| record.route = Route::Nobody);
         if self.routes.is_empty() {
             let stored = self.sections.iter().flatten().flat_map(CallSection::read).flatten();
-            self.records = stored.filter_map(|it| Some((it.offset, it.timestamp, it.to_record().ok()?))).collect();
+            self.records =
+                stored.filter_map(|record| Some((record.offset, record.timestamp, record.to_record().ok()?))).collect();
         }
         // Only a query's own read reports a malformed record.
         let count: usize = self.sections.iter().flatten().map(|section| section.record_count as usize).sum();
@@ -158,7 +159,8 @@ impl Forms {
 impl Tail {
     /// A tail without reads, at the ends that this node knows.
     pub(super) fn new(topic: &TopicState) -> Self {
-        let partitions = topic.partitions().map(|it| PartitionTail::new(it, it.last_stable_offset())).collect();
+        let partitions =
+            topic.partitions().map(|partition| PartitionTail::new(partition, partition.last_stable_offset())).collect();
         Self { partitions, reads: VecDeque::new(), first_number: 0, bytes: 0 }
     }
 

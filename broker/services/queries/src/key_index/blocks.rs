@@ -170,7 +170,10 @@ impl Blocks {
         let mut next = start;
         let mut latest = None;
         for block in &self.0[self.position(start)..] {
-            let (Some(List { peaks, .. }), true) = (&block.list, block.offsets.start <= next) else { break };
+            if block.offsets.start > next {
+                break;
+            }
+            let Some(List { peaks, .. }) = &block.list else { break };
             next = block.offsets.end;
             for (offset, timestamp) in records[are_behind.len()..].iter().take_while(|(offset, _)| *offset < next) {
                 let earlier = &peaks[..peaks.partition_point(|(peak, _)| peak < offset)];
@@ -343,7 +346,10 @@ fn find(blocks: &[Block], wanted: &WantedRecords, offsets: Range<Offset>, size: 
             }
             for Entry { offset, timestamp, copy, .. } in entries {
                 let has_room = found.stamps.len() < size.records && found.encoded.len() < size.bytes;
-                let (Some(copies), true) = (&list.copies, has_room) else { return Finding::Copies(found, *offset) };
+                if !has_room {
+                    return Finding::Copies(found, *offset);
+                }
+                let Some(copies) = &list.copies else { return Finding::Copies(found, *offset) };
                 found.encoded.extend_from_slice(&copies[copy.start as usize..copy.end as usize]);
                 found.stamps.push((*offset, *timestamp));
             }

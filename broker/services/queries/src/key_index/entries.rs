@@ -115,7 +115,8 @@ impl Entries {
         let CallRecord { partition, offset, timestamp, .. } = *record;
         // It loses against the records of all other partitions.
         let timestamp = if is_local_tombstone(record) { Timestamp(i64::MIN) } else { timestamp };
-        let entry = self.table.entry(key.0, |it| it.key == key && it.partition == partition, |it| it.key.0);
+        let entry =
+            self.table.entry(key.0, |entry| entry.key == key && entry.partition == partition, |entry| entry.key.0);
         entry.insert(Entry { key, partition, offset, timestamp, is_tombstone: record.value.is_none() });
     }
 

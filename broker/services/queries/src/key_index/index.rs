@@ -90,8 +90,10 @@ impl KeyIndex {
     /// Makes the list of partitions match the topic, and forgets what an unclean election may have taken back.
     pub(super) fn follow_partitions(&mut self, topic: &Arc<Topic>) -> Result<(), FetchError> {
         let state = topic.state_full();
-        let gone: Vec<_> =
-            self.partitions.extract_if(.., |it| !it.reader.is_in(&state) || it.reader.is_unclean()).collect();
+        let gone: Vec<_> = self
+            .partitions
+            .extract_if(.., |partition| !partition.reader.is_in(&state) || partition.reader.is_unclean())
+            .collect();
         for gone in gone {
             self.remove_partition(gone.reader.partition.index());
         }

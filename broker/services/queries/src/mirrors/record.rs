@@ -59,7 +59,6 @@ impl CommitRecord {
         serde_json::from_slice(value)
     }
 
-    /// The record to store.
     pub fn to_record(&self) -> Record {
         let value = serde_json::to_vec(self).expect("plain data has a JSON form");
         Record { key: Some(Bytes::from_static(Self::KEY)), value: Some(value.into()), headers: Vec::new() }

@@ -16,7 +16,8 @@ pub(crate) async fn describe(
     who: &Principal,
     plan: &QueryPlan,
 ) -> Result<(Vec<SqlColumn>, Vec<String>), FetchError> {
-    let mut columns: Vec<_> = plan.columns.iter().map(|it| column(it.name.clone(), &it.sql_type, it.is_key)).collect();
+    let mut columns: Vec<_> =
+        plan.columns.iter().map(|planned| column(planned.name.clone(), &planned.sql_type, planned.is_key)).collect();
     // The last records may be those of other users.
     if who.acts_for_ticket() {
         return Ok((columns, Vec::new()));

@@ -28,8 +28,9 @@ impl OnceStage {
     /// Gives it the next results of the stage that it needs. None ends them.
     pub(super) fn push(&mut self, input: usize, records: Option<Vec<SinkRecord>>) {
         let rows = records.map(|records| {
-            let rows =
-                records.into_iter().filter_map(|(_, time, it)| Some(OnceRow { time, key: it.key, value: it.value? }));
+            let rows = records
+                .into_iter()
+                .filter_map(|(_, time, record)| Some(OnceRow { time, key: record.key, value: record.value? }));
             rows.collect()
         });
         self.run.as_mut().expect("no slice is running").push(input, rows);

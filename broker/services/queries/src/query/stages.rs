@@ -263,7 +263,7 @@ impl Stages {
 
     /// Each with its cause.
     pub(super) fn warnings(&self) -> Vec<(String, String)> {
-        let omissions = self.omissions.found.iter().map(|it| (it.key.clone(), it.text.clone()));
+        let omissions = self.omissions.found.iter().map(|omission| (omission.key.clone(), omission.text.clone()));
         let updates = self.updates_warning.iter().map(|text| (text.clone(), text.clone()));
         let of_stages = self.stages.iter().flat_map(|stage| stage.run.warnings());
         self.sources.warnings().chain(omissions).chain(updates).chain(of_stages).collect()

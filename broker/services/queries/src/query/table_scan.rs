@@ -264,7 +264,7 @@ fn select(
     for place in places {
         while records.next_if(|record| record.offset < place.offset).is_some() {}
         let record = records.next_if(|record| record.offset == place.offset);
-        let record = record.filter(|it| form.key_of(it).is_some_and(|key| hasher.hash(&key) == place.key));
+        let record = record.filter(|record| form.key_of(record).is_some_and(|key| hasher.hash(&key) == place.key));
         match record.and_then(|record| Some((record, record.to_record().ok()?.headers))) {
             Some((record, headers)) => {
                 wanted.push(record.offset, record.timestamp, record.key, record.value, &headers);

@@ -88,7 +88,8 @@ impl Attempt<'_> {
         let done = done(&format!("DROP {kind}"), name);
         let name = checked_name(TopicName::new(name), span)?;
         self.authorize(Operation::Delete, Resource::Topic(&name))?;
-        let Some(old) = stored_declaration(&self.image, &name).filter(|_| exists) else {
+        let old = if exists { stored_declaration(&self.image, &name) } else { None };
+        let Some(old) = old else {
             return Ok(Some(Answer::Done(done)));
         };
         let old_topic = user_topic(&old.topic, span)?;
@@ -119,7 +120,9 @@ impl Attempt<'_> {
             StatementChange { declaration, deleted, deleted_topic: topic.clone(), ..StatementChange::default() };
         let answer = self.apply(change, done).await?;
         // After the tasks have ended, so that none of them fails.
-        if let Some(topic) = topic.filter(|_| answer.is_some()) {
+        if answer.is_some()
+            && let Some(topic) = topic
+        {
             match self.service.engine.topics().delete_for(self.who, &topic, None).await {
                 Ok(()) | Err(TopicError::NotFound(_)) => {}
                 Err(error) => return Err(error.into()),
@@ -144,7 +147,8 @@ impl Attempt<'_> {
     pub(super) fn check_hidden_topics(&self, name: &TopicName, own: &TopicName, span: Span) -> Result<(), SqlError> {
         let others = self.image.topics.keys().filter(|other| *other != name && *other != own);
         let mut hidden = others.filter(|other| differs_only_by_case(other.as_str(), name.as_str()));
-        if hidden.any(|it| self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(it)).is_err())
+        if hidden
+            .any(|other| self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(other)).is_err())
         {
             return Err(SqlError::name_conflict(span, format!("{name} is taken in another case: use another name")));
         }

@@ -51,7 +51,8 @@ impl Attempt<'_> {
         }
         if let Some((name, last)) = change.stages.last()
             && let Some(query) = &last.sql.query
-            && let Some(cycle) = self.image.reply_cycle_warning(&Vec::from_iter(&query.topics), last.outputs())
+            && let Some(cycle) =
+                self.image.reply_cycle_warning(&query.topics.iter().collect::<Vec<_>>(), last.outputs())
         {
             warnings.push(format!("{name}: {cycle}"));
         }
@@ -116,7 +117,10 @@ impl Attempt<'_> {
         let name = user_topic(&name, self.span)?;
         let topic = user_topic(&topic, self.span)?;
         let may_write = self.service.engine.check_access(self.who, Operation::Write, Resource::Topic(&topic)).is_ok();
-        let (Some(mut query), true) = (query, may_write) else { return Ok(Vec::new()) };
+        if !may_write {
+            return Ok(Vec::new());
+        }
+        let Some(mut query) = query else { return Ok(Vec::new()) };
         self.prepare_schemas(&topic, &mut schemas, Some(&mut query)).await?;
         let mut change = self.query_change(&name, query, self.span)?;
         if let (Err(conflict), Some((query, _))) = (change.check_states(&self.image), change.stages.last()) {

@@ -81,7 +81,10 @@ impl Attempt<'_> {
 
     /// For a `*` over undeclared fields, it shows those of the last records, if the principal may read these.
     pub(super) async fn describe_view(&self, query: &QueryPlan) -> Answer {
-        let columns = query.columns.iter().map(|it| [json!(it.name), json!(it.sql_type.to_string()), json!(it.is_key)]);
+        let columns = query
+            .columns
+            .iter()
+            .map(|column| [json!(column.name), json!(column.sql_type.to_string()), json!(column.is_key)]);
         let mut rows: Vec<_> = columns.collect();
         for open in query.open_fields.iter().rev() {
             let Some(source) = open.source else { continue };
@@ -175,8 +178,8 @@ fn list_functions(catalog: &Catalog<'_>) -> List {
         let description = format!("Calls the module {}.", function.module);
         list.add(&[json!(function.name), json!(kind.as_str()), json!([signature]), json!(description)]);
     }
-    for (name, function) in
-        functions().flat_map(|it| [it.name].into_iter().chain(it.aliases()).map(move |name| (name, it)))
+    for (name, function) in functions()
+        .flat_map(|function| [function.name].into_iter().chain(function.aliases()).map(move |name| (name, function)))
     {
         list.add(&[json!(name), json!(function.kind().as_str()), json!(function.signatures), json!(function.summary)]);
     }
@@ -228,7 +231,12 @@ fn query_message(failure: Option<&String>, stages: &[&ProcessorInfo], last: &Pro
         }
     }
     let warnings = parts.join("; ");
-    parts.extend(last.omissions.iter().filter(|it| !it.is_named_in(&warnings)).map(|it| it.text.as_str()));
+    parts.extend(
+        last.omissions
+            .iter()
+            .filter(|omission| !omission.is_named_in(&warnings))
+            .map(|omission| omission.text.as_str()),
+    );
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 

@@ -22,7 +22,8 @@ impl Attempt<'_> {
             Plan::Describe { declaration, .. } => self.omissions(&declaration.topic, declaration.is_table()).await,
             Plan::Control { action: ControlAction::Resume, name } => {
                 let query = self.find_query(name, None).ok().map(QuerySpec::name);
-                Vec::from_iter(query.and_then(|name| Some(format!("{name}: {}", self.image.restore_warning(name)?))))
+                let warning = query.and_then(|name| Some(format!("{name}: {}", self.image.restore_warning(name)?)));
+                warning.into_iter().collect()
             }
             _ => Vec::new(),
         }

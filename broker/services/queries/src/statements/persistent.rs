@@ -198,8 +198,9 @@ impl Attempt<'_> {
     pub(super) fn may_still(&self, query: &QuerySpec, operation: Operation, topic: &TopicName) -> bool {
         let engine = &self.service.engine;
         let processor = self.image.processors.get(query.name());
-        processor
-            .is_some_and(|it| engine.check_access(&engine.owner(&it.owner), operation, Resource::Topic(topic)).is_ok())
+        processor.is_some_and(|processor| {
+            engine.check_access(&engine.owner(&processor.owner), operation, Resource::Topic(topic)).is_ok()
+        })
     }
 
     /// The error for a query that prevents a statement; `relation` is such as "reads orders". It asks only for what the caller can do.
@@ -252,7 +253,10 @@ pub(super) fn name_dead_letter_topics(stages: &mut [Stage]) {
         // If the name is too long for that, the check of the stage that reads it says so.
         let topic = TopicName::new(&origin).ok().and_then(|origin| dead_letter::topic_of(&origin).ok());
         origins.insert(document.sink.topic.clone(), origin);
-        let Some(topic) = topic.filter(|_| index > 0) else { continue };
+        if index == 0 {
+            continue;
+        }
+        let Some(topic) = topic else { continue };
         let on_error =
             document.on_error.get_or_insert(OnError { attempts: None, then: ThenWord::DeadLetter, topic: None });
         if on_error.then == ThenWord::DeadLetter {
@@ -290,23 +294,24 @@ fn clause_of(field: &str) -> Option<&'static str> {
 
 fn stage_specs(stages: &[Stage], query: &QuerySpec) -> Result<Vec<Arc<ProcessorSpec>>, ProcessorError> {
     let mut specs = Vec::new();
-    let unguarded = Vec::from_iter(stages.iter().map(|stage| without_guards(stage.document.clone())));
+    let unguarded: Vec<_> = stages.iter().map(|stage| without_guards(stage.document.clone())).collect();
     for (index, Stage { document, .. }) in stages.iter().enumerate() {
         let text = serde_json::to_string(document).expect("plain data has a JSON form");
         let mut spec = to_spec(document, text).map_err(ProcessorError::Document)?;
         let document = &unguarded[index];
         spec.sql.fixed = to_spec(document, String::new()).map_err(ProcessorError::Document)?.sql.fixed;
         // The state of a join has the rows that the stages before it have made.
-        let earlier =
-            unguarded[..index].iter().filter(|it| document.sources.iter().any(|source| source.topic == it.sink.topic));
+        let earlier = unguarded[..index]
+            .iter()
+            .filter(|earlier| document.sources.iter().any(|source| source.topic == earlier.sink.topic));
         if let Some(join) = &document.join {
             for (side, document) in earlier.enumerate() {
                 spec.sql.fixed.extend(rows_before_join(document, side));
             }
             let inputs = join.left.inputs.iter().chain(&join.right.inputs).collect::<Vec<_>>();
-            spec.sql
-                .fixed
-                .extend((!inputs.is_empty()).then(|| ("/sources/steps/inputs".to_owned(), json!(inputs).to_string())));
+            if !inputs.is_empty() {
+                spec.sql.fixed.push(("/sources/steps/inputs".to_owned(), json!(inputs).to_string()));
+            }
         }
         // Another sink would lack the rows that the state has already written.
         if spec.has_state() && index + 1 == stages.len() {
@@ -354,14 +359,14 @@ fn add_once(names: &mut Vec<TopicName>, name: TopicName) {
 
 /// A state that was built without `decodes_payload` can have keys in base64. With numbers, the new records would miss them.
 fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec) {
-    match (old.operator.as_ref().map(|it| &it.kind), &mut document.join, &mut document.row) {
+    match (old.operator.as_ref().map(|operator| &operator.kind), &mut document.join, &mut document.row) {
         (Some(OperatorKind::Join { text, .. }), Some(join), _) => {
             if let Ok(old) = serde_json::from_str::<ProcessorJoin>(text) {
                 join.left.row.decodes_payload &= old.left.row.decodes_payload;
                 join.right.row.decodes_payload &= old.right.row.decodes_payload;
             }
         }
-        (Some(_), _, Some(row)) if old.sql.query.as_ref().is_some_and(|it| names_payload(&it.statement)) => {
+        (Some(_), _, Some(row)) if old.sql.query.as_ref().is_some_and(|query| names_payload(&query.statement)) => {
             let old = old.sql.row.as_deref().and_then(|text| serde_json::from_str::<ProcessorRow>(text).ok());
             row.decodes_payload &= old.is_some_and(|old| old.decodes_payload);
         }

@@ -203,11 +203,8 @@ impl Comparison<'_> {
             if is_early[index] && step.action != ChangeAction::Keep {
                 self.run_step(&step).await.map_err(|cause| step.definition.failure(cause))?;
                 if step.keeps_state() {
-                    self.real
-                        .update_results(Vec::from_iter(
-                            step.sink().map(|sink| (sink.clone(), ResultUpdate::AcceptMixed)),
-                        ))
-                        .await?;
+                    let update = step.sink().map(|sink| (sink.clone(), ResultUpdate::AcceptMixed));
+                    self.real.update_results(update.into_iter().collect()).await?;
                 }
             } else if in_rebuild[index] {
                 remaining.push(step.definition);

@@ -47,7 +47,8 @@ impl Attempt<'_> {
             return Ok(None);
         }
         // After the wait, the status says how far it is.
-        let _ = timeout(END_WAIT_MAX, self.service.engine.wait_for_image(|it| it.rebuild_of(name).is_none())).await;
+        let _ =
+            timeout(END_WAIT_MAX, self.service.engine.wait_for_image(|image| image.rebuild_of(name).is_none())).await;
         let mut warnings = Vec::new();
         if let Some(status) = self.service.processors.rebuild_status(self.who, name) {
             if status.phase == RebuildPhase::Failed {

@@ -50,15 +50,16 @@ impl Attempt<'_> {
         let registry = self.image.registry.clone();
         let level = registry.settings_of(Some(&subject)).compatibility.unwrap_or_default();
         let (Some(new), Some(id)) = (new, registry.latest(&subject)) else { return checked };
-        let compile = move || engine.schemas().compiled(&registry, id).map(|it| type_of(&it.shape(Message::default())));
+        let compile =
+            move || engine.schemas().compiled(&registry, id).map(|schema| type_of(&schema.shape(Message::default())));
         let Ok(latest) = self.service.processors.slices(self.who).run(compile).await else { return checked };
         match checked {
             Err(RegistryError::Incompatible { subject, level, conflicts }) => {
-                let missing = misfits(&new.sql_type, &latest).into_iter().find(|it| it.types.is_none());
-                let missing = missing.map(|it| {
+                let missing = misfits(&new.sql_type, &latest).into_iter().find(|misfit| misfit.types.is_none());
+                let missing = missing.map(|misfit| {
                     format!(
                         "its latest version has no field for the column {}: add one, or leave the column out",
-                        it.path
+                        misfit.path
                     )
                 });
                 Err(RegistryError::Incompatible {
@@ -130,7 +131,8 @@ impl Attempt<'_> {
         let registry = &self.image.registry;
         let id = SchemaId(schema.sink.id);
         let is_decoded = self.catalog().decoded_schemas(topic) == DecodedSchemas::Any
-            || Subject::all_of(topic, part).any(|subject| registry.subjects.get(&subject).is_some_and(|it| it.has(id)));
+            || Subject::all_of(topic, part)
+                .any(|subject| registry.subjects.get(&subject).is_some_and(|subject| subject.has(id)));
         if is_decoded {
             return Ok(None);
         }

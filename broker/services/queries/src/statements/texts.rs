@@ -73,10 +73,12 @@ fn list(catalog: &Catalog<'_>, mut queries: Vec<QuerySpec>) -> Vec<StoredText> {
         texts.push(StoredText { kind: Some(ObjectKind::Function), name: function.name, query: None, statement });
     }
     for declaration in catalog.declarations() {
-        let own =
-            queries.iter().position(|it| [it.name().as_str(), it.writes.as_str()] == [declaration.name.as_str(); 2]);
+        let own = queries
+            .iter()
+            .position(|query| [query.name().as_str(), query.writes.as_str()] == [declaration.name.as_str(); 2]);
         let query = own.map(|index| queries.remove(index));
-        let statement = query.as_ref().map_or_else(|| declaration.to_statement(), |it| query_text(catalog.image, it));
+        let statement =
+            query.as_ref().map_or_else(|| declaration.to_statement(), |query| query_text(catalog.image, query));
         let kind = match kind_of(catalog.image, &declaration) {
             ObjectKind::MaterializedView if query.is_none() => ObjectKind::Table,
             kind => kind,
@@ -110,7 +112,8 @@ fn query_text(image: &Image, query: &QuerySpec) -> String {
     }
     for stage in query.stages.iter().filter_map(|stage| image.processors.get(stage)) {
         let document: Value = serde_json::from_str(&stage.spec.document).unwrap_or_default();
-        let mut starts = document["sources"].as_array().into_iter().flatten().filter_map(|it| it["start"].as_str());
+        let mut starts =
+            document["sources"].as_array().into_iter().flatten().filter_map(|source| source["start"].as_str());
         if let Some(start) = starts.find(|start| *start != "earliest") {
             text = with_property(&text, "START", start);
         }

@@ -46,7 +46,7 @@ impl Attempt<'_> {
             Plan::Change(change) => self.overwritten(&change.name).into_iter().collect(),
             Plan::Write { name, warnings, .. } => self.overwritten(name).into_iter().chain(warnings.clone()).collect(),
             Plan::Describe { declaration, .. } => {
-                Vec::from_iter(other_key_order(declaration, &declaration.selected_columns().unwrap_or_default()))
+                other_key_order(declaration, &declaration.selected_columns().unwrap_or_default()).into_iter().collect()
             }
             _ => Vec::new(),
         }
@@ -150,8 +150,8 @@ impl Attempt<'_> {
 /// The warning if these columns have the parts of a declaration's key in another order than its records.
 fn other_key_order(declaration: &Declaration, columns: &[Column]) -> Option<String> {
     let stored = declaration.columns().ok()?;
-    let [stored, listed] =
-        [&stored[..], columns].map(|all| Vec::from_iter(all.iter().filter(|it| it.is_key).map(|it| it.name.as_str())));
+    let [stored, listed] = [&stored[..], columns]
+        .map(|all| all.iter().filter(|column| column.is_key).map(|column| column.name.as_str()).collect::<Vec<_>>());
     (stored != listed && stored.iter().all(|name| listed.contains(name))).then(|| {
         format!(
             "the key of {} is [{}]: a declaration on its topic needs the key columns in this order, or it swaps their values",

@@ -72,9 +72,9 @@ fn each_query_has_its_rows() {
             let values = rows.iter().map(|row| {
                 let mut members: Vec<_> = row.as_object().expect("a row is an object").iter().collect();
                 members.sort_by_key(|(name, _)| (*name != "net", *name));
-                Value::from_iter(members.into_iter().map(|(_, value)| value.clone()))
+                members.into_iter().map(|(_, value)| value.clone()).collect::<Value>()
             });
-            assert_eq!(Value::from_iter(values), wanted, "{sql}");
+            assert_eq!(values.collect::<Value>(), wanted, "{sql}");
         }
     });
 }
@@ -106,7 +106,11 @@ fn groups_get_the_rows_of_all_partitions_in_the_order_of_time() {
         assert_eq!(rows_of(&lines), wanted.collect::<Vec<_>>());
         let bad = &node.rows("SELECT ROWOFFSET AS o, ROWPARTITION AS p FROM t WHERE n = 2001").await[0];
         let place = format!("offset {} of t partition {}", bad["o"], bad["p"]);
-        assert!(matches!(warnings_of(&lines)[..], [it] if it.contains(&place)), "{place}: {:?}", warnings_of(&lines));
+        assert!(
+            matches!(warnings_of(&lines)[..], [warning] if warning.contains(&place)),
+            "{place}: {:?}",
+            warnings_of(&lines)
+        );
     });
 }
 
@@ -160,14 +164,16 @@ fn each_cause_of_an_unused_record_has_one_warning_that_names_a_record() {
         let warnings = warnings_of(&lines);
         assert_eq!(warnings.len(), 3, "{warnings:?}");
         assert_eq!(warnings[0], "the last 100 records of t have no field totl: did you mean total?");
-        let has = |parts: [&str; 2]| warnings.iter().any(|it| parts.iter().all(|part| it.contains(part)));
+        let has = |parts: [&str; 2]| warnings.iter().any(|warning| parts.iter().all(|part| warning.contains(part)));
         assert!(has(["2 records", "offset 1 of t partition"]) && has(["tombstone", "offset 3 of t"]), "{warnings:?}");
         assert_eq!(end(&lines)["skipped"], 1);
 
         node.write("t", &[("k", "{", 1)]).await;
         let lines = node.sql("CREATE STREAM s (total STRING) WITH (KAFKA_TOPIC='t'); SELECT * FROM s").await;
         assert!(
-            warnings_of(&lines).iter().any(|it| it.starts_with("1 record skipped, because of an error (offset 5 of t"))
+            warnings_of(&lines)
+                .iter()
+                .any(|warning| warning.starts_with("1 record skipped, because of an error (offset 5 of t"))
         );
         assert_eq!((&end(&lines)["rows"], &end(&lines)["skipped"]), (&json!(4), &json!(2)));
     });
@@ -209,7 +215,10 @@ fn a_query_sees_earlier_writes_through_all_writers_or_says_that_it_may_not() {
         node.write("quakes", &[("", r#"{"mag":9}"#, 9)]).await;
         let lines = node.sql("SELECT n FROM total").await;
         assert_eq!(rows_of(&lines), [json!({"n": 3})]);
-        assert!(matches!(warnings_of(&lines)[..], [it] if it.contains("processor big is paused")), "{lines:?}");
+        assert!(
+            matches!(warnings_of(&lines)[..], [warning] if warning.contains("processor big is paused")),
+            "{lines:?}"
+        );
         let at_once = node.try_sql(&me(), SqlRequest { wait_ms: Some(0), ..sql_request("SELECT n FROM total") }).await;
         assert!(warnings_of(&at_once.unwrap()).is_empty());
     });

@@ -45,9 +45,13 @@ fn each_row_names_the_record_that_caused_it() {
                 .rows
                 .iter()
                 .map(|row| (row.offset.0, str::from_utf8(row.record.value.as_deref().unwrap_or_default()).unwrap()));
-            assert_eq!(Vec::from_iter(rows), wanted, "{query}");
+            assert_eq!(rows.collect::<Vec<_>>(), wanted, "{query}");
             assert_eq!(tried.records_in, if query.contains("JOIN t") { 6 } else { 3 }, "{query}");
-            assert_eq!(tried.warning.is_some_and(|it| it.contains("division by zero")), query.contains('/'), "{query}");
+            assert_eq!(
+                tried.warning.is_some_and(|warning| warning.contains("division by zero")),
+                query.contains('/'),
+                "{query}"
+            );
         }
     });
 }

@@ -73,12 +73,14 @@ fn the_index_equals_a_map_under_compaction_and_aborts() {
                 } else {
                     produce(&node, "t", records).await;
                 }
-                for (key, value) in changes.into_iter().filter(|_| outcome != Some(TransactionOutcome::Abort)) {
-                    if value.is_empty() {
-                        map.remove(&key)
-                    } else {
-                        map.insert(key, value)
-                    };
+                if outcome != Some(TransactionOutcome::Abort) {
+                    for (key, value) in changes {
+                        if value.is_empty() {
+                            map.remove(&key)
+                        } else {
+                            map.insert(key, value)
+                        };
+                    }
                 }
                 if dice.falls(35) {
                     node.compact("t").await;
@@ -198,6 +200,6 @@ fn after_an_unclean_election_the_index_is_built_again_and_a_push_query_ends() {
         produce(&node, "t", vec![in_partition(partition, "b", "new", 1), in_partition(partition, "c", "x", 1)]).await;
         assert_eq!((look_up(&node, "t", "a").await, look_up(&node, "t", "b").await.as_deref()), (None, Some("new")));
         let error = live.error().await;
-        assert!(matches!(&error.cause, QueryCause::Busy(it) if it.contains("unclean election")), "{error:?}");
+        assert!(matches!(&error.cause, QueryCause::Busy(detail) if detail.contains("unclean election")), "{error:?}");
     });
 }

@@ -75,7 +75,8 @@ impl Page {
                 self.warnings = line["warnings"].clone();
                 if let Some(order) = line["order"].as_array() {
                     assert_eq!(order.len(), self.rows.len(), "{line}");
-                    self.rows.sort_by_cached_key(|(key, _)| order.iter().position(|it| it == key).expect("a key"));
+                    self.rows
+                        .sort_by_cached_key(|(key, _)| order.iter().position(|listed| listed == key).expect("a key"));
                 }
             }
             _ => panic!("unexpected {line}"),

@@ -56,13 +56,13 @@ async fn stored(node: &Node, topic: &str) -> Vec<Written> {
             if std::mem::replace(&mut next, fetched.next_offset) == fetched.next_offset {
                 break;
             }
-            all.extend(fetched.records().map(|it| it.expect("it is sound")).map(|it| Written {
+            all.extend(fetched.records().map(|stored| stored.expect("it is sound")).map(|stored| Written {
                 partition,
-                key: it.record.key.map(Vec::from),
-                value: it.record.value.map(|value| {
+                key: stored.record.key.map(Vec::from),
+                value: stored.record.value.map(|value| {
                     serde_json::from_slice(&value).unwrap_or_else(|_| String::from_utf8_lossy(&value).into())
                 }),
-                time: it.timestamp.0,
+                time: stored.timestamp.0,
             }));
         }
     }

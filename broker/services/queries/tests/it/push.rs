@@ -59,7 +59,7 @@ SELECT * FROM orders_summary WHERE customer_id = 'cust-123' EMIT CHANGES;
         }
         let mut live = node.subscribe(&me(), sql_request(text)).await;
         let lines = live.until("caught_up").await;
-        assert_eq!(Vec::from_iter(lines.iter().map(|line| &line["type"])), ["done", "done", "columns", "row"]);
+        assert_eq!(lines.iter().map(|line| &line["type"]).collect::<Vec<_>>(), ["done", "done", "columns", "row"]);
         assert_eq!(
             lines[3],
             row("cust-123", json!({"customer_id": "cust-123", "order_count": 2, "total_spent": 12.5}))
@@ -146,7 +146,7 @@ fn a_client_so_slow_that_a_tombstone_is_dropped_must_start_again() {
             pass(Duration::from_secs(2)).await;
         }
         let error = live.error().await;
-        assert!(matches!(&error.cause, QueryCause::Busy(it) if it.contains("dropped tombstones")), "{error:?}");
+        assert!(matches!(&error.cause, QueryCause::Busy(detail) if detail.contains("dropped tombstones")), "{error:?}");
     });
 }
 
@@ -192,7 +192,7 @@ fn a_cursor_continues_without_a_gap_also_in_new_partitions() {
             let mut again = node.subscribe(&me(), SqlRequest { cursor: Some(cursor.clone()), ..request.clone() }).await;
             let lines = again.lines_within(100).await;
             assert_eq!(lines[0]["resumed"], true);
-            assert_eq!(rows_of(&lines), Vec::from_iter(wanted.iter().map(|n| json!({"n": n}))));
+            assert_eq!(rows_of(&lines), wanted.iter().map(|n| json!({"n": n})).collect::<Vec<_>>());
         }
         for cursor in [
             format!("{second}9"),

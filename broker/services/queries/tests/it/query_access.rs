@@ -101,7 +101,10 @@ fn a_warning_names_a_writer_only_to_a_principal_that_may_describe_it() {
         change(&node, AccessChange::Grant, (ResourceKind::Topic, "secret"), Operation::Read).await;
         for is_named in [false, true] {
             let lines = node.try_sql(&ann, sql_request("SELECT * FROM secret")).await.unwrap();
-            assert!(matches!(warnings_of(&lines)[..], [it] if it.contains("secret") == is_named), "{lines:?}");
+            assert!(
+                matches!(warnings_of(&lines)[..], [warning] if warning.contains("secret") == is_named),
+                "{lines:?}"
+            );
             change(&node, AccessChange::Grant, (ResourceKind::Processor, "secret"), Operation::Describe).await;
         }
     });

@@ -401,7 +401,7 @@ fn a_query_with_a_column_too_many_examines_all_records_and_says_so() {
             pass(Duration::from_millis(100)).await;
         }
         let members = (0..=FEED_COLUMNS_MAX).map(|column| (format!("c{column}"), json!(1)));
-        node.write("s", &[("", "{}", 1), ("", &Value::from_iter(members).to_string(), 1)]).await;
+        node.write("s", &[("", "{}", 1), ("", &members.collect::<Value>().to_string(), 1)]).await;
         for (column, viewer) in viewers.iter_mut().enumerate() {
             assert_eq!(rows_of(&viewer.lines_within(100).await).len(), 1, "c{column}");
             assert_eq!(examined(viewer).await, if column < FEED_COLUMNS_MAX { 1 } else { 2 }, "c{column}");

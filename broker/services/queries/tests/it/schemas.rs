@@ -36,7 +36,7 @@ async fn encode(node: &Node, topic: &str, ids: [Option<SchemaId>; 2], records: &
 async fn stored(node: &Node, topic: &str) -> Vec<Record> {
     node.processors.wait_for_writers(&[name(topic)], Duration::from_secs(120)).await.expect("the writers catch up");
     let fetched = fetch(node, topic, 0, StartPosition::Offset(Offset(0))).await.expect("a read");
-    fetched.records().map(|it| it.expect("it is sound").record).collect()
+    fetched.records().map(|stored| stored.expect("it is sound").record).collect()
 }
 
 /// The decoded text of one part of each record. A part without a frame fails the test.
@@ -54,7 +54,7 @@ async fn decoded(node: &Node, topic: &str, part: RecordPart) -> Vec<String> {
 fn versions(node: &Node, subject: &str) -> Vec<SchemaId> {
     let image = node.processors.engine().image();
     let subject = Subject::new(subject).expect("a subject");
-    image.registry.subjects.get(&subject).iter().flat_map(|it| it.live_versions()).map(|(_, id)| id).collect()
+    image.registry.subjects.get(&subject).iter().flat_map(|subject| subject.live_versions()).map(|(_, id)| id).collect()
 }
 
 async fn columns(node: &Node, source: &str) -> String {
@@ -87,7 +87,7 @@ fn an_undeclared_topic_has_the_columns_of_its_latest_version_and_its_sinks_are_j
             assert_eq!(columns(&node, topic).await, "k STRING, n BIGINT");
             let lines = node.sql(&format!("SELECT k, SUM(n) / 2 AS half FROM {topic} GROUP BY k")).await;
             assert_eq!(rows_of(&lines), [json!({"k": "x", "half": 4})], "{form:?}");
-            assert!(matches!(warnings_of(&lines)[..], [it] if it.contains("offset 1 of")), "{lines:?}");
+            assert!(matches!(warnings_of(&lines)[..], [warning] if warning.contains("offset 1 of")), "{lines:?}");
             assert_eq!(lines.last().expect("an end")["skipped"], 1);
 
             node.sql(&format!("CREATE STREAM copy_{topic} AS SELECT * FROM {topic}")).await;
@@ -276,7 +276,10 @@ fn a_query_warns_if_the_records_have_another_message_than_the_first_one() {
         let declare = "CREATE STREAM s WITH (KAFKA_TOPIC='t', VALUE_FORMAT='PROTOBUF', VALUE_SCHEMA_FULL_NAME='Order')";
         node.sql(&format!("{declare}; INSERT INTO s VALUES (1)")).await;
         let lines = node.sql("SELECT * FROM t").await;
-        assert!(matches!(warnings_of(&lines)[..], [it] if it.contains("VALUE_SCHEMA_FULL_NAME='Order'")), "{lines:?}");
+        assert!(
+            matches!(warnings_of(&lines)[..], [warning] if warning.contains("VALUE_SCHEMA_FULL_NAME='Order'")),
+            "{lines:?}"
+        );
         assert_eq!(warnings_of(&node.sql("SELECT * FROM s").await), [""; 0]);
     });
 }

@@ -70,7 +70,7 @@ async fn assert_refused(node: &Node, sql: &str, kind: SqlErrorKind, words: &str)
     let before = catalog(node);
     let error = node.error(sql).await;
     assert!(
-        matches!(&error.cause, QueryCause::Sql(it) if it.kind == kind && it.detail.contains(words)),
+        matches!(&error.cause, QueryCause::Sql(found) if found.kind == kind && found.detail.contains(words)),
         "{sql}: {error:?}"
     );
     assert!(error.position.is_some(), "{sql}: {error:?}");

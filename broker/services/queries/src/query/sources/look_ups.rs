@@ -139,9 +139,10 @@ impl Sources {
 
     /// Whether compaction has removed one of these versions. The version that was replaced first is the first that it can remove.
     async fn has_compacted(&self, reader: &Reader, versions: &CallBatch) -> Result<bool, QueryCause> {
-        let (true, Some(offset)) = (reader.topic.state().config.cleanup.compact, first_replaced(versions)) else {
+        if !reader.topic.state().config.cleanup.compact {
             return Ok(false);
-        };
+        }
+        let Some(offset) = first_replaced(versions) else { return Ok(false) };
         let mut reader = Reader::new(&reader.topic, &reader.partition, offset);
         let size = ReadSize { records: 1, bytes: 1 };
         let stored = reader.read(&self.service.processors, self.principal(), offset.advance(1), size).await?;

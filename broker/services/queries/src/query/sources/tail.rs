@@ -52,11 +52,9 @@ impl Sources {
             while reader.next < end {
                 let batch = reader.read(&self.service.processors, who, end, READ_SIZE).await?.batch;
                 let records = routes.read(who, &batch).await?.into_iter();
-                selected.extend(
-                    records.filter(
-                        |it| matches!(it.route, Route::Value(value) if term.values.binary_search(&value).is_ok()),
-                    ),
-                );
+                selected.extend(records.filter(
+                    |record| matches!(record.route, Route::Value(value) if term.values.binary_search(&value).is_ok()),
+                ));
             }
             while count > 0
                 && let Some(record) = selected.pop()

@@ -83,7 +83,8 @@ impl KeptAggregate {
 
     /// Whether the topic has the same partitions, and all records that the groups have.
     fn has_records_of(&self, log_starts: &[Offset]) -> bool {
-        self.log_starts == log_starts && self.readers.iter().all(|it| it.is_in(&it.topic.state()) && !it.is_unclean())
+        self.log_starts == log_starts
+            && self.readers.iter().all(|reader| reader.is_in(&reader.topic.state()) && !reader.is_unclean())
     }
 
     /// Whether the clock has done nothing to the groups but end whole seconds of their rows.

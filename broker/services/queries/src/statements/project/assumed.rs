@@ -38,7 +38,7 @@ impl Attempt<'_> {
             self.assume_mirrored(&mut image, name, columns).map_err(|cause| at("mirrored_tables", name, cause))?;
         }
         for (name, topic) in &assumed.topics {
-            let has_statement = definitions.iter().any(|it| it.outline.topic.as_ref() == Some(name));
+            let has_statement = definitions.iter().any(|definition| definition.outline.topic.as_ref() == Some(name));
             let checked = self.assume_topic(&mut image, name, without_new_modules(topic, assumed), has_statement).await;
             checked.map_err(|cause| at("topics", name, cause))?;
         }
@@ -59,7 +59,7 @@ impl Attempt<'_> {
     ) -> Result<(), ApplyError> {
         for name in assumed.processors.keys() {
             let (change, spec) =
-                self.compare_processor(assumed, imagined, name).await.map_err(|it| at("processors", name, it))?;
+                self.compare_processor(assumed, imagined, name).await.map_err(|error| at("processors", name, error))?;
             plan.changes.push(change);
             plan.used.extend(names_in(&spec));
         }
@@ -81,8 +81,9 @@ impl Attempt<'_> {
         let document: Value = serde_json::from_str(&spec.document).unwrap_or_default();
         fields.retain(|(pointer, detail)| {
             let (parent, member) = pointer.rsplit_once('/').unwrap_or_default();
-            let topic = document.pointer(pointer).and_then(|it| TopicName::new(it.as_str()?).ok());
-            let module = document.pointer(&format!("{parent}/module")).and_then(|it| ModuleRef::new(it.as_str()?).ok());
+            let topic = document.pointer(pointer).and_then(|topic| TopicName::new(topic.as_str()?).ok());
+            let module =
+                document.pointer(&format!("{parent}/module")).and_then(|module| ModuleRef::new(module.as_str()?).ok());
             let is_imagined = match (member, topic, module) {
                 ("module" | "config", _, Some(ModuleRef { name, .. })) => {
                     assumed.modules.contains(&name.to_string())
@@ -182,7 +183,7 @@ impl Attempt<'_> {
         let name = checked_name(ProcessorName::new(name), self.span)?;
         self.authorize(Operation::Describe, Resource::Processor(&name))?;
         let document: ProcessorDocument =
-            from_json(text.as_bytes()).map_err(|it| SqlError::invalid(self.span, it.detail))?;
+            from_json(text.as_bytes()).map_err(|error| SqlError::invalid(self.span, error.detail))?;
         let spec = to_spec(&document, text.to_owned()).map_err(ProcessorError::Document)?;
         if let Some(old) = self.image.processors.get(&name).map(|old| &old.spec) {
             if old.sql.query.is_some() {

@@ -112,7 +112,7 @@ impl<'a> Comparison<'a> {
             with_dependencies(steps, &|step| step.is_rebuilt || (has_rebuild && step.action == ChangeAction::Replace));
         let flags = steps.iter().zip(needed).map(|(step, is_needed)| {
             let adds_to_stream =
-                step.definition.outline.kind.is_none() && step.sink().is_some_and(|it| self.exists(it));
+                step.definition.outline.kind.is_none() && step.sink().is_some_and(|sink| self.exists(sink));
             let runs_alone = step.keeps_state() || step.is_materialized() || adds_to_stream;
             step.is_rebuilt || (is_needed && step.action != ChangeAction::Keep && !runs_alone)
         });
@@ -166,9 +166,9 @@ impl<'a> Comparison<'a> {
             && !step.renames_column
             && !query.reads.iter().any(|name| self.converted.contains(name.as_str()))
             && image.flaws_of(sink).all(|flaw| flaw.is_mixture() || flaw.is_of_sources())
-            && stages
-                .iter()
-                .all(|(name, spec)| image.states.get(name).map_or(!spec.has_state(), |it| it.conflict(spec).is_none()))
+            && stages.iter().all(|(name, spec)| {
+                image.states.get(name).map_or(!spec.has_state(), |state| state.conflict(spec).is_none())
+            })
     }
 
     #[boxed]
@@ -332,8 +332,8 @@ impl<'a> Comparison<'a> {
             || image.results.get(sink).is_some_and(|result| !result.ended_sources.is_empty());
         let is_result =
             step.definition.outline.kind.is_some() && self.exists(sink) && image.writers_of(sink).next().is_none();
-        let has_rows =
-            is_result && sample_if_readable(service, who, sink.as_str()).await.is_some_and(|it| !it.names.is_empty());
+        let has_rows = is_result
+            && sample_if_readable(service, who, sink.as_str()).await.is_some_and(|sample| !sample.names.is_empty());
         (had_query || has_rows).then(|| format!("the topic {sink} has earlier records"))
     }
 

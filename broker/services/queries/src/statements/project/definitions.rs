@@ -56,8 +56,11 @@ impl Attempt<'_> {
     /// Sorts the definitions, and gives each one the new indexes of those that it needs.
     pub(super) fn in_order(&self, definitions: &[Definition]) -> Result<Vec<(Definition, Vec<usize>)>, ApplyError> {
         let mut aliases = self.aliases();
-        aliases
-            .retain(|name, _| definitions.iter().all(|it| !it.name().eq_ignore_ascii_case(name) || it.is_function()));
+        aliases.retain(|name, _| {
+            definitions
+                .iter()
+                .all(|definition| !definition.name().eq_ignore_ascii_case(name) || definition.is_function())
+        });
         let needs: Vec<_> = (0..definitions.len()).map(|index| needs_of(index, definitions, &aliases)).collect();
         let mut places = vec![None; definitions.len()];
         let mut ordered = Vec::new();
@@ -82,15 +85,18 @@ impl Attempt<'_> {
     fn aliases(&self) -> BTreeMap<String, Vec<String>> {
         let catalog = self.catalog();
         let views = catalog.views().map(|(name, view)| (name.as_str().to_lowercase(), view.reads));
-        views.chain(catalog.declarations().map(|it| (it.name.to_lowercase(), vec![it.topic]))).collect()
+        views
+            .chain(catalog.declarations().map(|declaration| (declaration.name.to_lowercase(), vec![declaration.topic])))
+            .collect()
     }
 
     /// An `INSERT` without a name gets that of the stored one with its target and its sources, or else a free one.
     fn name_inserts(&self, definitions: &mut [Definition], stored: &[StoredText]) {
         let inserts = stored.iter().filter(|text| text.kind.is_none());
         let inserts: Vec<_> = inserts.filter_map(|text| Definition::of_stored(text).ok()).collect();
-        let mut taken: BTreeSet<_> = definitions.iter().filter_map(|it| it.outline.query_id.clone()).collect();
-        for definition in definitions.iter_mut().filter(|it| it.is_unnamed) {
+        let mut taken: BTreeSet<_> =
+            definitions.iter().filter_map(|definition| definition.outline.query_id.clone()).collect();
+        for definition in definitions.iter_mut().filter(|definition| definition.is_unnamed) {
             let running = inserts.iter().filter(|old| old.ends() == definition.ends()).map(|old| old.name().to_owned());
             let free = (1_u32..).map(|number| format!("{}.insert-{number}", definition.outline.name.text));
             let free = free.filter(|name| !self.catalog().has_processor(name));
@@ -221,7 +227,7 @@ fn needs_of(index: usize, definitions: &[Definition], aliases: &BTreeMap<String,
         }
         let mut names = [&name.text].into_iter().chain(topic);
         let is_target =
-            own.kind.is_none() && kind.is_some() && names.clone().any(|it| it.eq_ignore_ascii_case(&own.name.text));
+            own.kind.is_none() && kind.is_some() && names.clone().any(|name| name.eq_ignore_ascii_case(&own.name.text));
         let writes_topic = !has_query && !reads.is_empty() && topic.is_some() && *topic == own.topic;
         is_target || writes_topic || names.any(|name| sources.iter().any(|source| source.eq_ignore_ascii_case(name)))
     });

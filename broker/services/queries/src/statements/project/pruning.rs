@@ -81,9 +81,11 @@ impl Comparison<'_> {
             let mut others = self.real.queries().filter(|query| {
                 !self.is_pruned(query) && steps.iter().filter_map(Step::query).all(|new| new.name() != query.name())
             });
-            let other = others.find(|query| query.reads.iter().chain([&query.writes]).any(|it| it.as_str() == name));
-            let user =
-                step.map(|step| step.definition.name().to_owned()).or(other.map(|it| self.real.describe_query(it)));
+            let other =
+                others.find(|query| query.reads.iter().chain([&query.writes]).any(|used| used.as_str() == name));
+            let user = step
+                .map(|step| step.definition.name().to_owned())
+                .or(other.map(|query| self.real.describe_query(query)));
             if let Some(user) = user {
                 return Err(conflict(format!("{user} uses {name}, which would be pruned: add {name} to the files")));
             }

@@ -26,10 +26,10 @@ impl Comparison<'_> {
             if step.definition.file.is_some() && outline.kind == Some(ObjectKind::Table) && outline.has_window {
                 plan.windowed_tables.extend(outline.topic.clone());
             }
-            plan.topics.extend(topic.map(|it| CreateTopic {
-                name: it.name.to_string(),
-                partitions: it.partitions,
-                config: it.config,
+            plan.topics.extend(topic.map(|topic| CreateTopic {
+                name: topic.name.to_string(),
+                partitions: topic.partitions,
+                config: topic.config,
             }));
             let running = step.query().filter(|query| real.image.rebuild_of(query.name()).is_some());
             plan.rebuilding.extend(running.map(|query| query.name().to_string()));
@@ -131,7 +131,9 @@ impl Comparison<'_> {
         for (text, query) in self.surplus_queries(steps) {
             if text.kind.is_none()
                 && self.fate_of(text) == Fate::Stays
-                && own.clone().any(|it| it.outline.name.text.eq_ignore_ascii_case(query.writes.as_str()))
+                && own
+                    .clone()
+                    .any(|definition| definition.outline.name.text.eq_ignore_ascii_case(query.writes.as_str()))
             {
                 let note =
                     format!("no file has it, and it still writes {}: --prune {} ends it", query.writes, query.name());
@@ -142,7 +144,7 @@ impl Comparison<'_> {
             let mut change = PlannedChange::new(ChangeAction::Delete, kind_word(text.kind), &text.name);
             if let Some(query) = &text.query
                 && self.sink_of(query).is_some_and(|sink| !self.rebuilt.contains(sink))
-                && self.pruned.iter().all(|it| it.name != query.writes.as_str())
+                && self.pruned.iter().all(|pruned| pruned.name != query.writes.as_str())
             {
                 change.notes.push(format!("its records stay in {}", query.writes));
             }
@@ -152,8 +154,12 @@ impl Comparison<'_> {
 
     fn add_used(&self, steps: &[Step], plan: &mut SqlPlan) {
         let catalog = self.real.catalog();
-        let gone: Vec<_> =
-            self.pruned.iter().map(|it| it.name.as_str()).chain(steps.iter().map(|it| it.definition.name())).collect();
+        let gone: Vec<_> = self
+            .pruned
+            .iter()
+            .map(|text| text.name.as_str())
+            .chain(steps.iter().map(|step| step.definition.name()))
+            .collect();
         let others = self.real.image.processors.iter().filter(|(name, processor)| {
             let stays = match &processor.spec.sql.query {
                 Some(query) => !gone.contains(&query.name().as_str()),
@@ -161,7 +167,9 @@ impl Comparison<'_> {
             };
             stays && catalog.sees(Resource::Processor(name))
         });
-        plan.used.extend(steps.iter().flat_map(Step::specs).chain(others.map(|(_, it)| &*it.spec)).flat_map(names_in));
+        plan.used.extend(
+            steps.iter().flat_map(Step::specs).chain(others.map(|(_, processor)| &*processor.spec)).flat_map(names_in),
+        );
         let views = steps
             .iter()
             .map(|step| &step.definition)
@@ -169,10 +177,15 @@ impl Comparison<'_> {
         let reads = steps.iter().flat_map(|step| &step.definition.outline.reads).map(|name| name.text.clone());
         let reads = reads.filter(|name| !views.clone().any(|view| view.name() == name));
         plan.used.extend(reads.chain(plan.topics.iter().map(|topic| topic.name.clone())));
-        plan.used.extend(catalog.declarations().filter(|it| !gone.contains(&it.name.as_str())).map(|it| it.topic));
-        let functions = catalog.functions().filter(|it| !gone.contains(&it.name.as_str()));
+        plan.used.extend(
+            catalog
+                .declarations()
+                .filter(|declaration| !gone.contains(&declaration.name.as_str()))
+                .map(|declaration| declaration.topic),
+        );
+        let functions = catalog.functions().filter(|function| !gone.contains(&function.name.as_str()));
         let functions = functions.chain(steps.iter().filter_map(|step| step.draft.function.clone()));
-        plan.used.extend(functions.filter_map(|it| it.module.split('@').next().map(str::to_owned)));
+        plan.used.extend(functions.filter_map(|function| function.module.split('@').next().map(str::to_owned)));
         plan.used.sort_unstable();
         plan.used.dedup();
     }
@@ -193,7 +206,8 @@ pub(super) fn names_in(spec: &ProcessorSpec) -> Vec<String> {
 
 /// The change of a definition. One that keeps it is added if there is none.
 pub(super) fn change_of<'a>(plan: &'a mut SqlPlan, kind: &str, name: &str) -> &'a mut PlannedChange {
-    let index = plan.changes.iter().position(|it| it.kind == kind && it.name == name).unwrap_or(plan.changes.len());
+    let index =
+        plan.changes.iter().position(|change| change.kind == kind && change.name == name).unwrap_or(plan.changes.len());
     if index == plan.changes.len() {
         plan.changes.push(PlannedChange::new(ChangeAction::Keep, kind, name));
     }

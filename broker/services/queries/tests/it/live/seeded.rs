@@ -256,7 +256,12 @@ impl World {
     /// and so skip versions.
     async fn check(&mut self, step: usize) {
         let wait_ms = 3_250 - now_ms(&self.node) % 1_000;
-        let mut active: Vec<_> = self.viewers.iter_mut().filter(|_| self.dice.falls(85)).collect();
+        let mut active = Vec::new();
+        for viewer in &mut self.viewers {
+            if self.dice.falls(85) {
+                active.push(viewer);
+            }
+        }
         let following = join_all(active.iter_mut().map(|(_, page)| page.follow(wait_ms as u64)));
         tokio::join!(following, pass(Duration::from_millis(wait_ms as u64)));
         let second_ms = now_ms(&self.node) / 1_000 * 1_000;

@@ -17,7 +17,8 @@ const CITIES: [&str; 4] = ["Faro", "Lisboa", "Porto", "Évora"];
 /// The rows that a database would give for its customers, each with a city and an age.
 fn by_city(customers: &BTreeMap<usize, (&str, usize)>) -> BTreeMap<String, Value> {
     let rows = CITIES.iter().filter_map(|city| {
-        let ages: Vec<_> = customers.values().filter(|it| it.0 == *city).map(|it| it.1).collect();
+        let ages: Vec<_> =
+            customers.values().filter(|customer| customer.0 == *city).map(|customer| customer.1).collect();
         let row =
             json!({ "city": city, "n": ages.len(), "years": ages.iter().sum::<usize>(), "oldest": ages.iter().max()? });
         Some(((*city).to_owned(), row))
@@ -54,7 +55,9 @@ fn a_count_by_city_over_the_changes_of_a_database_equals_the_database() {
                         [before, row].map(|row| row.map(|(city, age)| json!({ "id": id, "city": city, "age": age })));
                     let key = json!({ "id": id }).to_string();
                     records.push(record_at(&key, &json!({ "before": before, "after": after }).to_string(), time));
-                    records.extend(row.is_none().then(|| record_at(&key, "", time)));
+                    if row.is_none() {
+                        records.push(record_at(&key, "", time));
+                    }
                 }
                 produce(&node, "customers", records).await;
                 run_for(*dice.pick(&[0, 100, 200]), dice.below(10)).await;
@@ -131,7 +134,7 @@ fn keys_that_are_not_text_pass_a_table_and_a_sink_gets_its_formats() {
         )
         .await;
         let [big, counts] = [results(&node, "big").await, results(&node, "counts").await]
-            .map(|records| Vec::from_iter(records.into_iter().map(|it| (it.key.unwrap(), it.value))));
+            .map(|records| records.into_iter().map(|record| (record.key.unwrap(), record.value)).collect::<Vec<_>>());
         assert_eq!(big, [(vec![0, 0, 0, 255], Some(json!({ "id": 255, "n": 7 }))), (vec![0, 0, 0, 255], None)]);
         assert_eq!(counts, [(b"7".to_vec(), Some(json!("1,\"a,b\""))), (b"7".to_vec(), None)]);
     });
@@ -145,9 +148,11 @@ fn rows_without_a_key_keep_their_partition() {
         )
         .await;
         produce(&node, "s", (0..4).map(|n| to(n, &json!({ "n": n }).to_string())).collect()).await;
-        let mut placed = Vec::from_iter(
-            results(&node, "out").await.iter().map(|it| (it.value.as_ref().unwrap()["n"].as_u64(), it.partition)),
-        );
+        let mut placed: Vec<_> = results(&node, "out")
+            .await
+            .iter()
+            .map(|record| (record.value.as_ref().unwrap()["n"].as_u64(), record.partition))
+            .collect();
         placed.sort_unstable();
         assert_eq!(placed, [(Some(0), 0), (Some(1), 1), (Some(2), 2), (Some(3), 0)]);
     });

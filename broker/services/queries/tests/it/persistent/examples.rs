@@ -44,7 +44,7 @@ fn describe(record: &Written) -> String {
     let texts: Vec<_> = columns.map(|value: &Value| value.to_string().replace('"', "")).collect();
     // The key of a window has its bounds.
     let key = serde_json::from_str::<Value>(&record.key_text()).ok().filter(Value::is_object);
-    let key = key.map(|it| format!("{}[{}-{}]", it["key"].as_str().unwrap(), it["window_start"], it["window_end"]));
+    let key = key.map(|key| format!("{}[{}-{}]", key["key"].as_str().unwrap(), key["window_start"], key["window_end"]));
     format!("{}:{}@{}", key.unwrap_or_else(|| record.key_text()), texts.join(","), record.time)
 }
 

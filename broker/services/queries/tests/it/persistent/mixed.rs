@@ -15,9 +15,10 @@ const DAYS: &str = "SELECT page, COUNT(*) AS n FROM p WINDOW TUMBLING (SIZE 1 DA
 
 /// Stores records that are a quarter of an hour apart, with 17 keys and 3 pages.
 async fn write_visits(node: &Node, topic: &str, numbers: impl Iterator<Item = i64>) {
-    let texts: Vec<_> =
-        numbers.map(|it| (format!("u{}", it % 17), json!({"page": format!("p{}", it % 3)}).to_string(), it)).collect();
-    let records: Vec<_> = texts.iter().map(|(key, value, it)| (&**key, &**value, it * QUARTER_MS)).collect();
+    let texts: Vec<_> = numbers
+        .map(|number| (format!("u{}", number % 17), json!({"page": format!("p{}", number % 3)}).to_string(), number))
+        .collect();
+    let records: Vec<_> = texts.iter().map(|(key, value, number)| (&**key, &**value, number * QUARTER_MS)).collect();
     for request in records.chunks(1_000) {
         node.write(topic, request).await;
     }
@@ -141,7 +142,7 @@ fn a_paused_writer_keeps_the_windows_open_and_is_named() {
         write_visits(&node, "y", (1..960).step_by(2)).await;
         eventually("the status names the writer", async || {
             let mut waiting = info(&node, "d").await.tasks.into_iter().filter_map(|task| task.waiting);
-            waiting.any(|it| it.reason.contains("p.insert-2 is paused") && it.reason.contains("stay open"))
+            waiting.any(|wait| wait.reason.contains("p.insert-2 is paused") && wait.reason.contains("stay open"))
         })
         .await;
         node.sql(r#"RESUME "p.insert-2""#).await;

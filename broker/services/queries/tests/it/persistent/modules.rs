@@ -36,7 +36,7 @@ async fn upload(node: &Node, name: &str, world: &str, more: Value) {
 
 async fn write(node: &Node, topic: &str, values: &[&str]) {
     let values: Vec<_> = values.iter().map(|value| json!({ "v": value }).to_string()).collect();
-    node.write(topic, &Vec::from_iter(values.iter().map(|value| ("k", &**value, 1)))).await;
+    node.write(topic, &values.iter().map(|value| ("k", &**value, 1)).collect::<Vec<_>>()).await;
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_condition_keeps_its_other_rows_from_a_function() {
             ("IF(LEN(v) > 1, shout(CAST(6 / (LEN(v) - 1) AS STRING)), '-')", json!(["-", "2"])),
         ] {
             let lines = node.sql(&format!("SELECT {value} AS x FROM s")).await;
-            assert_eq!(Value::from_iter(rows_of(&lines).iter().map(|row| row["x"].clone())), expected, "{value}");
+            assert_eq!(rows_of(&lines).iter().map(|row| row["x"].clone()).collect::<Value>(), expected, "{value}");
             assert_eq!(warnings_of(&lines), [""; 0], "{value}");
         }
         node.sql(
@@ -213,7 +213,7 @@ fn the_state_of_a_join_does_not_depend_on_the_guards_of_calls() {
         node.sql(&format!("CREATE STREAM out AS SELECT l.k, loud FROM ({left}) l JOIN t ON l.k = t.k")).await;
         let image = node.processors.engine().image();
         let spec = &image.processors[&info(&node, "out").await.name].spec;
-        let fixed = String::from_iter(spec.sql.fixed.iter().map(|(_, text)| text.as_str()));
+        let fixed: String = spec.sql.fixed.iter().map(|(_, text)| text.as_str()).collect();
         assert!(spec.document.contains(r#""when":"#), "{}", spec.document);
         assert!(fixed.contains(r#""call":"#) && !fixed.contains(r#""when":"#), "{fixed}");
     });

@@ -49,7 +49,10 @@ async fn assert_names_bad_records(node: Node) {
         causes.iter().for_each(|cause| assert_eq!(text.matches(cause).count(), 1, "{cause}: {text}"));
     }
     assert!(warnings(&node, "SELECT * FROM copy").await.starts_with("copy lacks records: 1 record failed"));
-    assert_eq!((total(&node, "copy", |it| it.errors).await, total(&node, "w", |it| it.skipped).await), (1, 1));
+    assert_eq!(
+        (total(&node, "copy", |counts| counts.errors).await, total(&node, "w", |counts| counts.skipped).await),
+        (1, 1)
+    );
 }
 
 #[test]
@@ -156,7 +159,7 @@ fn a_reset_of_a_query_without_state_counts_each_dead_letter_once() {
         assert!(warnings(&node, "SELECT * FROM copy").await.starts_with("copy lacks records: 1 record failed"));
         // The committed counts quote the record, and this call needs no permission to read it.
         let offsets = node.kafka_offsets(&me(), &GroupName::of_processor(&processor_name("copy"))).await.unwrap();
-        assert_eq!(Vec::from_iter(offsets.committed.values().map(|it| &*it.metadata)), [""; 3]);
+        assert_eq!(offsets.committed.values().map(|offset| &*offset.metadata).collect::<Vec<_>>(), [""; 3]);
     });
 }
 

@@ -86,12 +86,16 @@ impl Run {
         if is_table {
             times.sort_unstable();
         }
-        let events = Vec::from_iter(times.into_iter().enumerate().map(|(index, time)| {
-            let is_first = wave == 0 && index < KEYS - 2;
-            let key = side + if is_first { index } else { dice.below(KEYS - 2) };
-            let id = (is_first || !dice.falls(15)).then_some(wave * WAVE_RECORDS + index);
-            Event { key, refers: (!dice.falls(10)).then(|| dice.below(KEYS)), id, time }
-        }));
+        let events: Vec<_> = times
+            .into_iter()
+            .enumerate()
+            .map(|(index, time)| {
+                let is_first = wave == 0 && index < KEYS - 2;
+                let key = side + if is_first { index } else { dice.below(KEYS - 2) };
+                let id = (is_first || !dice.falls(15)).then_some(wave * WAVE_RECORDS + index);
+                Event { key, refers: (!dice.falls(10)).then(|| dice.below(KEYS)), id, time }
+            })
+            .collect();
         let records = events.iter().map(|event| {
             // Any partitioner, as long as a table's key stays in its partition.
             let partition = if is_table { event.key % 2 } else { dice.below(2) };
@@ -140,8 +144,9 @@ impl Run {
         let [left, right] = [0, 1].map(|side| {
             let last: BTreeMap<_, _> = self.sides[side].iter().map(|event| (event.key, event)).collect();
             let is_current = self.is_table(0);
-            let rows = if is_current { last.into_values().collect() } else { Vec::from_iter(&self.sides[side]) };
-            Vec::from_iter(rows.into_iter().filter(|event| event.id.is_some()))
+            let rows =
+                if is_current { last.into_values().collect() } else { self.sides[side].iter().collect::<Vec<_>>() };
+            rows.into_iter().filter(|event| event.id.is_some()).collect::<Vec<_>>()
         });
         let mut rows = Vec::new();
         for l in &left {

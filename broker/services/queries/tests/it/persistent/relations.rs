@@ -73,7 +73,8 @@ async fn reset(node: &Node, query: &str) {
 async fn write_wave(node: &Node, dice: &mut Dice, first: i64) {
     let records: Vec<_> = (first..first + 100)
         .map(|id| {
-            let n = Some(dice.below(10)).filter(|_| !dice.falls(10));
+            let number = dice.below(10);
+            let n = if dice.falls(10) { None } else { Some(number) };
             let value = json!({"id": id, "g": format!("g{}", dice.below(30)), "n": n});
             (id.to_string(), value.to_string(), 10_000 + (id ^ 3) * 50)
         })

@@ -208,7 +208,8 @@ impl Run {
             () = eventually("a checkpoint has begun", async || disk.has_failed()) => {}
             () = load => {}
         }
-        if disk.pending().iter().any(|it| matches!(it, Pending::Block { path, .. } if path.contains(FOLDER))) {
+        if disk.pending().iter().any(|pending| matches!(pending, Pending::Block { path, .. } if path.contains(FOLDER)))
+        {
             seen.cuts_with_unsynced_pages += 1;
         }
         match self.dice.below(5) {
@@ -221,7 +222,7 @@ impl Run {
     /// Changes each state file of a node that is down.
     fn damage_files(&mut self, node: u32) {
         let disk = self.cluster.disk(node);
-        let files = Vec::from_iter(state_files(&disk).map(|path| (disk.contents(&path), path)));
+        let files: Vec<_> = state_files(&disk).map(|path| (disk.contents(&path), path)).collect();
         for (bytes, path) in files.iter().filter(|(bytes, _)| !bytes.is_empty()) {
             let mut damaged = bytes.clone();
             let earlier = self.earlier_files.get(&(node, path.clone())).unwrap_or(bytes);
@@ -236,7 +237,11 @@ impl Run {
                 // The disk has lost writes that it had synced.
                 4 => {
                     let pages = damaged.chunks_exact_mut(PAGE_BYTES).zip(earlier.chunks_exact(PAGE_BYTES));
-                    pages.filter(|_| self.dice.falls(20)).for_each(|(page, old)| page.copy_from_slice(old));
+                    for (page, old) in pages {
+                        if self.dice.falls(20) {
+                            page.copy_from_slice(old);
+                        }
+                    }
                 }
                 // Most pages are read only after the start.
                 _ => {
@@ -314,7 +319,7 @@ async fn blocks(node: &Node, query: &str) -> Vec<bytes::Bytes> {
         if fetched.next_offset == next {
             return blocks;
         }
-        blocks.extend(fetched.records().filter_map(|it| it.expect("it is sound").record.value));
+        blocks.extend(fetched.records().filter_map(|stored| stored.expect("it is sound").record.value));
         next = fetched.next_offset;
     }
 }

@@ -20,7 +20,7 @@ async fn run(node: &Node, subject: &str, schema: &str) -> SchemaDryRun {
 }
 
 fn breaks(report: &SchemaDryRun) -> Vec<String> {
-    report.breaks.iter().map(|it| format!("{:?} {} {}", it.kind, it.name, it.column)).collect()
+    report.breaks.iter().map(|broken| format!("{:?} {} {}", broken.kind, broken.name, broken.column)).collect()
 }
 
 fn failed(report: &SchemaDryRun) -> Vec<u64> {

@@ -66,7 +66,10 @@ fn undeclared_fields_are_strings_in_avro_and_the_topics_between_stages_need_no_s
         node.write("t", &[("a", r#"{"g":7,"o":{"x":1}}"#, 1), ("b", r#"{"g":"x"}"#, 1)]).await;
         let sql = "CREATE TABLE n WITH (FORMAT='AVRO') AS SELECT g, COUNT(*) AS n, MAX(o) AS o FROM t GROUP BY g";
         let plan = node.rows(&format!("EXPLAIN {sql}")).await;
-        assert!(plan[1]["plan"].as_str().is_some_and(|it| it.contains("each value with the AVRO schema")), "{plan:?}");
+        assert!(
+            plan[1]["plan"].as_str().is_some_and(|text| text.contains("each value with the AVRO schema")),
+            "{plan:?}"
+        );
         assert_eq!(versions(&node, "n-value"), []);
         node.sql(sql).await;
         let values = [r#"{"g":"7","n":1,"o":"{\"x\":1}"}"#, r#"{"g":"x","n":1,"o":null}"#];
@@ -124,7 +127,7 @@ fn an_insert_uses_the_latest_version_and_its_defaults_and_a_declaration_register
         )
         .await;
         assert_eq!(decoded(&node, "t", RecordPart::Value).await, [r#"{"k":"x","n":9}"#, r#"{"k":"y","n":1}"#]);
-        assert_eq!(["t-value", "own-value", "later-value"].map(|it| versions(&node, it).len()), [1, 1, 0]);
+        assert_eq!(["t-value", "own-value", "later-value"].map(|subject| versions(&node, subject).len()), [1, 1, 0]);
         assert_eq!(versions(&node, "t-value"), [id]);
         let error = node.error("INSERT INTO t VALUES ('z', 1), (NULL, 2)").await;
         assert!(matches!(error.cause, QueryCause::Produce(_)), "{error:?}");

@@ -174,8 +174,10 @@ fn a_topic_is_described_by_its_last_records_and_a_statement_by_its_documents() {
 
         let before = catalog(&node);
         let explained = node.rows(&format!("EXPLAIN {CITIES}")).await;
-        let explained: Vec<_> =
-            explained.iter().map(|it| json!({"processor": it["processor"], "document": it["document"]})).collect();
+        let explained: Vec<_> = explained
+            .iter()
+            .map(|stage| json!({"processor": stage["processor"], "document": stage["document"]}))
+            .collect();
         assert_eq!(catalog(&node), before);
         node.sql(CITIES).await;
         let stored = ["cities.1", "cities"].map(|stage| {
@@ -200,7 +202,7 @@ fn of_two_nodes_that_declare_one_name_at_once_one_succeeds() {
         let ((Ok(done), Err(error)) | (Err(error), Ok(done))) = tokio::join!(a, b) else {
             panic!("expected one error")
         };
-        assert!(matches!(&error.cause, QueryCause::Sql(it) if it.kind == NameConflict), "{error:?}");
+        assert!(matches!(&error.cause, QueryCause::Sql(found) if found.kind == NameConflict), "{error:?}");
         let topics = column(&cluster.node(1), "SHOW TOPICS", "name").await;
         assert_eq!(topics, [json!("customers"), json!("orders"), done[0]["topic"].clone()]);
     });

@@ -61,8 +61,9 @@ pub(crate) async fn principal(node: &Node, name: &str, permissions: &[&str]) -> 
     let mut changes = vec![AccessChange::PutPrincipal { name: subject.clone(), groups: None, disabled: None }];
     for permission in permissions {
         let words: Vec<_> = permission.split(' ').collect();
-        let operation = Operation::ALL.into_iter().find(|it| it.as_str() == words[0]).expect("an operation");
-        let kind = ResourceKind::ALL.into_iter().find(|it| it.as_str() == words[1]).expect("a kind");
+        let operation =
+            Operation::ALL.into_iter().find(|operation| operation.as_str() == words[0]).expect("an operation");
+        let kind = ResourceKind::ALL.into_iter().find(|kind| kind.as_str() == words[1]).expect("a kind");
         changes.push(AccessChange::Grant(subject.clone(), Grant::new(kind, Pattern::Literal, words[2], &[operation])));
     }
     node.change_access(&Principal::operator(), changes).await.expect("the change is possible");
@@ -76,8 +77,11 @@ async fn names(node: &Node, who: &Principal, sql: &str) -> Vec<Value> {
 
 /// The metadata, and the number of records in the topics that statements write.
 fn stored(node: &Node) -> (Value, Vec<u64>) {
-    let topics = ["t", "customers"].into_iter().filter_map(|it| node.processors.engine().topic(&name(it)));
-    (catalog(node), topics.map(|topic| topic.state().partitions().map(|it| it.high_watermark().0).sum()).collect())
+    let topics = ["t", "customers"].into_iter().filter_map(|topic| node.processors.engine().topic(&name(topic)));
+    (
+        catalog(node),
+        topics.map(|topic| topic.state().partitions().map(|partition| partition.high_watermark().0).sum()).collect(),
+    )
 }
 
 #[test]
@@ -87,7 +91,7 @@ fn each_statement_is_rejected_and_changes_nothing_while_one_permission_is_missin
         for (number, (sql, needed)) in STATEMENTS.into_iter().enumerate() {
             let needed: Vec<_> = needed.split(", ").collect();
             for (index, missing) in needed.iter().enumerate() {
-                let others: Vec<_> = needed.iter().copied().filter(|it| it != missing).collect();
+                let others: Vec<_> = needed.iter().copied().filter(|grant| grant != missing).collect();
                 let who = principal(&node, &format!("user-{number}-{index}"), &others).await;
                 let before = stored(&node);
                 let error = node.try_sql(&who, sql_request(sql)).await.expect_err(missing);
@@ -123,12 +127,13 @@ fn stages_are_audited_and_need_the_sources_of_their_query_but_not_the_topic_betw
         let read = node.fetch(&Principal::operator(), &name("__audit"), p(0), read_from(StartPosition::Earliest)).await;
         let entries =
             values(&read.expect("a read")).into_iter().flat_map(|(_, entry)| serde_json::from_str::<Value>(&entry));
-        let changes = entries.filter(|entry| entry["resource"].as_str().is_some_and(|it| it.starts_with("cities")));
+        let changes =
+            entries.filter(|entry| entry["resource"].as_str().is_some_and(|resource| resource.starts_with("cities")));
         let actions: Vec<_> = changes.map(|entry| entry["action"].clone()).collect();
         assert_eq!(actions, ["create topic", "put declaration", "put processor", "put processor"]);
 
         // The last stage reads only the topic between the stages, but needs the query's source too.
-        let others: Vec<_> = needed.into_iter().filter(|it| *it != "read topic customers").collect();
+        let others: Vec<_> = needed.into_iter().filter(|grant| *grant != "read topic customers").collect();
         principal(&node, "bob", &others).await;
         let last =
             node.processors.set_owner(&Principal::operator(), &called("cities"), "bob").await.expect("it exists");

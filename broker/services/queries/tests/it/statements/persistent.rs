@@ -36,7 +36,8 @@ fn replaced(sql: &str) -> String {
 fn stages(node: &Node) -> Value {
     let image = image(node);
     let all = image.processors.iter();
-    all.map(|(name, it)| json!([name, it.paused, image.states.get(name).map(|state| state.generation)])).collect()
+    all.map(|(name, processor)| json!([name, processor.paused, image.states.get(name).map(|state| state.generation)]))
+        .collect()
 }
 
 fn internal_topics(node: &Node) -> Vec<String> {
@@ -192,7 +193,7 @@ fn a_drop_ends_the_writers_and_waits_for_the_readers() {
         node.sql(&format!("{CITIES}; CREATE STREAM large AS SELECT id, total FROM orders WHERE total > 9")).await;
         let insert = "INSERT INTO large SELECT id, total FROM orders WHERE total < 0";
         let done = node.sql(&format!("{insert}; {insert} - 1; CREATE STREAM next AS SELECT * FROM large")).await;
-        let started = Vec::from_iter(done.iter().filter_map(|line| line["processors"][0].as_str()));
+        let started: Vec<_> = done.iter().filter_map(|line| line["processors"][0].as_str()).collect();
         assert_eq!(started, ["large.insert-1", "large.insert-2", "next"]);
         node.sql("CREATE STREAM direct AS SELECT a FROM more; CREATE STREAM over (a INT) WITH (KAFKA_TOPIC='more')")
             .await;

@@ -12,7 +12,7 @@ pub(super) async fn sorted(node: &Node, sql: &str) -> Vec<Value> {
 pub(super) fn sorted_values(mut rows: Vec<Value>) -> Vec<Value> {
     rows.sort_by_key(|row| {
         row.as_object()
-            .map(|row| row.iter().map(|(name, it)| (name.clone(), it.to_string())).collect::<BTreeMap<_, _>>())
+            .map(|row| row.iter().map(|(name, value)| (name.clone(), value.to_string())).collect::<BTreeMap<_, _>>())
     });
     rows
 }

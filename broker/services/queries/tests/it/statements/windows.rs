@@ -97,7 +97,7 @@ fn each_spelling_gives_each_row_its_windows_by_the_named_time() {
                 column(&node, &format!("EXPLAIN {grouped}"), "document")
                     .await
                     .iter()
-                    .any(|it| it["window"].is_object()),
+                    .any(|stage| stage["window"].is_object()),
                 "{function}"
             );
         }
@@ -206,7 +206,8 @@ fn windows_are_joined_and_ranked_by_their_bounds() {
         load(&node).await;
         let rows = sums(&windowed("at", [5_000, 10_000, 0]));
         let best = rows.iter().filter(|row| {
-            rows.iter().all(|it| it["window_start"] != row["window_start"] || it["n"].as_i64() <= row["n"].as_i64())
+            rows.iter()
+                .all(|other| other["window_start"] != row["window_start"] || other["n"].as_i64() <= row["n"].as_i64())
         });
         let best: Vec<_> = best.cloned().collect();
         let sums = "SELECT window_start, window_end, k, SUM(n) AS n FROM HOP(s, at, INTERVAL '5' SECOND, INTERVAL '10' SECOND) GROUP BY ALL";

@@ -70,7 +70,11 @@ fn a_row_that_moves_during_a_computation_shows_no_partner_of_its_new_customer() 
         writer.write("notes", &[("a", r#"{"text":"foreign"}"#, now)]).await;
         cluster.heal();
         let version = next_version(&mut lines).await;
-        assert_eq!(Vec::from_iter(version.iter().map(|line| &line["type"])), ["delete", "caught_up"], "{version:?}");
+        assert_eq!(
+            version.iter().map(|line| &line["type"]).collect::<Vec<_>>(),
+            ["delete", "caught_up"],
+            "{version:?}"
+        );
     });
 }
 

@@ -191,7 +191,10 @@ fn a_query_that_works_on_the_rows_of_all_customers_is_rejected_at_its_place() {
                 cases.iter().flat_map(|(text, place)| endings.iter().map(move |end| (format!("{text}{end}"), place)));
             for (text, place) in texts {
                 let error = node.queries.check_ticket_query(&me(), &ticket_query(&text)).await.err();
-                let found = error.as_ref().and_then(|error| error.position).map(|it| &text[it.column as usize - 1..]);
+                let found = error
+                    .as_ref()
+                    .and_then(|error| error.position)
+                    .map(|position| &text[position.column as usize - 1..]);
                 let has_remedy = error.as_ref().is_some_and(|error| error.to_string().contains("`column = "));
                 if !has_remedy || !found.is_some_and(|rest| rest.starts_with(place)) {
                     faults.insert(text, error);

@@ -127,7 +127,7 @@ fn the_advice_for_an_aggregate_with_a_parameter_runs_and_gives_the_same_rows_fro
             let (_viewer, cheap) =
                 watch(&node, SqlRequest { wait_ms: Some(60_000), ..with_params(select, &params) }).await;
             for rows in [rows, cheap] {
-                assert_eq!(Vec::from_iter(rows.iter().map(|row| &row["total"])), [6], "{advice}");
+                assert_eq!(rows.iter().map(|row| &row["total"]).collect::<Vec<_>>(), [6], "{advice}");
             }
             let cost = explain(&node, select, &params).await["cost"].to_string();
             assert!(!cost.contains("not "), "{advice}: {cost}");

@@ -100,7 +100,7 @@ async fn run(nodes: u32, steps: &[Option<RebuildPhase>], seed: u64) -> Vec<usize
             let engine = node.processors.engine();
             tokio::select! {
                 biased;
-                () = engine.wait_for_image(|image| image.running_rebuilds().any(|it| it.phase == *phase)) => {}
+                () = engine.wait_for_image(|image| image.running_rebuilds().any(|rebuild| rebuild.phase == *phase)) => {}
                 () = async { apply(&node, &text).await; until_ended(&node).await } => {}
             }
             if *phase == RebuildPhase::Copying {
@@ -110,7 +110,7 @@ async fn run(nodes: u32, steps: &[Option<RebuildPhase>], seed: u64) -> Vec<usize
             for _ in 0..seed.min(1) as usize * dice.below(30) {
                 tokio::task::yield_now().await;
             }
-            if engine.image().running_rebuilds().any(|it| it.phase == *phase) {
+            if engine.image().running_rebuilds().any(|rebuild| rebuild.phase == *phase) {
                 killed_in.push(step);
             }
             cluster.power_cut(victim);
@@ -168,7 +168,8 @@ async fn write_orders(node: Node, mut dice: Dice) {
     for _ in 0..20 {
         // The comparison reads what was stored.
         let _ = timeout(Duration::from_secs(1), node.produce(&me(), &name("orders"), request(orders(&mut dice)))).await;
-        let _ = timeout(Duration::from_millis(300), engine.wait_for_image(|it| it.is_publishing(&name("paid")))).await;
+        let _ = timeout(Duration::from_millis(300), engine.wait_for_image(|image| image.is_publishing(&name("paid"))))
+            .await;
         run_for(dice.below(2) * dice.below(20), 0).await;
     }
 }
