@@ -1,22 +1,19 @@
-//! Dry runs of modules.
+//! Dry runs of modules. Not here: reading their records (`input`), and comparing two versions (`comparison`).
+
+mod comparison;
+mod input;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::{
-    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Permit, ReadForm, SchemaFault, config_error,
-    host_error, judge,
-};
+use levada_engine::{EngineHandle, FetchError, ModuleError, ModuleUser, Permit, config_error, host_error, judge};
 use levada_extension::{
-    Aggregator, CallBatch, CallSection, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError,
-    ModuleVersion, ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, check_partitions,
+    Aggregator, CallBatch, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
+    ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, check_partitions,
 };
-use levada_metadata::StartPosition;
-use levada_model::{ModuleName, ModuleRef, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
-use levada_partition::Isolation;
-use levada_threads::{CpuWork, run_blocking, run_for};
+use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_threads::run_blocking;
 use tokio::time::Instant;
 
 use super::assignor::AssignorRun;
@@ -24,11 +21,11 @@ use super::search::{Faults, collect, search};
 use super::slots::DryRunSlots;
 use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
 use crate::operator::limited::LimitedAggregator;
+use comparison::differences;
+use input::{Undecoded, decode, read_input, sections_of};
 
 /// The number of partitions for a partitioner, if neither a number nor a topic is given.
 const PARTITIONS: u32 = 12;
-/// The topic of records that are not stored.
-const NO_TOPIC: &str = "dry-run";
 const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which has its keys and its clock; \
                                use the dry run of a processor (POST /v1/processors/{processor}/dry-run)";
 
@@ -37,9 +34,6 @@ type KeyGroup<'a> = (Option<Bytes>, Vec<Bytes>, &'a [usize]);
 
 /// Keys, each with the value of all its records.
 type Values = Vec<(Option<Bytes>, Option<Bytes>)>;
-
-/// The records that cannot be decoded, by their places. No module gets them.
-type Undecoded = BTreeMap<(PartitionIndex, Offset), SchemaFault>;
 
 /// The input of a dry run, for all versions.
 struct ModuleRun {
@@ -102,111 +96,6 @@ pub(crate) async fn dry_run_module(
     let differences = compared.as_ref().map(|compared| differences(&run.records, inputs, &tried, compared));
     let differences = differences.unwrap_or_default();
     Ok(DryRunReport { inputs, records: run.records.clone(), tried, compared, differences })
-}
-
-/// The records of a dry run, their topic, and its number of partitions if it exists.
-async fn read_input(
-    engine: &EngineHandle,
-    who: &Principal,
-    input: DryRunInput,
-) -> Result<(TopicName, Vec<DryRunRecord>, Option<u32>), ModuleError> {
-    let no_topic = TopicName::new(NO_TOPIC).expect("a valid name");
-    match input {
-        DryRunInput::Records(given) if given.len() > limits::DRY_RUN_RECORDS_MAX => {
-            Err(ModuleError::DryRun(format!("a dry run has at most {} records", limits::DRY_RUN_RECORDS_MAX)))
-        }
-        DryRunInput::Records(given) => {
-            let given = given.into_iter();
-            let records = given.map(|(timestamp, record)| DryRunRecord { place: None, timestamp, record });
-            Ok((no_topic, records.collect(), None))
-        }
-        DryRunInput::Group { .. } => Ok((no_topic, Vec::new(), None)),
-        DryRunInput::Topic { topic, from, max_records } => {
-            let count = engine.readable_topic(who, &topic).await?.state().active_count;
-            let max_records = max_records.min(limits::DRY_RUN_RECORDS_MAX);
-            let records = read_stored(engine, who, &topic, from, max_records).await?;
-            Ok((topic, records, Some(count)))
-        }
-    }
-}
-
-/// Stored records, the same number from each partition.
-async fn read_stored(
-    engine: &EngineHandle,
-    who: &Principal,
-    name: &TopicName,
-    from: StartPosition,
-    max_records: usize,
-) -> Result<Vec<DryRunRecord>, ModuleError> {
-    let state = engine.readable_topic(who, name).await?.state_full();
-    let partitions: Vec<_> = state.partitions().map(|partition| partition.index()).collect();
-    let share = max_records.div_ceil(partitions.len().max(1));
-    let bytes = limits::DRY_RUN_BYTES_MAX / partitions.len().max(1);
-    let mut records = Vec::new();
-    for partition in partitions {
-        let mut from = from;
-        let mut left = share.min(max_records - records.len());
-        let mut bytes_left = bytes;
-        while left > 0 && bytes_left > 0 {
-            let request = FetchRequest {
-                from,
-                max_records: left,
-                max_bytes: bytes_left,
-                wait: Duration::ZERO,
-                isolation: Isolation::ReadCommitted,
-                filter: None,
-                form: ReadForm::Records,
-            };
-            let topic = engine.readable_topic(who, name).await?;
-            let mut fetched = engine.fetch_from(&topic, partition, request).await?;
-            if from == StartPosition::Offset(fetched.next_offset) {
-                break;
-            }
-            from = StartPosition::Offset(fetched.next_offset);
-            for record in fetched.take_records().filter_map(Result::ok) {
-                left = left.saturating_sub(1);
-                bytes_left = bytes_left.saturating_sub(record.record.size_bytes());
-                let place = Some((partition, record.offset));
-                records.push(DryRunRecord { place, timestamp: record.timestamp, record: record.record });
-            }
-        }
-    }
-    Ok(records)
-}
-
-/// Decodes stored records, as far as their text fits the limit of a dry run.
-async fn decode(
-    engine: &EngineHandle,
-    who: &Principal,
-    name: &TopicName,
-    mut records: Vec<DryRunRecord>,
-) -> Result<(Vec<DryRunRecord>, Undecoded), FetchError> {
-    let mut undecoded = Undecoded::new();
-    let is_stored = records.first().is_some_and(|record| record.place.is_some());
-    if !is_stored {
-        return Ok((records, undecoded));
-    }
-    let Some(topic) = engine.topic(name) else { return Ok((records, undecoded)) };
-    let setting = topic.state().config.schema_decode;
-    let sections = sections_of(name, &records);
-    let Some(mut decoder) = engine.schemas().decoder_for(name, setting, &sections).await? else {
-        return Ok((records, undecoded));
-    };
-    let decode_all = move || {
-        records.retain_mut(|DryRunRecord { place, record, .. }| {
-            if decoder.work_bytes() > limits::DRY_RUN_BYTES_MAX {
-                return false;
-            }
-            match decoder.decode_record(record) {
-                Ok(Some(decoded)) => *record = decoded,
-                Ok(None) => {}
-                Err(fault) => undecoded.extend(place.map(|place| (place, fault))),
-            }
-            true
-        });
-        (records, undecoded)
-    };
-    Ok(run_for(who, CpuWork::Unpack, usize::MAX, decode_all).await)
 }
 
 async fn run_version(
@@ -428,55 +317,8 @@ impl ModuleRun {
     }
 }
 
-/// Records in the form for a module: sections with dense offsets.
-fn sections_of(topic: &TopicName, records: &[DryRunRecord]) -> Vec<CallSection> {
-    let sections = records.chunk_by(is_next).map(|records| {
-        let (partition, base_offset) = records[0].place.unwrap_or((PartitionIndex(0), Offset(0)));
-        let is_stored = records[0].place.is_some();
-        let given: Vec<_> = records.iter().map(|record| (record.timestamp, record.record.clone())).collect();
-        CallSection { base_offset, is_stored, ..CallSection::unstored(topic.clone(), partition, &given) }
-    });
-    sections.collect()
-}
-
-/// Whether `b` follows `a` in the same section.
-fn is_next(a: &DryRunRecord, b: &DryRunRecord) -> bool {
-    match (a.place, b.place) {
-        (None, None) => true,
-        (Some((p, a)), Some((q, b))) => p == q && a.advance(1) == b,
-        _ => false,
-    }
-}
-
 fn key_record(DryRunRecord { timestamp, record, .. }: &DryRunRecord) -> KeyRecord<'_> {
     let key = record.key.as_deref();
     let value = record.value.as_deref();
     KeyRecord { timestamp: *timestamp, key, value, headers: &record.headers }
-}
-
-/// The indexes of the records or members for which two versions differ.
-fn differences(records: &[DryRunRecord], inputs: usize, a: &DryRunSide, b: &DryRunSide) -> Vec<usize> {
-    match (by_input(records, a), by_input(records, b)) {
-        (Ok(a), Ok(b)) => (0..inputs).filter(|index| a[*index] != b[*index]).collect(),
-        (a, b) if a.as_ref().err() == b.as_ref().err() => Vec::new(),
-        _ => (0..inputs).collect(),
-    }
-}
-
-/// The result for each record or member, in a form that can be compared.
-fn by_input<'a>(records: &[DryRunRecord], side: &'a DryRunSide) -> Result<Vec<String>, &'a ModuleCallError> {
-    let results: Vec<String> = match side.output.as_ref()? {
-        DryRunOutput::Verdicts(verdicts) => verdicts.iter().map(|verdict| format!("{verdict:?}")).collect(),
-        DryRunOutput::Assignment(shares) => shares.iter().map(|share| format!("{share:?}")).collect(),
-        DryRunOutput::Partitions(partitions) => partitions.iter().map(PartitionIndex::to_string).collect(),
-        DryRunOutput::Values(values) => {
-            let values: BTreeMap<_, _> = values.iter().map(|(key, value)| (key, value)).collect();
-            let indexes = side.answered(records.len());
-            indexes.map(|index| format!("{:?}", values.get(&records[index].record.key))).collect()
-        }
-    };
-    let mut by_input: BTreeMap<usize, String> =
-        side.faults.iter().map(|(index, fault)| (*index, format!("fails: {fault}"))).collect();
-    by_input.extend(side.answered(results.len() + side.faults.len()).zip(results));
-    Ok(by_input.into_values().collect())
 }
