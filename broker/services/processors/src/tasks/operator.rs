@@ -1,27 +1,27 @@
 //! The task that gives one partition to an operator of any kind: a partition of the source, or of the regrouped records.
-//! Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start
-//! (`restore`), its rows (`output`), what fails (`failures`), and how its stream time advances without records (`clocks`).
+//! Not here: what the operator does (`levada_streams`), one call of it (`fold`), its commits (`change_log`), its start
+//! (`restore`, `migration`), its rows (`output`), what fails (`failures`), and how its stream time advances without records (`clocks`).
 
 mod change_log;
 mod clocks;
 mod emitted_output;
 mod failures;
+mod fold;
+mod migration;
 pub(crate) mod output;
 mod restore;
 mod result_output;
 pub(crate) mod standby;
 
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_extension::{CallBatch, LogLevel, ModuleDigest, Moment, Seed};
+use levada_extension::{ModuleDigest, Moment};
 use levada_model::{Feature, Offset, Timestamp, limits};
-use levada_streams::{Calls, MigrationCursor, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::mixed_sources::MixingWatch;
 use super::task::batches::FailedPart;
@@ -38,23 +38,18 @@ use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
 use crate::state::checkpoints::{Load, Rest};
 use crate::state::commit_note::UsedModule;
-use crate::state::stores::{OperatorState, StateGuard, Store};
-use crate::steps::outcome::{BatchOutcome, Output, Rejection};
+use crate::state::stores::{StateGuard, Store};
 use crate::steps::regrouped::partition_of;
 use crate::steps::rules::RulesError;
-use crate::steps::slices::{BATCH_TIME, SliceSize, work_clock};
+use crate::steps::slices::SliceSize;
 use crate::task_error::Halt;
-use crate::types::ProcessorWaiting;
-use emitted_output::store_emitted;
-use output::{FailedWindows, OperatorOutput, source_location};
-use result_output::ResultOutput;
+use fold::FoldOutcome;
+use output::FailedWindows;
 
 /// The longest time until an idle task notices that its state file has failed in a query, or has garbage.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a task waits for the first batches of the others. A task that cannot start must not stop them all.
 const FIRST_BATCHES_WAIT_MAX: Duration = Duration::from_secs(20);
-/// A migration is one transaction.
-const MIGRATION_TIME_MAX: Duration = Duration::from_millis(limits::PROCESSOR_TRANSACTION_TIMEOUT_MS);
 /// Most bytes that the steps after the operator make in one turn, unless they are of one row.
 const RESULTS_BYTES_MAX: usize = 32 << 20;
 
@@ -85,16 +80,6 @@ pub(crate) struct OperatorTask {
     sql_size: SliceSize,
 }
 
-/// The result of one call of the operator.
-enum FoldOutcome {
-    /// So many outputs are in the windows, and their rows are stored.
-    Outputs(usize),
-    /// The first record fails.
-    RecordFailed(Rejection),
-    /// The value of a window cannot be computed now, or a timer or a waiting record fails.
-    Retry(ProcessorWaiting),
-}
-
 impl Work for OperatorTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         task.session =
@@ -120,16 +105,7 @@ impl Work for OperatorTask {
         self.modules.clone_from(&state.note.modules);
         drop(state);
         self.delete_read_records(&task.sources[0], processors).await;
-        let began = Instant::now();
-        self.take_over(task, processors).await.map_err(|halt| match halt {
-            // A retry would not be quicker.
-            Halt::Restart(_) if began.elapsed() >= MIGRATION_TIME_MAX => Halt::failed(format!(
-                "the migration of the state took longer than the {} s that its transaction may last: use the earlier version of the \
-                 module, or reset the processor",
-                MIGRATION_TIME_MAX.as_secs()
-            )),
-            halt => halt,
-        })
+        self.take_over(task, processors).await
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
@@ -225,42 +201,6 @@ impl OperatorTask {
             rows_max: usize::MAX,
             sql_size: SliceSize::FIRST,
         }
-    }
-
-    /// If another version of the module made the accumulators, converts all of them in one transaction.
-    async fn take_over(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        let (Some(module), Some(digest)) = (self.operator_plan.module(), self.digest) else { return Ok(()) };
-        let is_first = self.modules.is_empty();
-        let used = UsedModule { step: None, module: module.name.clone(), digest, from: task.sources[0].position.next };
-        if !used.add_to(&mut self.modules) || is_first {
-            return Ok(());
-        }
-        let moment = processors.engine.moment(None);
-        let step_bytes = (processors.memory.limit_bytes / 16).min(limits::WINDOW_PLAN_BYTES_MAX as u64);
-        let mut cursor = MigrationCursor::default();
-        let step_bytes = usize::try_from(step_bytes).expect("it is small");
-        loop {
-            let step = self.run(processors, moment, move |state, calls| {
-                (state.operator.migrate(calls, &mut cursor, step_bytes), cursor)
-            });
-            let migrated;
-            (migrated, cursor) = step.await?;
-            let is_complete = migrated.map_err(|error| match ProcessError::from(error) {
-                ProcessError::Unavailable(error) => Halt::Backoff(error.to_string()),
-                ProcessError::Record(error) => Halt::failed(format!(
-                    "module {module} cannot migrate the state: {error}; use its earlier version, or reset the processor"
-                )),
-            })?;
-            if is_complete {
-                break;
-            }
-            self.store.write_migration_step(task, processors).await?;
-            self.store.tidy(&processors.engine, Load::Busy).await?;
-        }
-        task.prepare_findings(processors);
-        self.store.commit(task, processors, &self.modules).await?;
-        task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
-        Ok(())
     }
 
     /// Checks the groups of the first batch, and waits until the other tasks have done so. If one of them finds a group of this
@@ -383,107 +323,6 @@ impl OperatorTask {
         Ok(next)
     }
 
-    /// Gives a range of the outputs to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an effect.
-    async fn fold(
-        &mut self,
-        task: &mut Task,
-        processors: &Processors,
-        moment: Moment,
-        outputs: Arc<Vec<Output>>,
-        range: Range<usize>,
-    ) -> Result<FoldOutcome, Halt> {
-        let operator_plan = self.operator_plan.clone();
-        let plan = task.plan.clone();
-        let ahead_ms = task.sources[0].ahead_ms();
-        let has_page_times = task.sources[0].page_times.are_possible();
-        let aggregator = self.load(processors).await?;
-        let inputs = outputs.clone();
-        let first_input = range.start;
-        let counted = aggregator.clone();
-        let position = task.sources[0].position.next;
-        let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
-        // Each event has a seed of its own. Groups and results have no position, so only their calls tell them apart.
-        let (time, seed) = match operator_plan.properties.input {
-            OperatorInput::Event => (processors.engine.now(), 0),
-            _ => (moment.time, Seed(moment.seed).with(position.0).with(first_input as u64).0),
-        };
-        let moment = Moment { time, seed: plan.user.own_seed(seed) };
-        let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
-            let outputs = &outputs[range];
-            let began = work_clock();
-            state.operator.set_plan_rows_max(rows_max);
-            let mut records = operator_plan.keyed(outputs, ahead_ms);
-            operator_plan.limit_to_present(&mut records, calls.moment.time, has_page_times);
-            let outcome = state.operator.process(calls, &records)?;
-            let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);
-            let results = output.needs_steps().then(|| operator_plan.results(&output.outcome, calls));
-            let used = &outputs[..output.outcome.used];
-            let last = (calls.topic.clone(), calls.partition, position);
-            counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
-            Ok((output, results, work_clock() - began))
-        });
-        let module = self.operator_plan.module().cloned();
-        // The work of SQL can be interrupted, and a job that waits for a module can be dropped.
-        let output = match self.operator_plan.properties.input {
-            OperatorInput::Number => output.await,
-            OperatorInput::Record | OperatorInput::Event | OperatorInput::Row => {
-                task.plan.unless_too_slow(output).await?
-            }
-        };
-        let (output, results, time) = match output.map_err(Halt::Backoff)? {
-            Ok(output) => output,
-            Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),
-            Err(ProcessError::Record(error)) => {
-                return Ok(FoldOutcome::RecordFailed(Rejection { module, ..Rejection::new(error) }));
-            }
-        };
-        self.sql_size.aim_at(BATCH_TIME, output.outcome.used, time);
-        if let Some(waiting) = self.retry_failure(task, &output.outcome).await? {
-            return Ok(FoldOutcome::Retry(waiting));
-        }
-        let results = match results {
-            Some(batch) => match self.run_after(task, processors, &batch).await? {
-                Some(judged) => Some(ResultOutput { batch, judged, inputs: inputs.clone(), first_input }),
-                None => return Ok(FoldOutcome::Outputs(0)),
-            },
-            None => None,
-        };
-        self.attempts = 0;
-        self.rows_max = self.rows_max.saturating_mul(2);
-        self.store.count_memory(&*self.state().await);
-        task.sources[0].is_whole = false;
-        let used = output.outcome.used;
-        let change_log = self.store.log_partition();
-        let emitting = output.handled.as_deref().unwrap_or(&inputs[first_input..]);
-        store_emitted(task, processors, change_log, &output.outcome.emitted, emitting).await?;
-        output.store(task, processors, change_log, &mut self.failed_windows, results).await?;
-        Ok(FoldOutcome::Outputs(used))
-    }
-
-    /// Runs the steps that follow the operator. None if they make too much of so many rows. Then, and if a module cannot be called
-    /// now, it reverts the last call of the operator.
-    async fn run_after(
-        &mut self,
-        task: &Task,
-        processors: &Processors,
-        batch: &CallBatch,
-    ) -> Result<Option<BatchOutcome>, Halt> {
-        let after = &self.operator_plan.after;
-        let attempts = task.plan.spec.on_error.attempts;
-        let bytes_max = if self.rows_max > 1 { RESULTS_BYTES_MAX } else { usize::MAX };
-        let judged = match after.versions(&processors.engine, &task.plan.user).await {
-            Ok(versions) => {
-                task.plan.unless_too_slow(after.run_all(&versions, batch.clone(), attempts, bytes_max)).await?
-            }
-            Err(reason) => Err(reason),
-        };
-        if !matches!(judged, Ok(Some(_))) {
-            self.state().await.operator.undo();
-            self.rows_max = (self.rows_max.min(batch.record_count()) / 2).max(1);
-        }
-        judged.map_err(Halt::Backoff)
-    }
-
     /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the newest
     /// windows can be explained.
     async fn delete_read_records(&self, Source { partition, position, .. }: &Source, processors: &Processors) {
@@ -501,17 +340,6 @@ impl OperatorTask {
 
     async fn state(&self) -> StateGuard {
         self.store.lock().await.expect("the task has restored it")
-    }
-
-    /// Runs a job on the windows, with the task's aggregator.
-    async fn run<R: Send + 'static>(
-        &self,
-        processors: &Processors,
-        moment: Moment,
-        job: impl FnOnce(&mut OperatorState, Calls<'_>) -> R + Send + 'static,
-    ) -> Result<R, Halt> {
-        let aggregator = self.load(processors).await?;
-        self.store.run(self.state().await, &aggregator, moment, job).await.map_err(Halt::Backoff)
     }
 
     async fn load(&self, processors: &Processors) -> Result<LoadedAggregator, Halt> {
