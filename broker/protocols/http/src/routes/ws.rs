@@ -12,6 +12,7 @@ mod handshake;
 mod login;
 mod member;
 mod pieces;
+mod pings;
 mod produce;
 mod query;
 mod session;

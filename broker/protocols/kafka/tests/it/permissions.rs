@@ -1,4 +1,6 @@
 //! Which permissions each request needs, and that a client without one of them learns and changes nothing.
+//!
+//! The file is long because it covers every kind of request.
 
 use std::collections::BTreeSet;
 

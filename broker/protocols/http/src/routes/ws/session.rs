@@ -27,13 +27,13 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use super::channels::{self, COMMANDS_MAX, Channels, Command, Delivery};
 use super::login::{LoginEvent, LoginWatch};
 use super::pieces::Pieces;
+use super::pings::{Ping, Pings};
 use super::produce::{self, PendingProduce};
 use super::socket::{Close, Event, Outgoing, Socket};
 use super::{query, whole_ms, worker};
 use crate::connection::Phase;
 use crate::problems;
 use crate::problems::access::login_failed;
-use crate::request::running_now;
 use crate::response::CountedPiece;
 use crate::routes::queues::acknowledgement;
 use crate::routes::sql::QueryRequest;
@@ -43,8 +43,6 @@ use crate::state::{AppState, WsTimes};
 const SERVER: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
 /// This node, until there are several.
 const NODE: NodeId = NodeId(1);
-/// After so many pings without a response the connection is dropped.
-const PINGS_MISSED_MAX: u32 = 2;
 /// How often times are checked: so many times in the shortest of them.
 const CHECKS: u32 = 4;
 /// How long the peer may take to read the reason of a close, unless it is a slow reader.
@@ -484,41 +482,4 @@ async fn send_waiting(waiting: &mut Option<(mpsc::Sender<Box<Command>>, Box<Comm
 /// Returns when the server has reached a phase, or was dropped.
 async fn until(phase: &mut watch::Receiver<Phase>, is_reached: impl Fn(Phase) -> bool) {
     let _ = phase.wait_for(|phase| is_reached(*phase)).await;
-}
-
-/// When to send a ping, and when to drop the connection.
-struct Pings {
-    interval: Duration,
-    next: Instant,
-    missed: u32,
-}
-
-enum Ping {
-    NotYet,
-    Due,
-    GiveUp,
-}
-
-impl Pings {
-    fn new(interval: Duration) -> Self {
-        Self { interval, next: running_now() + interval, missed: 0 }
-    }
-
-    /// The peer has sent something.
-    fn received(&mut self) {
-        self.missed = 0;
-    }
-
-    fn check(&mut self) -> Ping {
-        let now = running_now();
-        if now < self.next {
-            return Ping::NotYet;
-        }
-        if self.missed >= PINGS_MISSED_MAX {
-            return Ping::GiveUp;
-        }
-        self.missed += 1;
-        self.next = now + self.interval;
-        Ping::Due
-    }
 }
