@@ -38,6 +38,12 @@ type NamedPartitions = BTreeMap<TopicPartition, Vec<AcknowledgementBatch>>;
 #[derive(Default)]
 struct PartitionResults(BTreeMap<TopicPartition, PartitionData>);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RequestKind {
+    Fetch,
+    Acknowledge,
+}
+
 pub(super) async fn share_fetch(call: &Call<'_>, mut request: Request) -> Response {
     let mut named = NamedPartitions::new();
     for topic in &mut request.topics {
@@ -46,7 +52,7 @@ pub(super) async fn share_fetch(call: &Call<'_>, mut request: Request) -> Respon
             batches.append(&mut partition.acknowledgement_batches);
         }
     }
-    let response = serve(call, &request, &named, true).await.unwrap_or_else(failed);
+    let response = serve(call, &request, &named, RequestKind::Fetch).await.unwrap_or_else(failed);
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let has_error = partitions.clone().any(|partition| partition.error_code != ErrorCode::NONE);
     let has_records = partitions.clone().any(|partition| !partition.acquired_records.is_empty());
@@ -72,7 +78,7 @@ pub(super) async fn share_acknowledge(call: &Call<'_>, request: acknowledge::Req
     }
     let request = Request { group_id, member_id, share_session_epoch, is_renew_ack, ..Request::default() };
     let Response { error_code, error_message, acquisition_lock_timeout_ms, responses, .. } =
-        serve(call, &request, &named, false).await.unwrap_or_else(failed);
+        serve(call, &request, &named, RequestKind::Acknowledge).await.unwrap_or_else(failed);
     let responses = responses.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|partition| acknowledge::PartitionData {
             partition_index: partition.partition_index,
@@ -91,12 +97,12 @@ async fn serve(
     call: &Call<'_>,
     request: &Request,
     named: &NamedPartitions,
-    is_fetch: bool,
+    kind: RequestKind,
 ) -> Result<Response, Failure> {
     let queue = group_name(request.group_id.as_deref().unwrap_or_default())?;
     let epoch = request.share_session_epoch;
     call.authorize(Operation::Read, Resource::Group(&queue))?;
-    if epoch == OPENING_EPOCH && !is_fetch {
+    if epoch == OPENING_EPOCH && kind == RequestKind::Acknowledge {
         return Err(Failure::new(ErrorCode::INVALID_SHARE_SESSION_EPOCH, "only ShareFetch opens a share session"));
     }
     let mode = request.share_acquire_mode;
@@ -106,7 +112,7 @@ async fn serve(
     let member = member_id(request.member_id.as_deref().unwrap_or_default())
         .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?;
     let mut changes = PartitionChanges::default();
-    if is_fetch {
+    if kind == RequestKind::Fetch {
         let forgotten = request.forgotten_topics_data.iter();
         let forgotten =
             forgotten.flat_map(|topic| topic.partitions.iter().map(|index| partition_at(topic.topic_id, *index)));
