@@ -146,7 +146,9 @@ impl Query {
                 biased;
                 () = until_unwanted(&service, &run) => Ok(()),
                 denied = permissions.until_denied() => Err(denied),
-                () = service.engine.wait_for_image(|now| names.as_ref().is_some_and(|names| names.have_changed(now))) => {
+                () = service.engine.wait_for_image(|now| {
+                    names.as_ref().is_some_and(|names| names.have_changed(now))
+                }) => {
                     Err(if service.engine.is_closing() { FetchError::Closing.into() } else { QueryCause::NamesChanged })
                 }
                 result = run.usage.count(work) => result,

@@ -100,7 +100,9 @@ async fn run(nodes: u32, steps: &[Option<RebuildPhase>], seed: u64) -> Vec<usize
             let engine = node.processors.engine();
             tokio::select! {
                 biased;
-                () = engine.wait_for_image(|image| image.running_rebuilds().any(|rebuild| rebuild.phase == *phase)) => {}
+                () = engine.wait_for_image(|image| {
+                    image.running_rebuilds().any(|rebuild| rebuild.phase == *phase)
+                }) => {}
                 () = async { apply(&node, &text).await; until_ended(&node).await } => {}
             }
             if *phase == RebuildPhase::Copying {
