@@ -33,6 +33,7 @@ use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
 use levada_sql::plan::{ObjectKind, PersistentQuery, Plan};
 use levada_sql::{Span, SqlError};
 
+use self::declarations::DropScope;
 use crate::catalog::{Catalog, Planned};
 use crate::error::QueryCause;
 use crate::service::QueryService;
@@ -88,7 +89,8 @@ pub(crate) async fn run(
         Plan::Drop { kind: ObjectKind::View, name, span, exists, .. } => attempt.drop_view(&name, span, exists).await,
         Plan::Drop { kind: ObjectKind::Function, name, span, .. } => attempt.drop_function(&name, span).await,
         Plan::Drop { kind, name, span, exists, delete_topic } => {
-            attempt.drop_declaration(kind, &name, span, exists, delete_topic).await
+            let scope = if delete_topic { DropScope::WithTopic } else { DropScope::Declaration };
+            attempt.drop_declaration(kind, &name, span, exists, scope).await
         }
         Plan::InsertQuery { name, topic, query, schemas } => attempt.insert_query(&name, &topic, query, *schemas).await,
         Plan::Write { is_delete, name, topic, records, schemas, .. } => {

@@ -17,6 +17,14 @@ use super::{Answer, Attempt, Attempted, checked_name, done, kept};
 use crate::catalog::{stored_declaration, stored_kind};
 use crate::error::QueryCause;
 
+/// What a `DROP` of a stream or a table deletes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DropScope {
+    /// The topic stays.
+    Declaration,
+    WithTopic,
+}
+
 impl Attempt<'_> {
     pub(super) async fn create(&self, plan: CreatePlan) -> Attempted {
         let CreatePlan { mut declaration, span, if_exists, topic: new_topic, mut query, mut schemas } = plan;
@@ -83,7 +91,7 @@ impl Attempt<'_> {
         name: &str,
         span: Span,
         exists: bool,
-        delete_topic: bool,
+        scope: DropScope,
     ) -> Attempted {
         let done = done(&format!("DROP {kind}"), name);
         let name = checked_name(TopicName::new(name), span)?;
@@ -93,7 +101,7 @@ impl Attempt<'_> {
             return Ok(Some(Answer::Done(done)));
         };
         let old_topic = user_topic(&old.topic, span)?;
-        let topic = delete_topic.then(|| old_topic.clone());
+        let topic = (scope == DropScope::WithTopic).then(|| old_topic.clone());
         if let Some(topic) = &topic {
             self.authorize(Operation::Delete, Resource::Topic(topic))?;
             if old.is_read_only {
@@ -106,7 +114,7 @@ impl Attempt<'_> {
         }
         let reader = self.queries().find(|query| {
             query.writes != name
-                && (query.reads.contains(&name) || (delete_topic && query.topics.contains(&old_topic)))
+                && (query.reads.contains(&name) || (scope == DropScope::WithTopic && query.topics.contains(&old_topic)))
                 && self.may_still(query, Operation::Read, &old_topic)
         });
         if let Some(reader) = reader {

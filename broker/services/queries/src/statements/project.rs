@@ -10,22 +10,26 @@ mod dependants;
 mod edited_queries;
 mod imagined;
 mod members;
+mod phases;
 mod processors;
 mod pruning;
 mod report;
+mod step;
 mod streams;
 
 use std::collections::BTreeSet;
 
-use levada_api::{ApplySql, ChangeAction, SqlDone, SqlPlan};
+use levada_api::{ApplySql, SqlDone, SqlPlan};
 use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultUpdate};
 use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_processors::{Confirmations, ProcessorError, StatementChange};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
-use self::comparison::{Comparison, Step, with_dependencies};
+use self::comparison::Comparison;
 use self::definitions::Definition;
+use self::phases::Phase;
+use self::step::{Outcome, Step};
 use super::Attempt;
 use super::declarations::user_topic;
 use super::texts::statement_of;
@@ -168,7 +172,7 @@ impl Comparison<'_> {
     fn announcement(&self, step: &Step) -> Option<(TopicName, ResultUpdate)> {
         let query = step.query()?;
         let update = match self.changed_module(step) {
-            _ if step.action == ChangeAction::Keep || step.is_materialized() => return None,
+            _ if step.outcome == Outcome::Kept || step.is_materialized() => return None,
             Some(_) => ResultUpdate::Add(Flaw::MixedDefinitions),
             None => ResultUpdate::Outdated(query.name().clone()),
         };
@@ -178,10 +182,10 @@ impl Comparison<'_> {
     /// The updates that end the warnings of results which lack records, if the request accepts that. A rebuild does so by
     /// itself.
     fn accepted_losses(&self, steps: &[Step]) -> Vec<(TopicName, ResultUpdate)> {
-        let updates = steps.iter().filter(|step| !step.is_rebuilt).filter_map(|step| {
+        let updates = steps.iter().filter(|step| !step.is_rebuilt()).filter_map(|step| {
             let query = step.query()?;
             let is_accepted = self.request.accept_loss.iter().any(|name| name == query.writes.as_str())
-                && (step.action == ChangeAction::Create
+                && (step.outcome == Outcome::Created
                     || self.real.authorize(Operation::Alter, Resource::Processor(query.name())).is_ok());
             is_accepted.then_some((step.sink()?.clone(), ResultUpdate::Remove(Flaw::LacksRecords)))
         });
@@ -191,23 +195,21 @@ impl Comparison<'_> {
     /// Returns the queries whose rebuild has begun.
     #[boxed]
     async fn carry_out(&self, steps: Vec<Step>) -> Result<Vec<String>, ApplyError> {
-        let in_rebuild = self.in_rebuild(&steps);
-        let has_rebuild = in_rebuild.contains(&true) || self.rebuilt_processors().next().is_some();
+        let has_rebuild = self.has_rebuild(&steps);
+        let phases = self.phases(&steps);
         let accepted = self.accepted_losses(&steps);
-        let waiting = views_after_rebuild(&steps);
-        let is_early = with_dependencies(&steps, &|step| {
-            !has_rebuild || step.keeps_state() || (step.is_materialized() && !waiting.contains(step.definition.name()))
-        });
         let mut remaining = Vec::new();
-        for (index, step) in steps.into_iter().enumerate() {
-            if is_early[index] && step.action != ChangeAction::Keep {
-                self.run_step(&step).await.map_err(|cause| step.definition.failure(cause))?;
-                if step.keeps_state() {
-                    let update = step.sink().map(|sink| (sink.clone(), ResultUpdate::AcceptMixed));
-                    self.real.update_results(update.into_iter().collect()).await?;
+        for (step, phase) in steps.into_iter().zip(phases) {
+            match phase {
+                Phase::AtOnce => {
+                    self.run_step(&step).await.map_err(|cause| step.definition.failure(cause))?;
+                    if step.keeps_state() {
+                        let update = step.sink().map(|sink| (sink.clone(), ResultUpdate::AcceptMixed));
+                        self.real.update_results(update.into_iter().collect()).await?;
+                    }
                 }
-            } else if in_rebuild[index] {
-                remaining.push(step.definition);
+                Phase::InRebuild => remaining.push(step.definition),
+                Phase::Never | Phase::AfterRebuild => {}
             }
         }
         self.real.update_results(accepted).await?;
@@ -259,24 +261,14 @@ impl Comparison<'_> {
                 &confirmed,
             );
             if started.await.map_err(QueryCause::from)? {
-                let queries = steps.iter().filter(|step| step.is_rebuilt).filter_map(Step::query).map(QuerySpec::name);
+                let queries =
+                    steps.iter().filter(|step| step.is_rebuilt()).filter_map(Step::query).map(QuerySpec::name);
                 let mut names: Vec<_> = queries.chain(self.rebuilt_processors().map(|(name, _)| name)).collect();
                 names.sort_by_key(|name| !real.image.processors.contains_key(*name));
                 return Ok(names.iter().map(ToString::to_string).collect());
             }
         }
     }
-}
-
-/// The materialized views that need what takes effect only at the end of a rebuild. The next request makes them.
-fn views_after_rebuild(steps: &[Step]) -> BTreeSet<String> {
-    let mut is_late = Vec::new();
-    for step in steps {
-        let is_replaced = step.action == ChangeAction::Replace && step.query().is_none();
-        is_late.push(step.is_rebuilt || is_replaced || step.needs.iter().any(|needed| is_late[*needed]));
-    }
-    let late = steps.iter().zip(is_late).filter(|(step, is_late)| *is_late && step.is_materialized());
-    late.map(|(step, _)| step.definition.name().to_owned()).collect()
 }
 
 fn has_same_modules(steps: &[Step], before: &Image, after: &Image) -> bool {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_api::{ApplySql, ChangeAction, Fate, ProcessorDocument, Projects, SqlChange};
+use levada_api::{ApplySql, Fate, ProcessorDocument, Projects, SqlChange};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
 use levada_model::{DefinitionKind, ModuleName, ModuleRef, Operation, Resource, TopicName};
 use levada_processors::{StatementChange, gives_same_rows, is_same_plan};
@@ -16,6 +16,7 @@ use super::definitions::Definition;
 use super::imagined::{Draft, imagine_change};
 use super::members::member_of;
 use super::processors::NamedSpec;
+use super::step::{Outcome, Step};
 use crate::catalog::{is_same_definition, stored_declaration};
 use crate::error::{ApplyError, QueryCause};
 use crate::sample::sample_if_readable;
@@ -46,21 +47,6 @@ pub(super) struct Comparison<'a> {
     pub(super) needs_all_readers: bool,
     /// Whether the code of functions in JavaScript is stored, so that the plans have its version.
     pub(super) stores_code: bool,
-}
-
-/// What happens to one definition.
-pub(super) struct Step {
-    pub(super) definition: Definition,
-    /// The indexes of the earlier steps that it needs.
-    pub(super) needs: Vec<usize>,
-    pub(super) draft: Draft,
-    pub(super) action: ChangeAction,
-    /// Why its query changes.
-    pub(super) cause: Option<String>,
-    /// Whether its query is a part of the rebuild, which a new one can be too.
-    pub(super) is_rebuilt: bool,
-    /// Whether a column of its result takes the place of another one, and so is NULL in the earlier rows.
-    renames_column: bool,
 }
 
 impl<'a> Comparison<'a> {
@@ -103,33 +89,6 @@ impl<'a> Comparison<'a> {
                 return Ok((steps, image));
             }
         }
-    }
-
-    /// Which steps belong to the rebuild. Replaced views, functions and declarations take effect together with its rows.
-    pub(super) fn in_rebuild(&self, steps: &[Step]) -> Vec<bool> {
-        let has_rebuild = steps.iter().any(|step| step.is_rebuilt) || self.rebuilt_processors().next().is_some();
-        let needed =
-            with_dependencies(steps, &|step| step.is_rebuilt || (has_rebuild && step.action == ChangeAction::Replace));
-        let flags = steps.iter().zip(needed).map(|(step, is_needed)| {
-            let adds_to_stream =
-                step.definition.outline.kind.is_none() && step.sink().is_some_and(|sink| self.exists(sink));
-            let runs_alone = step.keeps_state() || step.is_materialized() || adds_to_stream;
-            step.is_rebuilt || (is_needed && step.action != ChangeAction::Keep && !runs_alone)
-        });
-        flags.collect()
-    }
-
-    /// Empty if nothing is rebuilt.
-    pub(super) fn rebuild_changes(&self, steps: &[Step]) -> Vec<StatementChange> {
-        let own = steps.iter().zip(self.in_rebuild(steps)).filter(|(_, is_part)| *is_part);
-        let mut changes = self.with_processors(own.map(|(step, _)| step.draft.change.clone()).collect());
-        if !changes.is_empty() {
-            let ended = self.pruned.iter().filter_map(|text| text.query.as_ref());
-            changes.extend(
-                ended.map(|query| StatementChange { deleted: query.stages.clone(), ..StatementChange::default() }),
-            );
-        }
-        changes
     }
 
     pub(super) fn is_pruned(&self, query: &QuerySpec) -> bool {
@@ -178,35 +137,27 @@ impl<'a> Comparison<'a> {
         let renames_column = self
             .declarations(image, &draft.change)
             .is_some_and(|(old, new)| old.column_missing_in(&new).is_some() && new.column_missing_in(&old).is_some());
-        let mut step = Step {
-            definition,
-            needs,
-            draft,
-            action: ChangeAction::Create,
-            cause: None,
-            is_rebuilt: false,
-            renames_column,
-        };
+        let mut step = Step { definition, needs, draft, outcome: Outcome::Created, cause: None, renames_column };
         if let Some(old) = old.filter(|old| old.query.is_some() || step.query().is_none()) {
             if let (Some(query), None) = (&old.query, step.query()) {
                 let span = step.definition.outline.name.span;
                 return Err(self.real.in_the_way(query, &format!("writes {}", old.name), span).into());
             }
-            step.action = if self.is_same(old, &step).await? { ChangeAction::Keep } else { ChangeAction::Replace };
+            step.outcome = if self.is_same(old, &step).await? { Outcome::Kept } else { Outcome::Replaced };
         }
         let other_kind = self.converted_by(&step.definition);
         if other_kind.is_some() {
             self.converted.insert(step.definition.name().to_owned());
-            step.action = ChangeAction::Replace;
+            step.outcome = Outcome::Replaced;
         }
         self.decide_query(&mut step).await;
         if let Some(other) = other_kind {
             step.cause = Some(format!("it takes the place of the {} with its name", kind_word(other.kind)));
         } else if old.is_some_and(|old| self.has_stale_text(old, &step)) {
-            step.action = ChangeAction::Replace;
+            step.outcome = Outcome::Replaced;
             step.cause = Some("only its stored text changes".to_owned());
         }
-        if step.action != ChangeAction::Keep {
+        if step.outcome != Outcome::Kept {
             self.check(image, &mut step).await?;
         }
         Ok(step)
@@ -228,7 +179,7 @@ impl<'a> Comparison<'a> {
 
     /// Whether a query keeps its plan, but its stored text has a `?` or another `RETENTION`.
     fn has_stale_text(&self, stored: &StoredText, step: &Step) -> bool {
-        step.action == ChangeAction::Keep
+        step.outcome == Outcome::Kept
             && self.can_keep_state(step)
             && Definition::of_stored(stored).is_ok_and(|old| {
                 old.statement.parameters > 0 || old.outline.retention_ms != step.definition.outline.retention_ms
@@ -283,24 +234,31 @@ impl<'a> Comparison<'a> {
         if step.is_materialized() {
             return;
         }
-        let source = query.topics.iter().find(|topic| self.rebuilt.contains(*topic));
-        let is_new = step.action == ChangeAction::Create;
+        let is_new = step.outcome == Outcome::Created;
         step.cause = if is_new { self.earlier_rows(step, &sink).await } else { self.difference(step, &sink) };
-        let keeps_state = self.request.keep_state && self.can_keep_state(step);
-        // A new `INSERT` can begin after the rebuild of its source, which leaves the other records of its stream alone.
-        let can_wait = is_new && step.definition.outline.kind.is_none() && self.exists(&sink);
-        step.is_rebuilt =
-            (step.cause.is_some() && !keeps_state) || (source.is_some() && !can_wait) || self.rebuilt.contains(&sink);
-        if step.is_rebuilt && (!is_new || step.cause.is_some()) {
-            step.action = ChangeAction::Rebuild;
+        let source = query.topics.iter().find(|topic| self.rebuilt.contains(*topic));
+        if !self.needs_rebuild(step, source, &sink) {
+            if step.cause.is_some() {
+                step.outcome = Outcome::Replaced;
+            }
+            return;
+        }
+        if is_new && step.cause.is_none() {
+            step.outcome = Outcome::CreatedInRebuild;
+        } else {
+            step.outcome = Outcome::Rebuilt;
             step.cause = source.map(|source| format!("its source {source} is rebuilt")).or(step.cause.take());
             step.cause.get_or_insert_with(|| format!("all queries that write {sink} are rebuilt together"));
-        } else if step.cause.is_some() {
-            step.action = ChangeAction::Replace;
         }
-        if step.is_rebuilt {
-            self.rebuilt.insert(sink);
-        }
+        self.rebuilt.insert(sink);
+    }
+
+    /// A query is rebuilt for its own cause, with its source, or with the other writers of its sink.
+    fn needs_rebuild(&self, step: &Step, rebuilt_source: Option<&TopicName>, sink: &TopicName) -> bool {
+        let keeps_state = self.request.keep_state && self.can_keep_state(step);
+        // A new `INSERT` can begin after the rebuild of its source, which leaves the other records of its stream alone.
+        let can_wait = step.outcome == Outcome::Created && self.adds_to_stream(step);
+        (step.cause.is_some() && !keeps_state) || (rebuilt_source.is_some() && !can_wait) || self.rebuilt.contains(sink)
     }
 
     /// Why the rows of a running query are not those of its step.
@@ -308,7 +266,7 @@ impl<'a> Comparison<'a> {
         if !self.exists(sink) && self.real.image.writers_of(sink).next().is_some() {
             return Some(format!("its topic {sink} was deleted"));
         }
-        if step.action == ChangeAction::Replace {
+        if step.outcome == Outcome::Replaced {
             return Some("its plan has changed".to_owned());
         }
         if let Some(module) = self.changed_module(step) {
@@ -330,8 +288,7 @@ impl<'a> Comparison<'a> {
         let mut ended = self.pruned.iter().filter_map(|text| text.query.as_ref());
         let had_query = ended.any(|query| self.sink_of(query) == Some(sink))
             || image.results.get(sink).is_some_and(|result| !result.ended_sources.is_empty());
-        let is_result =
-            step.definition.outline.kind.is_some() && self.exists(sink) && image.writers_of(sink).next().is_none();
+        let is_result = !step.is_insert() && self.exists(sink) && image.writers_of(sink).next().is_none();
         let has_rows = is_result
             && sample_if_readable(service, who, sink.as_str()).await.is_some_and(|sample| !sample.names.is_empty());
         (had_query || has_rows).then(|| format!("the topic {sink} has earlier records"))
@@ -341,7 +298,7 @@ impl<'a> Comparison<'a> {
     async fn check(
         &self,
         image: &mut Image,
-        Step { definition, draft, action, .. }: &mut Step,
+        Step { definition, draft, outcome, .. }: &mut Step,
     ) -> Result<(), QueryCause> {
         let attempt = self.real.of_definition(Arc::new(image.clone()), definition);
         let span = definition.outline.name.span;
@@ -357,7 +314,7 @@ impl<'a> Comparison<'a> {
             draft.change.declaration = Some(self.check_function(&attempt, function.clone()).await?);
         }
         // These compare the statement with stored records and schemas, which a rebuild may replace.
-        if *action != ChangeAction::Rebuild
+        if *outcome != Outcome::Rebuilt
             && let Some(plan) = &draft.plan
         {
             draft.warnings.extend(attempt.warnings(plan).await);
@@ -396,7 +353,7 @@ impl<'a> Comparison<'a> {
 
     /// The statement of such an `INSERT` would start no query, so the difference would stay.
     fn check_twins(&self, steps: &[Step]) -> Result<(), ApplyError> {
-        for step in steps.iter().filter(|step| step.action == ChangeAction::Create && !step.is_rebuilt) {
+        for step in steps.iter().filter(|step| step.outcome == Outcome::Created) {
             if let (None, Some(twin)) = (step.definition.outline.kind, self.real.twin_of(&step.draft.change)) {
                 let detail =
                     format!("{} makes the same rows: use its name, or prune it", self.real.describe_query(twin));
@@ -406,43 +363,14 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// Whether a step is an `INSERT` into a topic that exists.
+    pub(super) fn adds_to_stream(&self, step: &Step) -> bool {
+        step.is_insert() && step.sink().is_some_and(|sink| self.exists(sink))
+    }
+
     fn exists(&self, topic: &TopicName) -> bool {
         self.real.image.topics.contains_key(topic)
     }
-}
-
-impl Step {
-    pub(super) fn specs(&self) -> impl Iterator<Item = &ProcessorSpec> {
-        self.draft.change.stages.iter().map(|(_, spec)| &**spec)
-    }
-
-    pub(super) fn query(&self) -> Option<&QuerySpec> {
-        self.specs().next()?.sql.query.as_ref()
-    }
-
-    pub(super) fn sink(&self) -> Option<&TopicName> {
-        self.draft.change.stages.last().map(|(_, spec)| &spec.sink)
-    }
-
-    pub(super) fn keeps_state(&self) -> bool {
-        self.action == ChangeAction::Replace && self.query().is_some() && !self.is_materialized()
-    }
-
-    /// A materialized view is never a part of a rebuild. It computes all its rows with each change.
-    pub(super) fn is_materialized(&self) -> bool {
-        self.definition.outline.kind == Some(ObjectKind::MaterializedView)
-    }
-}
-
-/// For each step, whether it is selected, or a selected one needs it.
-pub(super) fn with_dependencies(steps: &[Step], is_selected: &dyn Fn(&Step) -> bool) -> Vec<bool> {
-    let mut flags: Vec<_> = steps.iter().map(is_selected).collect();
-    for (index, step) in steps.iter().enumerate().rev() {
-        if flags[index] {
-            step.needs.iter().for_each(|needed| flags[*needed] = true);
-        }
-    }
-    flags
 }
 
 /// A new column of a source changes no query that does not use it.

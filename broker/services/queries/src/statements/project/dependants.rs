@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::ChangeAction;
 use levada_metadata::{Image, QuerySpec};
 use levada_model::{Operation, Resource};
 use levada_sql::plan::{Catalog as _, ObjectKind};
 use levada_threads::boxed;
 
-use super::comparison::{Comparison, Step, documents};
+use super::comparison::{Comparison, documents};
 use super::conflict;
 use super::definitions::Definition;
+use super::step::{Outcome, Step};
 use crate::error::{ApplyError, QueryCause};
 use crate::statements::Attempt;
 use crate::statements::texts::statement_of;
@@ -19,7 +19,7 @@ impl Comparison<'_> {
     /// Those without a step that use what the steps change. `after` has the effects of the steps.
     #[boxed]
     pub(super) async fn affected(&self, steps: &[Step], after: &Image) -> Result<Vec<Definition>, ApplyError> {
-        let changed = steps.iter().filter(|step| step.action != ChangeAction::Keep).map(|step| &step.definition);
+        let changed = steps.iter().filter(|step| step.outcome != Outcome::Kept).map(|step| &step.definition);
         let (functions, sources): (Vec<_>, Vec<_>) = changed.partition(|definition| definition.is_function());
         let names: BTreeSet<_> = sources.into_iter().map(Definition::name).collect();
         let functions = functions.into_iter().filter_map(|definition| self.real.catalog().function(definition.name()));

@@ -8,8 +8,9 @@ use levada_metadata::QuerySpec;
 use levada_model::TopicName;
 use levada_sql::{Span, SqlError};
 
-use super::comparison::{Comparison, Step};
+use super::comparison::Comparison;
 use super::report::change_of;
+use super::step::Step;
 use crate::error::ApplyError;
 use crate::statements::texts::{StoredText, kind_word};
 

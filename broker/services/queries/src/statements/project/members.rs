@@ -19,8 +19,9 @@ use levada_sql::plan::{ObjectKind, Plan};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
-use super::comparison::{Comparison, Step};
+use super::comparison::Comparison;
 use super::report::change_of;
+use super::step::Step;
 use crate::error::{ApplyError, QueryCause};
 use crate::statements::Attempt;
 use crate::statements::texts::kind_word;

@@ -5,12 +5,13 @@ use levada_model::{DefinitionKind, ModuleName, Operation, Resource};
 use levada_sql::Span;
 use levada_sql::plan::ObjectKind;
 
-use super::comparison::{Comparison, Step};
+use super::comparison::Comparison;
 use super::conflict;
 use super::definitions::Definition;
 use super::members::member_of;
+use super::step::Step;
 use crate::error::{ApplyError, QueryCause};
-use crate::statements::declarations::user_topic;
+use crate::statements::declarations::{DropScope, user_topic};
 use crate::statements::texts::StoredText;
 use crate::statements::{Attempt, checked_name};
 
@@ -53,7 +54,7 @@ impl Attempt<'_> {
             ObjectKind::Function => self.drop_function(name, Span::default()).await,
             ObjectKind::View => self.drop_view(name, Span::default(), true).await,
             ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView => {
-                self.drop_declaration(kind, name, Span::default(), true, false).await
+                self.drop_declaration(kind, name, Span::default(), true, DropScope::Declaration).await
             }
         };
         Ok(answer?.is_some())

@@ -6,8 +6,9 @@ use levada_model::{ProcessorName, Resource};
 use levada_processors::{RebuildEffect, shortened_warnings};
 use levada_sql::plan::{ObjectKind, reads_clock};
 
-use super::comparison::{Comparison, Step};
+use super::comparison::Comparison;
 use super::members::member_of;
+use super::step::{Outcome, Step};
 use crate::error::QueryCause;
 use crate::statements::Attempt;
 use crate::statements::texts::kind_word;
@@ -16,7 +17,7 @@ impl Comparison<'_> {
     pub(super) async fn report(&self, steps: &[Step], plan: &mut SqlPlan) -> Result<(), QueryCause> {
         let real = self.real;
         for step in steps {
-            if step.definition.file.is_some() || step.action != ChangeAction::Keep {
+            if step.definition.file.is_some() || step.outcome != Outcome::Kept {
                 let mut change = self.describe(step);
                 change.notes.extend(self.shortened_notes(step).await);
                 plan.changes.push(change);
@@ -52,7 +53,7 @@ impl Comparison<'_> {
     /// The stored streams whose first records a new query cannot read.
     async fn shortened_notes(&self, step: &Step) -> Vec<String> {
         let Some(name) = step.query().map(|query| &query.writes) else { return Vec::new() };
-        if step.action != ChangeAction::Create || self.request.accept_loss.contains(&name.to_string()) {
+        if step.outcome.action() != ChangeAction::Create || self.request.accept_loss.contains(&name.to_string()) {
             return Vec::new();
         }
         let Attempt { service, who, image, .. } = self.real;
@@ -75,7 +76,7 @@ impl Comparison<'_> {
             change.repeats.push(format!("its readers get records again{}", readers.list()));
             change.repeats.extend(readers.consequences);
         }
-        let mut edited = steps.iter().filter(|step| step.action == ChangeAction::Rebuild && !self.follows_source(step));
+        let mut edited = steps.iter().filter(|step| step.outcome == Outcome::Rebuilt && !self.follows_source(step));
         if readers.repeats_jobs && edited.clone().next().is_some() && edited.all(|step| self.can_keep_state(step)) {
             change.notes.push("with --keep-state, no queue or webhook gets a record again".to_owned());
         }
@@ -94,16 +95,16 @@ impl Comparison<'_> {
 
     fn describe(&self, step: &Step) -> PlannedChange {
         let mut change =
-            PlannedChange::new(step.action, kind_word(step.definition.outline.kind), step.definition.name());
-        if step.action == ChangeAction::Keep {
+            PlannedChange::new(step.outcome.action(), kind_word(step.definition.outline.kind), step.definition.name());
+        if step.outcome == Outcome::Kept {
             return change;
         }
         change.notes.extend(step.cause.clone());
-        let offer = match (step.action, self.request.keep_state, self.can_keep_state(step)) {
+        let offer = match (step.outcome, self.request.keep_state, self.can_keep_state(step)) {
             _ if self.follows_source(step) => None,
-            (ChangeAction::Replace, true, true) => Some("it keeps its state, and its earlier rows stay"),
-            (ChangeAction::Rebuild, false, true) => Some("--keep-state would apply the change only to new records"),
-            (ChangeAction::Rebuild, true, false) => Some("it cannot keep its state"),
+            (Outcome::Replaced, true, true) => Some("it keeps its state, and its earlier rows stay"),
+            (Outcome::Rebuilt, false, true) => Some("--keep-state would apply the change only to new records"),
+            (Outcome::Rebuilt, true, false) => Some("it cannot keep its state"),
             _ => None,
         };
         change.notes.extend(offer.map(str::to_owned));

@@ -7,7 +7,8 @@ use levada_model::{TopicConfig, TopicName};
 use levada_processors::StatementChange;
 use levada_sql::plan::ObjectKind;
 
-use super::comparison::{Comparison, Step};
+use super::comparison::Comparison;
+use super::step::Step;
 use crate::error::QueryCause;
 use crate::statements::Attempt;
 use crate::statements::query_of;
