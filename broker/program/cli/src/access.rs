@@ -95,7 +95,9 @@ fn whoami(own: &Whoami, printer: &mut Printer) -> std::io::Result<()> {
     } else {
         text.extend(own.credential_id.iter().map(|id| format!("\ntoken:   {id}")));
         text.extend(own.expires_at.map(|time| format!("\nexpires: {}", time_text(time))));
-        text.extend((!own.groups.is_empty()).then(|| format!("\ngroups:  {}", own.groups.join(", "))));
+        if !own.groups.is_empty() {
+            text += &format!("\ngroups:  {}", own.groups.join(", "));
+        }
         if let Some(time) = own.owner_groups_expire_at {
             text += &format!("\nowner:   the groups of the last login count for your work until {}", time_text(time));
         }

@@ -687,7 +687,7 @@ fn read(path: &Path) -> anyhow::Result<Table> {
     if let Err(error) = toml::from_str::<ServeConfig>(&text) {
         let (byte, cause) = toml_mistake(&text, error);
         let line = text[..byte].split('\n').count();
-        let column = text[..byte].chars().rev().take_while(|it| *it != '\n').count() + 1;
+        let column = text[..byte].chars().rev().take_while(|character| *character != '\n').count() + 1;
         anyhow::bail!("line {line}, column {column}: {cause}");
     }
     Ok(toml::from_str(&text)?)

@@ -92,12 +92,15 @@ impl Connection {
                 None => error.into(),
             }
         })?;
-        let operator = local.filter(|_| token.is_none() && identity.is_none()).map(|local| {
-            let token = Some(local.files.token.expose());
-            let address = Some(local.address);
-            Client::with_options(&self.url, ClientOptions { token, address, ..options })
-        });
-        Ok((client, operator.transpose()?))
+        let operator = match local {
+            Some(local) if token.is_none() && identity.is_none() => {
+                let token = Some(local.files.token.expose());
+                let address = Some(local.address);
+                Some(Client::with_options(&self.url, ClientOptions { token, address, ..options })?)
+            }
+            _ => None,
+        };
+        Ok((client, operator))
     }
 
     /// The client certificate and its key, as one text.

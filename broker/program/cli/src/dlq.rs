@@ -156,7 +156,9 @@ async fn read_topic(client: &Client, topic: Topic) -> Result<Option<DlqTopic>, C
             let is_redriven = redriven.get(&record.partition).is_some_and(|next| record.offset < *next);
             found.to_redrive += u64::from(!is_redriven);
             let is_newer = found.newest.as_ref().is_none_or(|newest| newest.timestamp <= record.timestamp);
-            if let Some(letter) = letter::parse(record).filter(|_| is_newer) {
+            if let Some(letter) = letter::parse(record)
+                && is_newer
+            {
                 found.newest = Some(Newest { timestamp: record.timestamp, letter });
             }
         }

@@ -78,7 +78,8 @@ fn list(groups: &[GroupSummary], printer: &mut Printer) -> anyhow::Result<()> {
     if groups.is_empty() {
         return Ok(printer.list(groups, "no consumer groups")?);
     }
-    let rows = groups.iter().map(|it| [it.group.clone(), it.state.as_str().to_owned(), it.members.to_string()]);
+    let rows =
+        groups.iter().map(|group| [group.group.clone(), group.state.as_str().to_owned(), group.members.to_string()]);
     Ok(printer.list(groups, table(["GROUP", "STATE", "MEMBERS"], rows))?)
 }
 

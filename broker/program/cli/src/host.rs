@@ -33,7 +33,6 @@ pub(crate) struct CompileCommand {
     foreground: bool,
 }
 
-/// The limits of modules.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// Most memory for all instances, in bytes.

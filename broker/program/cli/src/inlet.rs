@@ -73,7 +73,7 @@ pub(crate) async fn run(command: InletCommand, client: &Client, mut printer: Pri
     match command {
         InletCommand::Set(set) => {
             let before = match client.inlet(&set.name).await {
-                Err(error) if error.problem().is_some_and(|it| it.code == ErrorCode::InletNotFound) => {
+                Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::InletNotFound) => {
                     PutInlet::default()
                 }
                 found => found?.document,
@@ -132,7 +132,7 @@ impl Set {
 async fn show(name: &str, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let inlet = client.inlet(name).await?;
     let last = match client.inlet_deliveries(name).await {
-        Err(error) if error.problem().is_some_and(|it| it.code == ErrorCode::Denied) => None,
+        Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::Denied) => None,
         found => Some(found?),
     };
     let deliveries = match &last {

@@ -346,7 +346,6 @@ struct Report<'a> {
     accepted_losses: Vec<DamageLine<'a>>,
 }
 
-/// One damaged range.
 #[derive(Serialize)]
 struct DamageLine<'a> {
     file: &'a Path,

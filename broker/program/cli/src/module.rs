@@ -196,7 +196,9 @@ async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow:
     }
     let (mut put, is_new) = file.upload(client, &push.name, push.activate && push.trial.is_none()).await?;
     let mut trial = String::new();
-    if let Some(trial_ms) = push.trial.filter(|_| put.active_version != put.version) {
+    if let Some(trial_ms) = push.trial
+        && put.active_version != put.version
+    {
         let tried = client.try_module(&push.name, put.version, trial_ms).await;
         let module = tried.with_context(|| format!("version {} is uploaded, but not active", put.version))?;
         put.active_version = module.active_version;

@@ -197,7 +197,9 @@ fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) 
     text.extend(command.until.map(|until| format!(",\"until\":{until}")));
     text.extend(compare_with.map(|other| format!(",\"compare_with\":{other}")));
     text.extend(command.rules.iter().map(|rules| format!(",\"rules\":{rules}")));
-    text.extend((!fields.trim().is_empty()).then(|| format!(",{fields}")));
+    if !fields.trim().is_empty() {
+        text += &format!(",{fields}");
+    }
     text.push('}');
     Ok(text)
 }
@@ -273,31 +275,48 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
             text.push_str(&format!(" (topic {topic}, partition {partition}, offset {offset})"));
         }
     }
-    text.extend(processor.rebuild.iter().map(|it| format!("\nrebuild: {}", one_line(it.to_string().as_bytes()))));
+    text.extend(
+        processor.rebuild.iter().map(|rebuild| format!("\nrebuild: {}", one_line(rebuild.to_string().as_bytes()))),
+    );
     text.extend(warnings(processor).map(|warning| format!("\nwarning: {}", one_line(warning.as_bytes()))));
-    let forecast = processor.forecast.iter().filter(|_| !processor.tasks.is_empty());
-    text.extend(forecast.map(|forecast| format!("\n{}", one_line(forecast.text.as_bytes()))));
+    if !processor.tasks.is_empty()
+        && let Some(forecast) = &processor.forecast
+    {
+        text += &format!("\n{}", one_line(forecast.text.as_bytes()));
+    }
     let entries: u64 = processor.tasks.iter().map(|task| task.state_entries).sum();
     let bytes: u64 = processor.tasks.iter().map(|task| task.state_bytes).sum();
-    text.extend((entries > 0).then(|| format!("\nits state has {entries} entries in {bytes} bytes")));
+    if entries > 0 {
+        text += &format!("\nits state has {entries} entries in {bytes} bytes");
+    }
     let evicted: u64 = processor.tasks.iter().map(|task| task.evicted_bytes).sum();
-    text.extend((evicted > 0).then(|| format!(" of memory; {evicted} more were moved to disk")));
+    if evicted > 0 {
+        text += &format!(" of memory; {evicted} more were moved to disk");
+    }
     let file_bytes: u64 = processor.tasks.iter().map(|task| task.file_bytes).sum();
-    text.extend((file_bytes > 0).then(|| format!("\nits state files have {file_bytes} bytes")));
+    if file_bytes > 0 {
+        text += &format!("\nits state files have {file_bytes} bytes");
+    }
     let restored: u64 = processor.tasks.iter().map(|task| task.restored_bytes).sum();
-    text.extend(
-        (restored > 0).then(|| format!("\nits tasks read {restored} bytes of the change log at their last start")),
-    );
+    if restored > 0 {
+        text += &format!("\nits tasks read {restored} bytes of the change log at their last start");
+    }
     let not_numbers: u64 = processor.tasks.iter().map(|task| task.not_numbers).sum();
-    text.extend((not_numbers > 0).then(|| format!("\n{not_numbers} records had no number for the aggregate")));
+    if not_numbers > 0 {
+        text += &format!("\n{not_numbers} records had no number for the aggregate");
+    }
     let unsorted: u64 = processor.tasks.iter().map(|task| task.unsorted).sum();
-    text.extend((unsorted > 0).then(|| format!("\nrecords that came too late to be sorted: {unsorted}")));
+    if unsorted > 0 {
+        text += &format!("\nrecords that came too late to be sorted: {unsorted}");
+    }
     let failed: u64 = processor.tasks.iter().map(|task| task.failed_expressions).sum();
-    text.extend((failed > 0).then(|| format!("\nexpressions that failed and gave NULL: {failed}")));
+    if failed > 0 {
+        text += &format!("\nexpressions that failed and gave NULL: {failed}");
+    }
     if let Some(query) = &processor.query {
-        text.extend(
-            (query.stages.len() > 1).then(|| format!("\nits query has the stages {}", query.stages.join(", "))),
-        );
+        if query.stages.len() > 1 {
+            text += &format!("\nits query has the stages {}", query.stages.join(", "));
+        }
         text.extend(["\n\n", &quoted_lines(&query.statement)]);
     }
     Ok(printer.result(processor, format!("{text}\n\n{}", tasks(&processor.tasks)))?)
@@ -325,8 +344,12 @@ fn tasks(tasks: &[ProcessorTask]) -> String {
         Some(format!("\n{} partition {}{at} waits: {reason}{attempts}", task.topic, task.partition))
     });
     let standbys = tasks.iter().filter(|task| !task.standbys.is_empty()).map(|task| {
-        let each = task.standbys.iter().map(|it| format!("node {} ({} bytes behind)", it.node, it.lag_bytes));
-        format!("\n{} partition {} has standbys: {}", task.topic, task.partition, Vec::from_iter(each).join(", "))
+        let nodes: Vec<_> = task
+            .standbys
+            .iter()
+            .map(|standby| format!("node {} ({} bytes behind)", standby.node, standby.lag_bytes))
+            .collect();
+        format!("\n{} partition {} has standbys: {}", task.topic, task.partition, nodes.join(", "))
     });
     table(headings, rows) + &standbys.chain(waiting).collect::<String>()
 }

@@ -121,8 +121,10 @@ pub(crate) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let input = command.input.open()?;
     if command.input.is_table() {
-        let choice =
-            command.value_schema.clone().map(|it| SchemaChoice { message: command.value_message.clone(), ..it });
+        let choice = command
+            .value_schema
+            .clone()
+            .map(|schema| SchemaChoice { message: command.value_message.clone(), ..schema });
         command.input.schema = fields::of_values(&client, &command.topic, choice).await?;
     }
     let schemas = [(command.key_schema, command.key_message), (command.value_schema, command.value_message)];

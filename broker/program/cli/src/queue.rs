@@ -145,7 +145,9 @@ async fn create(
         }
         Ok(_) => bail!("queue {name} already exists; `levada queue alter` changes its settings"),
         Err(error)
-            if error.problem().is_some_and(|it| matches!(it.code, ErrorCode::QueueNotFound | ErrorCode::Denied)) => {}
+            if error
+                .problem()
+                .is_some_and(|problem| matches!(problem.code, ErrorCode::QueueNotFound | ErrorCode::Denied)) => {}
         Err(error) => return Err(error.into()),
     }
     let put = PutQueue { topic, config: config.into_iter().collect(), start: from };
@@ -221,10 +223,11 @@ fn state(queue: &Queue) -> &'static str {
 }
 
 fn partitions(queue: &Queue) -> String {
-    let rows = queue.partitions.iter().map(|it| {
+    let rows = queue.partitions.iter().map(|partition| {
         let [start, next, lag, locked, delayed] =
-            [it.start_offset, it.next_offset, it.lag, it.locked, it.delayed].map(|number| number.to_string());
-        [it.topic.clone(), it.partition.to_string(), start, next, lag, locked, delayed]
+            [partition.start_offset, partition.next_offset, partition.lag, partition.locked, partition.delayed]
+                .map(|number| number.to_string());
+        [partition.topic.clone(), partition.partition.to_string(), start, next, lag, locked, delayed]
     });
     table(["TOPIC", "PARTITION", "START", "NEXT", "LAG", "LOCKED", "DELAYED"], rows)
 }

@@ -62,8 +62,12 @@ fn the_page_of_topic_settings_is_up_to_date() {
         "Tools copy these from topic to topic, so the broker stores and returns them as texts. They have no effect. A setting \
          that promises a behaviour accepts only the value that describes Levada:",
     );
-    let (promises, others): (Vec<_>, Vec<_>) = KafkaSetting::all().iter().partition(|it| it.only_value.is_some());
-    page.table(["setting", "value"], promises.iter().filter_map(|it| Some([code(it.name), code(it.only_value?)])));
+    let (promises, others): (Vec<_>, Vec<_>) =
+        KafkaSetting::all().iter().partition(|setting| setting.only_value.is_some());
+    page.table(
+        ["setting", "value"],
+        promises.iter().filter_map(|setting| Some([code(setting.name), code(setting.only_value?)])),
+    );
     let others: Vec<_> = others.iter().map(|setting| code(setting.name)).collect();
     page.paragraph(&format!("These accept any value: {}.", others.join(", ")));
 
@@ -84,7 +88,8 @@ fn the_page_of_topic_settings_is_up_to_date() {
 fn the_page_of_errors_is_up_to_date() {
     let mut page = Page::new("Errors", "broker/base/api/src/error.rs");
     page.paragraph("Each HTTP response with status 400 or above is a problem (RFC 9457):");
-    let example = Problem::new(ErrorCode::OffsetMismatch, "the next offset is 7").with(|it| it.next_offset = Some(7));
+    let example =
+        Problem::new(ErrorCode::OffsetMismatch, "the next offset is 7").with(|members| members.next_offset = Some(7));
     page.0 += &format!("\n```json\n{}\n```\n", serde_json::to_string_pretty(&example).expect("plain data"));
     page.paragraph(
         "Programs decide by `code`; `detail` is for people. `retryable` says whether the same request may succeed later. \

@@ -110,7 +110,8 @@ pub(crate) async fn run(command: SchemaCommand, client: &Client, mut printer: Pr
         SchemaCommand::Delete(Delete { subject, version, permanent }) => {
             let versions = client.delete_versions(&subject, version, permanent).await?;
             let how = if permanent { "permanently" } else { "softly" };
-            let what = version.map_or_else(|| counted(versions.len() as u64, "version"), |it| format!("version {it}"));
+            let what = version
+                .map_or_else(|| counted(versions.len() as u64, "version"), |version| format!("version {version}"));
             let text = format!("deleted {what} of {} {how}", one_line(subject.as_bytes()));
             printer.result(&json!({ "deleted": subject, "versions": versions, "permanent": permanent }), text)?;
         }
@@ -130,10 +131,16 @@ async fn list(List { subject, deleted }: List, client: &Client, printer: &mut Pr
             "subject {subject:?} has no versions; `levada schema list` lists all subjects"
         );
     }
-    let rows = versions.iter().map(|it| {
-        let state = if it.deleted == Some(true) { "deleted" } else { "active" };
-        let kind = it.content.schema_type.unwrap_or_default();
-        [it.subject.clone(), it.version.to_string(), it.id.to_string(), kind.to_string(), state.to_owned()]
+    let rows = versions.iter().map(|version| {
+        let state = if version.deleted == Some(true) { "deleted" } else { "active" };
+        let kind = version.content.schema_type.unwrap_or_default();
+        [
+            version.subject.clone(),
+            version.version.to_string(),
+            version.id.to_string(),
+            kind.to_string(),
+            state.to_owned(),
+        ]
     });
     let text = table(["SUBJECT", "VERSION", "ID", "TYPE", "STATE"], rows);
     Ok(printer.list(&versions, if versions.is_empty() { "no subjects" } else { &text })?)
@@ -202,12 +209,16 @@ fn dry_run_text(report: &SchemaDryRun) -> String {
     let mut lines = vec![if report.compatible { "compatible" } else { "not compatible" }.to_owned()];
     lines.extend(report.messages.iter().map(|message| format!("  {message}")));
     lines.push(format!("{} read, {} failed", counted(report.read, "record"), report.failed.len()));
-    lines
-        .extend(report.failed.iter().map(|it| format!("  {} {}:{}: {}", it.topic, it.partition, it.offset, it.reason)));
+    lines.extend(
+        report
+            .failed
+            .iter()
+            .map(|failure| format!("  {} {}:{}: {}", failure.topic, failure.partition, failure.offset, failure.reason)),
+    );
     lines.push(format!("{} would break", counted(report.breaks.len() as u64, "column")));
-    lines.extend(report.breaks.iter().map(|it| {
-        let kind = plain(&json!(it.kind));
-        format!("  {kind} {}, column {}: {}", it.name, it.column, it.detail)
+    lines.extend(report.breaks.iter().map(|broken| {
+        let kind = plain(&json!(broken.kind));
+        format!("  {kind} {}, column {}: {}", broken.name, broken.column, broken.detail)
     }));
     lines.iter().map(|line| one_line(line.as_bytes())).collect::<Vec<_>>().join("\n")
 }

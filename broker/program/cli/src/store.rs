@@ -121,7 +121,9 @@ async fn list_backups(store: &StoreArgs, connection: &Connection, mut printer: P
         Some(root) => {
             let (_, backups) = levada_backup::list_backups(&root, store.store_id).await?;
             let backups = backups.iter();
-            backups.map(|it| StoredBackup { id: it.id.to_string(), time: it.time.0, bytes: it.size_bytes }).collect()
+            backups
+                .map(|backup| StoredBackup { id: backup.id.to_string(), time: backup.time.0, bytes: backup.size_bytes })
+                .collect()
         }
         None => connection.client().await?.backups().await?,
     };
@@ -163,7 +165,9 @@ fn store_text(store: &Store) -> String {
         table(["store", &store.url], rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?])));
     if !store.failed_uploads.is_empty() {
         let failed = store.failed_uploads.iter().take(NAMES_MAX);
-        let rows = failed.map(|it| [it.topic.clone(), it.partition.to_string(), it.node.to_string(), it.error.clone()]);
+        let rows = failed.map(|upload| {
+            [upload.topic.clone(), upload.partition.to_string(), upload.node.to_string(), upload.error.clone()]
+        });
         let failed = table(["TOPIC", "PARTITION", "NODE", "ERROR"], rows);
         text += &format!("\n\nfailed uploads:\n{failed}{}", more_text(store.failed_uploads.len()));
     }
@@ -182,7 +186,8 @@ fn backup_text(
         text += &format!("\nit has no records of these topics, which have no tier: {}", names(without_tier));
     }
     if !behind.is_empty() {
-        let behind: Vec<_> = behind.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
+        let behind: Vec<_> =
+            behind.iter().map(|partition| format!("{}:{}", partition.topic, partition.partition)).collect();
         text += &format!(
             "\nit lacks the newest records of these partitions, which were not uploaded in time: {}\n\
              `levada store describe` shows the uploads that fail",

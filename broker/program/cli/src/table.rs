@@ -96,7 +96,9 @@ async fn enable(command: Enable, client: &Client, printer: &mut Printer) -> anyh
     note_dropped_columns(&before, &topic);
     let columns = match columns_of(&topic).columns() {
         [] => "it has no columns of its own; the column record_value has each value".to_owned(),
-        columns => table(["COLUMN", "TYPE"], columns.iter().map(|it| [it.name.clone(), it.kind.to_string()])),
+        columns => {
+            table(["COLUMN", "TYPE"], columns.iter().map(|column| [column.name.clone(), column.kind.to_string()]))
+        }
     };
     let text =
         format!("topic {name} is a table of the Iceberg catalog at /iceberg: {}\n\n{columns}", names_in_engines(&name));
@@ -149,7 +151,10 @@ async fn find_schema(client: &Client, topic: &Topic, stream: Option<&str>) -> an
 async fn infer(client: &Client, topic: &Topic) -> anyhow::Result<TableSchema> {
     let mut inference = Inference::new(columns_of(topic));
     let Topic { name: topic, partitions, .. } = topic;
-    let sizes: Vec<_> = partitions.iter().map(|it| it.last_stable_offset.saturating_sub(it.log_start_offset)).collect();
+    let sizes: Vec<_> = partitions
+        .iter()
+        .map(|partition| partition.last_stable_offset.saturating_sub(partition.log_start_offset))
+        .collect();
     let tail = tail_for(&sizes);
     let mut from = format!("tail:{tail}");
     let mut left = records_in(&sizes, tail);

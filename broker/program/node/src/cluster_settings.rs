@@ -136,19 +136,20 @@ impl ClusterSettings {
         }
         ClusterOptions {
             peers: Some(server.peers()),
-            kafka_address: kafka.iter().find(|it| it.name.is_none()).map(|it| kafka_address(it, &advertise)),
+            kafka_address: kafka
+                .iter()
+                .find(|listener| listener.name.is_none())
+                .map(|listener| kafka_address(listener, &advertise)),
             kafka_listeners: kafka
                 .iter()
-                .filter_map(|it| Some((it.name.clone()?, kafka_address(it, &advertise))))
+                .filter_map(|listener| Some((listener.name.clone()?, kafka_address(listener, &advertise))))
                 .collect(),
             advertise,
             rack: self.rack.clone(),
-            join: self
-                .invitation
-                .as_ref()
-                .filter(|_| self.join.is_empty())
-                .map_or(&self.join, |invitation| &invitation.addresses)
-                .clone(),
+            join: match &self.invitation {
+                Some(invitation) if self.join.is_empty() => invitation.addresses.clone(),
+                _ => self.join.clone(),
+            },
             invitation: self.invitation.clone(),
             has_join_secret: self.join_secret_file.is_some(),
             first_admins,

@@ -99,7 +99,9 @@ impl JwtKeys {
         loop {
             let is_demanded = self.demand.read(|demand| *demand == Demand::Waiting);
             let error = self.reload().await.err();
-            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            if error != last_error
+                && let Some(error) = &error
+            {
                 tracing::warn!(path = %self.path.display(), error, "--jwt-keys cannot be read; its last keys stay in use");
             }
             last_error = error;

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_wrong_list_is_rejected_with_its_element_and_the_rule() {
-        let many = Vec::from_iter((0..=KAFKA_LISTENERS_MAX).map(|number| format!("n{number}=127.0.0.1:0"))).join(",");
+        let many =
+            (0..=KAFKA_LISTENERS_MAX).map(|number| format!("n{number}=127.0.0.1:0")).collect::<Vec<_>>().join(",");
         for (listen, advertise, words) in [
             ("localhost:1", None, "expected an IP address"),
             ("127.0.0.1:1,", None, "expected an IP address"),

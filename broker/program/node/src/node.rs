@@ -54,7 +54,6 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error("cannot use the data directory {path}; choose another with --data-dir")]
     DataDir {
-        /// The directory.
         path: String,
         /// The error of the system.
         source: io::Error,
@@ -63,10 +62,7 @@ pub enum StartError {
     #[error(
         "the data directory {path} is in use by another broker; stop that broker, or choose another with --data-dir"
     )]
-    InUse {
-        /// The directory.
-        path: String,
-    },
+    InUse { path: String },
     /// [`recover`] could not found a cluster from the data directory.
     #[error(transparent)]
     Recover(OpenError),

@@ -154,7 +154,7 @@ impl NodeOptions {
     pub fn is_local(&self) -> bool {
         let kafka = self.kafka.endpoints();
         self.server.is_local()
-            && kafka.is_ok_and(|all| all.iter().all(|it| it.listen.ip().to_canonical().is_loopback()))
+            && kafka.is_ok_and(|all| all.iter().all(|listener| listener.listen.ip().to_canonical().is_loopback()))
     }
 
     pub(crate) fn login_mode(&self) -> LoginMode {

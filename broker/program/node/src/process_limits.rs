@@ -209,7 +209,11 @@ mod tests {
         ] {
             let OpenFiles { http, kafka, logs_max } =
                 OpenFiles::of(requested, ASSUMED_MEMORY_BYTES, has_kafka, files_max);
-            assert_eq!((http.max, kafka.map(|it| it.max), logs_max), expected, "{requested} of {files_max}");
+            assert_eq!(
+                (http.max, kafka.map(|connections| connections.max), logs_max),
+                expected,
+                "{requested} of {files_max}"
+            );
         }
     }
 
@@ -221,7 +225,11 @@ mod tests {
             (9_001, 20_000, true),
         ] {
             let listeners = OpenFiles::of(requested, ASSUMED_MEMORY_BYTES, true, files_max).listeners();
-            assert_eq!(listeners.iter().any(|(_, it)| it.max < it.wanted), is_lowered, "{requested} of {files_max}");
+            assert_eq!(
+                listeners.iter().any(|(_, connections)| connections.max < connections.wanted),
+                is_lowered,
+                "{requested} of {files_max}"
+            );
         }
     }
 }

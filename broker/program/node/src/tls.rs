@@ -31,7 +31,6 @@ pub struct TlsSettings {
     pub is_self_signed: bool,
     /// The server's certificate with its chain.
     pub certificate: Option<PathBuf>,
-    /// Its private key.
     pub key: Option<PathBuf>,
     /// The authorities whose certificates identify clients.
     pub client_authorities: Option<PathBuf>,
@@ -163,8 +162,11 @@ fn own_names(options: &NodeOptions) -> Vec<String> {
     let public = server.public_url.iter().filter_map(|url| url.split('/').nth(2));
     let named = server.allowed_hosts.iter().chain(&options.cluster.advertise);
     let kafka = options.kafka.endpoints().unwrap_or_default();
-    let listening =
-        kafka.iter().map(|it| it.listen).chain([server.listen]).filter(|address| !address.ip().is_unspecified());
+    let listening = kafka
+        .iter()
+        .map(|listener| listener.listen)
+        .chain([server.listen])
+        .filter(|address| !address.ip().is_unspecified());
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let mut names: Vec<_> = named.map(String::as_str).chain(public).map(without_port).map(str::to_owned).collect();
     names.extend(kafka.iter().filter_map(|endpoint| Some(endpoint.advertise.as_ref()?.host.clone())));

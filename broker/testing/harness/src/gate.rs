@@ -123,9 +123,11 @@ impl Gate {
     /// Unblocks all operations.
     pub fn open(&self) {
         let mut state = self.shared.state.lock();
-        (state.shut, state.shut_for_copies) = (false, false);
+        state.shut = false;
+        state.shut_for_copies = false;
         state.shut_within = None;
-        (state.shut_for_swaps, state.shut_for_reads) = (false, false);
+        state.shut_for_swaps = false;
+        state.shut_for_reads = false;
         drop(state);
         self.shared.changed.notify_all();
     }

@@ -23,7 +23,6 @@ const REPEATABLE: [&str; 3] = ["fetch", "heartbeat", "quorum-"];
 /// The longest delay of a late message.
 const LATE_MS_MAX: usize = 3_000;
 
-/// Selects calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Calls {
     from: Option<u32>,
@@ -46,7 +45,6 @@ pub enum Effect {
     Unknown,
 }
 
-/// Identifies a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleId(u64);
 

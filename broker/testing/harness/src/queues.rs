@@ -152,7 +152,10 @@ pub fn jobs(received: &Received) -> Vec<Job> {
     let mut jobs = Vec::new();
     for part in &received.parts {
         let records = values(&part.fetched);
-        assert!(records.iter().map(|(offset, _)| *offset).eq(part.receipts.iter().map(|it| it.offset.0)), "{part:?}");
+        assert!(
+            records.iter().map(|(offset, _)| *offset).eq(part.receipts.iter().map(|receipt| receipt.offset.0)),
+            "{part:?}"
+        );
         jobs.extend(records.into_iter().zip(&part.receipts).map(|((offset, value), receipt)| Job {
             partition: part.fetched.partition.0,
             offset,

@@ -56,7 +56,6 @@ fn notice_panics() {
     HAS_PANICKED.set(false);
 }
 
-/// Lets simulated time pass.
 pub async fn pass(duration: Duration) {
     sleep_until(Instant::now() + duration).await;
 }

@@ -32,7 +32,6 @@ pub enum Pace {
         first: Duration,
         /// A larger divisor makes the pauses grow more slowly.
         divisor: u32,
-        /// The longest pause.
         max: Duration,
     },
 }

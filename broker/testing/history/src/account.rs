@@ -30,7 +30,6 @@ pub(crate) struct Transaction {
     pub(crate) ends: Vec<(At, TransactionOutcome)>,
 }
 
-/// A record.
 pub(crate) struct Send {
     pub(crate) partition: Partition,
     /// When it was first sent.

@@ -7,7 +7,6 @@ use levada_model::{GroupName, Offset};
 
 use crate::event::{Marks, Partition, Value, View};
 
-/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// There was no response: the broker may have executed the request or not.
@@ -39,7 +38,6 @@ pub struct Found {
 pub trait Broker: Send + Sync {
     /// A producer id and its epoch.
     type Producer: Clone + Send + Sync;
-    /// Identifies a transaction.
     type Transaction: Clone + Send + Sync;
 
     /// Starts a producer with a transactional id.

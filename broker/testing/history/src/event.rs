@@ -42,9 +42,7 @@ pub struct Partition {
 /// The isolation level of a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum View {
-    /// Only committed records.
     Committed,
-    /// All records.
     Uncommitted,
 }
 
@@ -97,7 +95,6 @@ pub enum Event {
     StartAsked(Life),
     /// It has started: earlier lives are fenced, and their open transactions are aborted.
     Started(Life),
-    /// A transaction begins.
     Begun(TransactionNumber, Option<Life>),
     /// A request sent records to a partition. The same event again is a retry.
     SendAsked(Partition, Vec<Value>),

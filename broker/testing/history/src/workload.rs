@@ -31,7 +31,6 @@ pub struct Setting {
     pub source: Partition,
     /// The end offset of `source`.
     pub source_end: Offset,
-    /// The transaction time-out.
     pub timeout_ms: u64,
 }
 

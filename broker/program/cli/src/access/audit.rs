@@ -49,7 +49,7 @@ pub(super) async fn run(command: AuditCommand, client: &Client, mut printer: Pri
     while client
         .topic(TOPIC)
         .await
-        .is_err_and(|error| error.problem().is_some_and(|it| it.code == ErrorCode::TopicNotFound))
+        .is_err_and(|error| error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound))
     {
         if !follow {
             printer.list::<()>(&[], "no entries yet")?;
@@ -84,6 +84,8 @@ pub(crate) fn entry_line(value: &[u8]) -> String {
         credential.map(|id| format!("with {id}")),
     ];
     let details: Vec<_> = details.into_iter().flatten().collect();
-    line.extend((!details.is_empty()).then(|| format!("  ({})", details.join(", "))));
+    if !details.is_empty() {
+        line += &format!("  ({})", details.join(", "));
+    }
     line
 }

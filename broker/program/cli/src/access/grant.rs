@@ -97,7 +97,8 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
     };
     printer.result(&added, text)?;
     explain_missing_token(name, client, printer).await;
-    if let Some(grant) = added.grants.iter().find(|it| it.resource == ResourceWord::Topic && !it.name.is_empty())
+    if let Some(grant) =
+        added.grants.iter().find(|grant| grant.resource == ResourceWord::Topic && !grant.name.is_empty())
         && client.topics().await.is_ok_and(|topics| !topics.iter().any(|topic| matches(grant, &topic.name)))
     {
         let hint = "`levada topic list` shows the topics, and `levada revoke` takes a mistyped grant back";
@@ -172,7 +173,7 @@ fn matches(grant: &Grant, name: &str) -> bool {
 }
 
 fn permission(text: &str) -> Result<Permission, &'static str> {
-    let operations = || from_value(Value::from_iter(text.split(','))).map(Permission::Operations);
+    let operations = || from_value(text.split(',').collect()).map(Permission::Operations);
     from_value(json!(text)).map(Permission::Preset).or_else(|_| operations()).map_err(|_| {
         "expected produce, consume, develop, monitor or admin, or operations: describe, read, write, create, alter, delete"
     })

@@ -149,11 +149,15 @@ impl LocalCommand {
             if secret_file.exists() {
                 flags.push(format!("--join-secret-file={}", secret_file.display()));
             }
-            let others: Vec<_> = self.listen.iter().filter(|it| **it != address).map(ToString::to_string).collect();
+            let others: Vec<_> =
+                self.listen.iter().filter(|other| **other != address).map(ToString::to_string).collect();
             let join = (!others.is_empty()).then(|| format!("--join={}", others.join(",")));
             // The printed command is for later starts, which must never found a cluster.
             let command = format!("levada serve {}", [&flags[..], join.as_slice()].concat().join(" "));
-            flags.extend(join.filter(|_| !(is_new && nodes.is_empty())));
+            let is_founder = is_new && nodes.is_empty();
+            if !is_founder {
+                flags.extend(join);
+            }
             let mut node = NodeProcess::start(format!("{scheme}://{address}"), kafka_address, &flags, command)?;
             let output = BufReader::new(node.child.stdout.take().expect("it is piped"));
             starting.spawn_blocking(move || (address, output.lines().next().is_some()));

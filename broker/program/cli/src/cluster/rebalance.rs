@@ -130,10 +130,17 @@ fn move_table(moves: &[PartitionMove], count: u64) -> String {
     }
     // The moves that copy most say most about the plan.
     let mut shown: Vec<_> = moves.iter().collect();
-    shown.sort_by_key(|it| (!it.running, u64::MAX - it.bytes));
-    let rows = shown.into_iter().take(ROWS_MAX).map(|it| {
-        let copied = if it.running { size(it.bytes_copied) } else { "-".to_owned() };
-        [it.topic.clone(), it.partition.to_string(), node_list(&it.from), node_list(&it.to), size(it.bytes), copied]
+    shown.sort_by_key(|reassignment| (!reassignment.running, u64::MAX - reassignment.bytes));
+    let rows = shown.into_iter().take(ROWS_MAX).map(|reassignment| {
+        let copied = if reassignment.running { size(reassignment.bytes_copied) } else { "-".to_owned() };
+        [
+            reassignment.topic.clone(),
+            reassignment.partition.to_string(),
+            node_list(&reassignment.from),
+            node_list(&reassignment.to),
+            size(reassignment.bytes),
+            copied,
+        ]
     });
     let more = if count > ROWS_MAX as u64 { "\n… and more: see --output json" } else { "" };
     format!("\n\n{}{more}", table(["TOPIC", "PARTITION", "FROM", "TO", "SIZE", "COPIED"], rows))

@@ -134,7 +134,6 @@ struct GroupStatus {
 enum Committed {
     /// All partitions except these.
     AllExcept(BTreeSet<(String, u32)>),
-    /// No partition.
     Nothing,
 }
 

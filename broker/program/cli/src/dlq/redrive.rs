@@ -216,8 +216,11 @@ fn result_text(result: &RedriveResult) -> String {
         (None, None) => {}
     }
     text.extend(result.to_partition.zip(result.to_offset).map(|(partition, offset)| format!(" {partition}:{offset}")));
-    let count = result.redrive_count.filter(|_| result.outcome != RedriveOutcome::Refused);
-    text.extend(count.map(|count| format!(" (redrive {count})")));
+    if result.outcome != RedriveOutcome::Refused
+        && let Some(count) = result.redrive_count
+    {
+        text += &format!(" (redrive {count})");
+    }
     text.extend(result.reason.as_ref().map(|reason| format!(": {}", one_line(reason.as_bytes()))));
     text
 }

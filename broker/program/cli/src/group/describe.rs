@@ -22,8 +22,11 @@ pub(super) fn text(group: &GroupDescription) -> String {
             fallback.generation
         )
     }));
-    let forecast = group.forecast.iter().filter(|_| !group.offsets.is_empty());
-    text.extend(forecast.map(|forecast| format!("\n{}", one_line(forecast.text.as_bytes()))));
+    if !group.offsets.is_empty()
+        && let Some(forecast) = &group.forecast
+    {
+        text += &format!("\n{}", one_line(forecast.text.as_bytes()));
+    }
     text.push_str("\n\n");
     text.push_str(&members(&group.members));
     text.push_str("\n\n");

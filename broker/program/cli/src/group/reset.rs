@@ -55,7 +55,6 @@ impl FromStr for Target {
     }
 }
 
-/// The value of --to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NewOffset {
     /// A position that the broker knows.

@@ -114,7 +114,6 @@ enum InputFormat {
     Whole,
 }
 
-/// What reading reports.
 pub(crate) enum Item {
     /// The number of a line and its record, or why it has none.
     Line(u64, Result<NewRecord, String>),
@@ -170,13 +169,19 @@ impl RecordArgs {
                 }
                 Err(error) => return Err(self.failure(&error)),
             };
-            if let (None, Item::Line(line, Ok(record)), InputFormat::Records) = (&doubt, &item, self.format()) {
+            if doubt.is_none()
+                && self.format() == InputFormat::Records
+                && let Item::Line(line, Ok(record)) = &item
+            {
                 let note = record.timestamp.map(Timestamp).and_then(timestamp_note);
                 doubt = note.map(|note| format!("line {line}: {note}"));
             }
-            // The notes are about values, not about records.
-            let notes = reader.take_notes().into_iter().filter(|_| self.format() != InputFormat::Records);
-            if !notes.map(Item::Note).chain([item]).all(&mut take) {
+            let mut notes = reader.take_notes();
+            if self.format() == InputFormat::Records {
+                // The notes are about values, not about records.
+                notes.clear();
+            }
+            if !notes.into_iter().map(Item::Note).chain([item]).all(&mut take) {
                 return Ok(());
             }
         }

@@ -330,7 +330,7 @@ fn output_text(output: &DryRunOutput) -> String {
         (Some(json), ..) => json_line(json.get()),
         (_, Some(partition), _) => format!("partition {partition}"),
         (.., Some(partitions)) => {
-            let partitions = partitions.iter().map(|it| format!("{} {}", it.topic, it.partition));
+            let partitions = partitions.iter().map(|partition| format!("{} {}", partition.topic, partition.partition));
             partitions.collect::<Vec<_>>().join(", ")
         }
         _ => String::new(),

@@ -150,7 +150,8 @@ async fn is_stateful(name: &str, entries: &[StateEntry], client: &Client) -> boo
         return true;
     }
     let Ok(processor) = client.processor(name).await else { return false };
-    serde_json::from_str::<ProcessorDocument>(processor.document.get()).is_ok_and(|it| it.stateful.is_some())
+    serde_json::from_str::<ProcessorDocument>(processor.document.get())
+        .is_ok_and(|document| document.stateful.is_some())
 }
 
 fn keys_table(entries: &[StateEntry]) -> String {
@@ -182,7 +183,7 @@ fn explanation_text(explained: &WindowExplanation) -> String {
         None => "from a part of the records",
     };
     let mut text = format!("{key}{window}: {value}\ncomputed again: {recomputed} ({verdict})\n");
-    text.extend(explained.modules.iter().map(|it| format!("module {} {}\n", it.module, it.digest)));
+    text.extend(explained.modules.iter().map(|used| format!("module {} {}\n", used.module, used.digest)));
     let rows = explained.offsets.iter().map(|record| {
         [record.topic.clone(), record.partition.to_string(), record.offset.to_string(), time_text(record.time)]
     });

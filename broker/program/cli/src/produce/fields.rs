@@ -20,7 +20,10 @@ pub(super) async fn of_values(client: &Client, topic: &str, choice: Option<Schem
     let SchemaChoice { id, message } = choice.unwrap_or_default();
     let content = match id {
         Some(id) => client.schema(id.0).await,
-        None => client.subject_version::<SubjectSchema>(&format!("{topic}-value"), None).await.map(|it| it.content),
+        None => client
+            .subject_version::<SubjectSchema>(&format!("{topic}-value"), None)
+            .await
+            .map(|version| version.content),
     };
     let content = match content {
         Ok(content) => content,

@@ -21,7 +21,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
         let mut change = PlannedChange::between("inlet", entry.name, old.as_ref(), &json!(put.without_secret()));
         if change.action == ChangeAction::Keep {
             if put.secret.is_some()
-                && client.would_change_inlet(entry.name, &put).await.map_err(|it| entry.rejection(it))?
+                && client.would_change_inlet(entry.name, &put).await.map_err(|error| entry.rejection(error))?
             {
                 change.action = ChangeAction::Replace;
                 change.notes.push("changes secret".to_owned());
@@ -32,7 +32,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
             client.would_change_inlet(entry.name, &checked).await.map_err(|error| entry.rejection(error))?;
         }
         plan.add(change, async move {
-            client.put_inlet(entry.name, &put).await.map(drop).map_err(|it| entry.rejection(it))
+            client.put_inlet(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
         });
     }
     for Inlet { name, .. } in inlets {

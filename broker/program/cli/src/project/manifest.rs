@@ -67,8 +67,12 @@ impl Manifest {
 
     pub(super) fn entries(&self, section: &str) -> Vec<Entry<'_>> {
         let tables: Vec<_> = match &self.root[section] {
-            Value::Object(tables) => tables.iter().map(|(name, it)| (pointer_token(name), name.as_str(), it)).collect(),
-            Value::Array(tables) => tables.iter().enumerate().map(|(index, it)| (index.to_string(), "", it)).collect(),
+            Value::Object(tables) => {
+                tables.iter().map(|(name, members)| (pointer_token(name), name.as_str(), members)).collect()
+            }
+            Value::Array(tables) => {
+                tables.iter().enumerate().map(|(index, members)| (index.to_string(), "", members)).collect()
+            }
             _ => Vec::new(),
         };
         let entries = tables.into_iter().map(|(token, name, members)| Entry {
@@ -137,7 +141,8 @@ impl Manifest {
         prefix: &str,
         members: &mut Map<String, Value>,
     ) -> anyhow::Result<()> {
-        let has_settings = matches!(Vec::from_iter(pointer.split('/'))[..], ["", "topics" | "queues", _, "config"]);
+        let tokens: Vec<_> = pointer.split('/').collect();
+        let has_settings = matches!(tokens[..], ["", "topics" | "queues", _, "config"]);
         for (key, value) in table {
             let name = format!("{prefix}{}", key.get_ref());
             let inner = format!("{pointer}/{}", pointer_token(&name));
@@ -221,7 +226,7 @@ impl Entry<'_> {
     /// Replaces the reference in a member with its secret. Unless the secret `is_needed`, one that cannot be read becomes null.
     pub(super) fn resolve_secret(&mut self, pointer: &str, is_needed: bool) -> anyhow::Result<()> {
         let Some(reference) = self.members.pointer(pointer) else { return Ok(()) };
-        let members = Vec::from_iter(reference.as_object().into_iter().flatten());
+        let members: Vec<_> = reference.as_object().into_iter().flatten().collect();
         let secret = match members[..] {
             [(kind, Value::String(name))] if kind == "env" => {
                 env::var(name).map_err(|_| format!("the variable {name} is not set"))

@@ -69,7 +69,9 @@ pub(super) fn prune<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan
         if !context.is_used(sql, name) && !has_group {
             plan.add_surplus(context.fate_of(sql, "modules", name), "module", name, async {
                 match context.client.delete_module(name).await {
-                    Err(error) if error.problem().is_some_and(|it| it.code == ErrorCode::ModuleNotFound) => Ok(()),
+                    Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::ModuleNotFound) => {
+                        Ok(())
+                    }
                     other => other,
                 }
             });
@@ -82,7 +84,8 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         if !folder.takes(DefinitionKind::Module, &name) {
             continue;
         }
-        let mut members = json!(time_limits.map(|it| json!({ "record_ms": it.record_ms, "start_ms": it.start_ms })));
+        let mut members =
+            json!(time_limits.map(|limits| json!({ "record_ms": limits.record_ms, "start_ms": limits.start_ms })));
         let mut paths = Vec::new();
         for ModuleVersion { version, interpreter, .. } in &versions {
             let content = client.module_wasm(&name, *version).await?;
@@ -100,7 +103,7 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
         if members["file"].is_null() {
             continue;
         }
-        if versions.iter().zip(1..).any(|(it, number)| it.version != number) {
+        if versions.iter().zip(1..).any(|(stored, number)| stored.version != number) {
             note(format!("warning: the module {name} has deleted versions, so another broker gives other numbers"));
         }
         if paths.len() > 1 {

@@ -45,7 +45,8 @@ impl NewFolder {
     /// Adds a table to `project.toml`. A section without names is a list.
     pub(super) fn add_entry(&mut self, section: &str, name: Option<&str>, members: &Value) {
         let heading = name.map_or_else(|| format!("[[{section}]]"), |name| format!("[{section}.{}]", toml_key(name)));
-        let members = members.as_object().into_iter().flatten().filter(|(_, it)| !it.is_null() && **it != json!({}));
+        let members =
+            members.as_object().into_iter().flatten().filter(|(_, member)| !member.is_null() && **member != json!({}));
         let lines: String =
             members.map(|(key, value)| format!("{} = {}\n", toml_key(key), toml_value(value))).collect();
         self.manifest += &format!("\n{heading}\n{lines}");
@@ -58,8 +59,11 @@ impl NewFolder {
 
     /// Returns the path in the project. A subject can have any characters, and some file systems ignore case.
     pub(super) fn add_file(&mut self, folder: &str, name: &str, extension: &str, content: Vec<u8>) -> String {
-        let safe = name.chars().take(NAME_CHARS_MAX).map(|it| if is_bare(it) { it.to_ascii_lowercase() } else { '_' });
-        let stem = format!("{folder}/{}", String::from_iter(safe));
+        let safe = name
+            .chars()
+            .take(NAME_CHARS_MAX)
+            .map(|character| if is_bare(character) { character.to_ascii_lowercase() } else { '_' });
+        let stem = format!("{folder}/{}", safe.collect::<String>());
         let mut path = format!("{stem}.{extension}");
         for number in 2.. {
             if !self.files.contains_key(&path) {
@@ -86,7 +90,7 @@ impl NewFolder {
 
 /// The reference that an export has in place of a secret.
 pub(super) fn variable(name: &str) -> Value {
-    json!({ "env": name.to_uppercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_") })
+    json!({ "env": name.to_uppercase().replace(|character: char| !character.is_ascii_alphanumeric(), "_") })
 }
 
 fn is_bare(character: char) -> bool {

@@ -67,7 +67,7 @@ impl Context<'_> {
     pub(super) fn check_topic(&self, sql: &SqlPlan, entry: &Entry<'_>, pointer: &str) -> anyhow::Result<()> {
         let Some(name) = entry.members.pointer(pointer).and_then(Value::as_str) else { return Ok(()) };
         entry.at(pointer, TopicName::new(name))?;
-        let mut known = self.topics.iter().map(|it| &it.name).chain(sql.topics.iter().map(|it| &it.name));
+        let mut known = self.topics.iter().map(|topic| &topic.name).chain(sql.topics.iter().map(|topic| &topic.name));
         if self.manifest.has("topics", name) || self.mirrors_new_table(name) || known.any(|known| known == name) {
             return Ok(());
         }

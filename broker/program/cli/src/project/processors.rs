@@ -35,7 +35,8 @@ pub(super) async fn plan<'a>(
 ) -> anyhow::Result<()> {
     let client = context.client;
     for entry in context.manifest.entries("processors") {
-        let Some(change) = sql.changes.iter().find(|it| it.kind == "processor" && it.name == entry.name) else {
+        let Some(change) = sql.changes.iter().find(|change| change.kind == "processor" && change.name == entry.name)
+        else {
             continue;
         };
         let document = documents[entry.name].get().to_owned();

@@ -32,7 +32,8 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
         let planned = manifest.entries("queues").into_iter().find(|queue| queue.name == entry.name);
         let topic = planned.map(|queue| plain(&queue.members["topic"])).or_else(|| queue?.topic.clone());
         let topic = entry.at("", topic.ok_or(format!("there is no such queue: add [queues.{:?}]", entry.name)))?;
-        let old = if queue.is_some_and(|it| it.has_webhook) { Some(client.webhook(entry.name).await?) } else { None };
+        let old =
+            if queue.is_some_and(|queue| queue.has_webhook) { Some(client.webhook(entry.name).await?) } else { None };
         context.check_topic(sql, &entry, "/reply_topic")?;
         plan_webhook(context, entry, TopicName::new(&topic)?, old, plan)?;
     }
@@ -143,9 +144,9 @@ fn plan_webhook<'a>(
     // No response shows secrets, so each run sends them.
     if change.action != ChangeAction::Keep || put.secret.is_some() || has_headers {
         let client = context.client;
-        plan.add_work(
-            async move { client.put_webhook(entry.name, &put).await.map(drop).map_err(|it| entry.rejection(it)) },
-        );
+        plan.add_work(async move {
+            client.put_webhook(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
+        });
     }
     plan.changes.push(change);
     Ok(())

@@ -39,7 +39,8 @@ pub(super) fn read(manifest: &Manifest) -> anyhow::Result<Vec<AssumedSchema>> {
     let mut ordered = Vec::new();
     while !waiting.is_empty() {
         let next = waiting.chunk_by(|a, b| a.subject == b.subject).find(|versions| {
-            let mut used = versions.iter().flat_map(|it| &it.references).map(|it| it.subject.as_str());
+            let mut used =
+                versions.iter().flat_map(|version| &version.references).map(|reference| reference.subject.as_str());
             used.all(|used| used == versions[0].subject || waiting.iter().all(|other| other.subject != used))
         });
         let subject = next.unwrap_or(&waiting)[0].subject.clone();
@@ -107,7 +108,7 @@ pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::R
     all.retain(|version| folder.takes(DefinitionKind::Schema, &version.subject));
     for versions in all.chunk_by(|a, b| a.subject == b.subject) {
         let subject = &versions[0].subject;
-        if versions.iter().zip(1..).any(|(it, number)| it.version != number) {
+        if versions.iter().zip(1..).any(|(stored, number)| stored.version != number) {
             note(format!("warning: the subject {subject} has deleted versions, so another broker gives other numbers"));
         }
         let mut earlier: Vec<_> = versions.iter().map(|version| export_version(version, folder)).collect();

@@ -117,7 +117,8 @@ impl<'a> Statements<'a> {
         let problem = error.problem()?;
         let FieldError { pointer, detail } = problem.errors.first()?;
         let manifest = self.context.manifest;
-        match Vec::from_iter(pointer.split('/'))[1..] {
+        let tokens: Vec<_> = pointer.split('/').collect();
+        match tokens[1..] {
             ["files", index, "sql"] => {
                 let file = self.files.get(index.parse::<usize>().ok()?)?;
                 let place = [problem.members.line, problem.members.column, problem.members.length];

@@ -88,7 +88,7 @@ pub(super) async fn run(command: WebhookCommand, client: &Client, printer: &mut 
     match command {
         WebhookCommand::Set(set) => {
             let before = match client.webhook(&set.name).await {
-                Err(error) if error.problem().is_some_and(|it| it.code == ErrorCode::WebhookNotFound) => None,
+                Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::WebhookNotFound) => None,
                 found => Some(found?),
             };
             let webhook = client.put_webhook(&set.name, &set.request(before.as_ref())?).await?;
@@ -129,16 +129,23 @@ impl Set {
         let replies_before = if self.no_replies { None } else { before };
         Ok(PutWebhook {
             url: self.endpoint.clone(),
-            concurrency: self.concurrency.or(before.map(|it| it.concurrency)),
-            timeout_ms: self.timeout_ms.or(before.map(|it| it.timeout_ms)),
-            steps: self.steps.as_deref().or(before.map(|it| it.steps.as_slice())).unwrap_or_default().to_vec(),
+            concurrency: self.concurrency.or(before.map(|webhook| webhook.concurrency)),
+            timeout_ms: self.timeout_ms.or(before.map(|webhook| webhook.timeout_ms)),
+            steps: self
+                .steps
+                .as_deref()
+                .or(before.map(|webhook| webhook.steps.as_slice()))
+                .unwrap_or_default()
+                .to_vec(),
             body: match self.body {
                 Some(Body::Value) => WebhookBodyWord::Value,
                 Some(Body::Record) => WebhookBodyWord::Record,
-                None => before.map(|it| it.body).unwrap_or_default(),
+                None => before.map(|webhook| webhook.body).unwrap_or_default(),
             },
             reply_topic: self.reply_topic.clone().or_else(|| replies_before?.reply_topic.clone()),
-            reply_with_record: self.reply_with_record.unwrap_or(replies_before.is_some_and(|it| it.reply_with_record)),
+            reply_with_record: self
+                .reply_with_record
+                .unwrap_or(replies_before.is_some_and(|webhook| webhook.reply_with_record)),
             reply_statuses: self
                 .reply_statuses
                 .clone()
@@ -165,7 +172,8 @@ fn describe(webhook: &Webhook) -> String {
         rows.push(("reply topic", format!("{topic}{content}")));
     }
     if !webhook.reply_statuses.is_empty() {
-        rows.push(("reply statuses", Vec::from_iter(webhook.reply_statuses.iter().map(u16::to_string)).join(", ")));
+        let statuses: Vec<_> = webhook.reply_statuses.iter().map(u16::to_string).collect();
+        rows.push(("reply statuses", statuses.join(", ")));
     }
     rows.extend(webhook.warning.clone().map(|warning| ("warning", warning)));
     if let Some(WebhookFailure { at, reason, failures_in_a_row }) = &webhook.last_error {

@@ -78,12 +78,16 @@ pub(super) async fn run(command: WorkerCommand, client: &Client, printer: &mut P
     let empty = Acknowledge::default();
     let (name, request) = match command {
         WorkerCommand::Receive(args) => return receive(args, client, printer).await,
-        WorkerCommand::Accept(it) => (it.name, Acknowledge { accept: it.list, ..empty }),
-        WorkerCommand::Release { receipts: it, delay_ms } => {
-            (it.name, Acknowledge { release: it.list, delay_ms, ..empty })
+        WorkerCommand::Accept(receipts) => (receipts.name, Acknowledge { accept: receipts.list, ..empty }),
+        WorkerCommand::Release { receipts, delay_ms } => {
+            (receipts.name, Acknowledge { release: receipts.list, delay_ms, ..empty })
         }
-        WorkerCommand::Extend { receipts: it, lock_ms } => (it.name, Acknowledge { extend: it.list, lock_ms, ..empty }),
-        WorkerCommand::Reject { receipts: it, reason } => (it.name, Acknowledge { reject: it.list, reason, ..empty }),
+        WorkerCommand::Extend { receipts, lock_ms } => {
+            (receipts.name, Acknowledge { extend: receipts.list, lock_ms, ..empty })
+        }
+        WorkerCommand::Reject { receipts, reason } => {
+            (receipts.name, Acknowledge { reject: receipts.list, reason, ..empty })
+        }
     };
     let result = Acknowledged { refused: client.acknowledge(&name, &request).await? };
     let sent = request.accept.len() + request.release.len() + request.extend.len() + request.reject.len();

@@ -39,7 +39,7 @@ fn the_page_of_flags_is_up_to_date() {
     }
 
     let mut listed = BTreeMap::new();
-    for command in cli.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "serve") {
+    for command in cli.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "serve") {
         page.heading(&format!("levada {}", command.get_name()));
         page.paragraph(&about(command));
         page.table(["argument", "default", "meaning"], rows(command, command.get_name(), &mut listed));
@@ -92,7 +92,7 @@ fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
 
 /// Whether the configuration file has it too.
 fn is_setting(arg: &Arg) -> bool {
-    <ServeFlags as clap::Args>::augment_args(Command::new("")).get_arguments().any(|it| it.get_id() == arg.get_id())
+    <ServeFlags as clap::Args>::augment_args(Command::new("")).get_arguments().any(|flag| flag.get_id() == arg.get_id())
 }
 
 fn key(arg: &Arg) -> &str {

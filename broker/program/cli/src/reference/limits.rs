@@ -104,8 +104,9 @@ fn read_limits() -> Vec<Limit> {
         if let Some(text) = line.strip_prefix("/// ") {
             comment.push(text);
         } else if let Some(constant) = line.strip_prefix("pub const ") {
-            let parts =
-                constant.strip_suffix(';').and_then(|it| Some((it.split_once(':')?.0, it.split_once(" = ")?.1)));
+            let parts = constant
+                .strip_suffix(';')
+                .and_then(|constant| Some((constant.split_once(':')?.0, constant.split_once(" = ")?.1)));
             let (name, expression) = parts.unwrap_or_else(|| panic!("expected a constant on one line: {line}"));
             all.push(Limit { name, comment: std::mem::take(&mut comment).join(" "), expression });
         }

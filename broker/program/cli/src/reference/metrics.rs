@@ -99,7 +99,9 @@ async fn start(dir: &Path, name: &str, join: Vec<String>) -> Node {
 
 /// `text` begins with the name.
 fn section(text: &str) -> &'static str {
-    let all = SECTIONS.iter().flat_map(|(section, beginnings)| beginnings.iter().map(move |it| (*section, *it)));
+    let all = SECTIONS
+        .iter()
+        .flat_map(|(section, beginnings)| beginnings.iter().map(move |beginning| (*section, *beginning)));
     let fitting = all.filter(|(_, beginning)| text.starts_with(beginning));
     fitting.max_by_key(|(_, beginning)| beginning.len()).expect("the empty beginning fits").0
 }

@@ -70,7 +70,7 @@ type Mode<'a> = (Option<&'a str>, RegistryMode);
 
 pub(super) async fn run(command: Import, client: &Client, printer: &mut Printer) -> anyhow::Result<ExitCode> {
     let old = command.source.read().await?;
-    let subjects = old.versions.iter().map(|it| &it.subject).collect::<BTreeSet<_>>().len();
+    let subjects = old.versions.iter().map(|version| &version.subject).collect::<BTreeSet<_>>().len();
     let mut report = Report { subjects, ..Report::default() };
     let steps = plan(&old, client, &mut report).await?;
     let mut shutdown = Shutdown::listen()?;
@@ -82,8 +82,10 @@ pub(super) async fn run(command: Import, client: &Client, printer: &mut Printer)
     let mut is_restored = true;
     for (subject, mode) in modes.into_iter().rev() {
         if let Err(error) = restore_mode(client, (subject, mode)).await {
-            let command =
-                format!("levada schema config {}--mode {mode}", subject.map(|it| format!("{it} ")).unwrap_or_default());
+            let command = format!(
+                "levada schema config {}--mode {mode}",
+                subject.map(|subject| format!("{subject} ")).unwrap_or_default()
+            );
             note(format!("error: the mode may still be IMPORT: {error}; run `{command}`"));
             is_restored = false;
         }
@@ -112,10 +114,10 @@ async fn plan<'a>(old: &'a Contents, client: &Client, report: &mut Report) -> an
         report.highest_id = client.highest_schema_id(any.id).await?.unwrap_or(0);
     }
     // An import that was killed may have left it.
-    if own.iter().any(|it| it.subject == PLACEHOLDER) {
+    if own.iter().any(|version| version.subject == PLACEHOLDER) {
         report.highest_id = 0;
     }
-    let own: BTreeMap<_, _> = own.iter().map(|it| ((&it.subject, it.version), it)).collect();
+    let own: BTreeMap<_, _> = own.iter().map(|version| ((&version.subject, version.version), version)).collect();
     let mut steps = Vec::new();
     let mut deletions = Vec::new();
     for version in &old.versions {
@@ -207,7 +209,9 @@ impl<'a> Step<'a> {
 
     fn name(&self) -> String {
         match self {
-            Self::Copy(it) | Self::Delete(it) => format!("version {} of {} (id {})", it.version, it.subject, it.id),
+            Self::Copy(version) | Self::Delete(version) => {
+                format!("version {} of {} (id {})", version.version, version.subject, version.id)
+            }
             Self::Configure(subject, _) => format!("the config of {}", subject.unwrap_or("the registry")),
             Self::SkipIds(highest) => format!("the reservation of the ids up to {highest}"),
         }

@@ -29,8 +29,9 @@ pub(super) fn oidc(config: &ServeConfig) -> Result<Option<OidcOptions>, Usage> {
         (Some(issuer), Some(client_id)) => {
             let secret = file.as_deref().map(|path| read_secret("--oidc-client-secret-file", path)).transpose()?;
             // Providers write scopes with spaces between them.
-            let scopes =
-                scopes.as_ref().map(|all| all.iter().flat_map(|it| it.split_whitespace()).map(str::to_owned).collect());
+            let scopes = scopes
+                .as_ref()
+                .map(|all| all.iter().flat_map(|scopes| scopes.split_whitespace()).map(str::to_owned).collect());
             let claims = UserClaims {
                 subject: claim("--oidc-subject-claim", subject.as_ref().unwrap_or(&config.jwt_subject_claim))?,
                 groups: config.jwt_groups_claim.clone(),

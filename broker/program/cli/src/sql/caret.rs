@@ -25,7 +25,7 @@ pub(crate) fn mark(text: &str, at: Position) -> String {
 }
 
 fn shown(chars: &[char]) -> String {
-    one_line(String::from_iter(chars).replace('\t', " ").as_bytes())
+    one_line(chars.iter().collect::<String>().replace('\t', " ").as_bytes())
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ const WAITING_MAX: (usize, usize) = (1_000, 4 << 20);
 /// A longer value does not widen its column, and shifts only the rest of its own row.
 const WIDTH_MAX: usize = 80;
 
-/// How rows are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
     Table,
@@ -85,9 +84,11 @@ impl Grid {
         }
         let rows = std::mem::take(&mut self.waiting);
         self.waiting_bytes = 0;
-        for cells in rows.iter().filter_map(|row| row.cells.as_ref()).filter(|_| self.style == Style::Table) {
-            for (column, cell) in self.columns.iter_mut().zip(cells) {
-                column.width = column.width.max(cell.width().min(WIDTH_MAX));
+        if self.style == Style::Table {
+            for cells in rows.iter().filter_map(|row| row.cells.as_ref()) {
+                for (column, cell) in self.columns.iter_mut().zip(cells) {
+                    column.width = column.width.max(cell.width().min(WIDTH_MAX));
+                }
             }
         }
         self.print_heading(printer)?;

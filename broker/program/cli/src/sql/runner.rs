@@ -103,8 +103,8 @@ impl Runner {
     }
 
     fn request(&self, piece: &Piece<'_>, params: Vec<Box<RawValue>>, is_last: bool) -> SqlRequest {
-        let cursor = self.fields.cursor.clone().filter(|_| is_last);
-        let from = self.fields.from.clone().filter(|_| cursor.is_none());
+        let cursor = if is_last { self.fields.cursor.clone() } else { None };
+        let from = if cursor.is_none() { self.fields.from.clone() } else { None };
         SqlRequest { sql: [&self.set, piece.text()].concat(), params, from, cursor, ..self.fields }
     }
 

@@ -75,7 +75,9 @@ fn report_text(restored: &RestoredTopic) -> String {
     let RestoredTopic { topic, source, backup, time, partitions, group_offsets, .. } = restored;
     let renamed = if topic == source { String::new() } else { format!(" as {topic}") };
     let rows = partitions.iter().take(NAMES_MAX);
-    let rows = rows.map(|it| [it.partition.to_string(), it.start_offset.to_string(), it.end_offset.to_string()]);
+    let rows = rows.map(|partition| {
+        [partition.partition.to_string(), partition.start_offset.to_string(), partition.end_offset.to_string()]
+    });
     let mut text = format!(
         "restored topic {source}{renamed} from backup {backup}, with its records up to {}\n{}{}",
         time_text(*time),
@@ -84,7 +86,8 @@ fn report_text(restored: &RestoredTopic) -> String {
     );
     if !group_offsets.is_empty() {
         let rows = group_offsets.iter().take(NAMES_MAX);
-        let rows = rows.map(|it| [it.group.clone(), it.partition.to_string(), it.offset.to_string()]);
+        let rows = rows
+            .map(|committed| [committed.group.clone(), committed.partition.to_string(), committed.offset.to_string()]);
         text += &format!(
             "\n\ngroups have no offsets in {topic}; `levada group reset` can set these offsets of the backup:\n{}{}",
             table(["GROUP", "PARTITION", "OFFSET"], rows),

@@ -62,7 +62,8 @@ pub(super) fn remedy(objects: &[BadObject]) -> String {
         }
         _ => "`levada store verify --repair` uploads again what the disks still have",
     });
-    Vec::from_iter(BTreeSet::from_iter(remedies)).join("\n")
+    let distinct: BTreeSet<_> = remedies.collect();
+    distinct.into_iter().collect::<Vec<_>>().join("\n")
 }
 
 fn check_text(check: &StoreCheck, command: &VerifyCommand) -> String {

@@ -38,7 +38,8 @@ pub(super) async fn schema(
     ensure!(has_types, "{name} declares no type for a field of its values; use --infer or --schema");
     let columns = columns.into_iter().map(|(name, sql_type)| {
         // Earlier releases gave a date a column of JSON text, and a column keeps its type.
-        let is_text = sql_type == Type::Date && present.column(&name).is_some_and(|it| it.kind == ColumnType::Json);
+        let is_text =
+            sql_type == Type::Date && present.column(&name).is_some_and(|column| column.kind == ColumnType::Json);
         TableColumn { name, kind: if is_text { ColumnType::Json } else { column_type(&sql_type) } }
     });
     Ok(TableSchema::new(columns.collect())?)

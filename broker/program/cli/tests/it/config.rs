@@ -106,7 +106,8 @@ fn every_option_comes_from_flag_environment_and_file_in_this_order() {
 
         assert_eq!(printed(serve().arg(&flag))[*name], second_value, "{flag}");
         assert_eq!(printed(serve().env(&variable, second))[*name], second_value, "{variable}");
-        write_file(&file, Table::from_iter([((*name).to_owned(), first_value.clone())]).to_string());
+        let settings_in_file: Table = [((*name).to_owned(), first_value.clone())].into_iter().collect();
+        write_file(&file, settings_in_file.to_string());
         assert_eq!(printed(serve().arg("--config").arg(&file))[*name], first_value, "{name} in the file");
 
         let over_file = printed(serve().env("LEVADA_CONFIG", &file).env(&variable, second));

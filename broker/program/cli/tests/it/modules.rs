@@ -44,7 +44,7 @@ fn a_module_is_uploaded_used_and_deleted() {
     server.pipe(&["produce", "quakes", "--key-pointer", "/id"], QUAKES).ok();
     let path = "v1/topics/quakes/records?filter=module:strong&filter_config=%7B%22at_least%22:5%7D";
     let read: Value = get(&server, path);
-    let ids: Vec<_> = read["records"].as_array().expect("records").iter().map(|it| it["key"].clone()).collect();
+    let ids: Vec<_> = read["records"].as_array().expect("records").iter().map(|record| record["key"].clone()).collect();
     assert_eq!(ids, ["a", "c"]);
 
     server.levada(&["topic", "alter", "quakes", "--config", "validator=module:strong"]).failed(1);
@@ -259,7 +259,8 @@ fn the_demo_uploads_modules_and_a_broker_can_run_without() {
 
 fn module_names(server: &Server) -> Vec<String> {
     let listed = server.levada(&["module", "list", "--output", "json"]).json();
-    let names = listed.as_array().expect("a list").iter().map(|it| it["name"].as_str().expect("a name").to_owned());
+    let names =
+        listed.as_array().expect("a list").iter().map(|module| module["name"].as_str().expect("a name").to_owned());
     names.collect::<Vec<_>>()
 }
 

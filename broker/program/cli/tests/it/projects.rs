@@ -68,7 +68,7 @@ impl Project {
 
     /// Spaces separate the arguments.
     fn levada(&self, line: &str) -> Printed {
-        run(&mut self.command(&Vec::from_iter(line.split_whitespace())), b"")
+        run(&mut self.command(&line.split_whitespace().collect::<Vec<_>>()), b"")
     }
 
     #[track_caller]

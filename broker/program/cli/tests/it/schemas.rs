@@ -32,7 +32,7 @@ fn fields(server: &Server, words: &str, names: &[&str]) -> Value {
     list.as_array()
         .expect("a list")
         .iter()
-        .map(|it| names.iter().map(|name| it[name].clone()).collect::<Value>())
+        .map(|object| names.iter().map(|name| object[name].clone()).collect::<Value>())
         .collect()
 }
 

@@ -98,8 +98,9 @@ impl Broker<'_> {
 
     /// The status of a GET request.
     async fn status(&self, path: &str, token: Option<&str>) -> u16 {
-        let request =
-            token.into_iter().fold(http_client().get(format!("{}{path}", self.url)), |it, token| it.bearer_auth(token));
+        let request = token
+            .into_iter()
+            .fold(http_client().get(format!("{}{path}", self.url)), |request, token| request.bearer_auth(token));
         request.send().await.expect("a response").status().as_u16()
     }
 

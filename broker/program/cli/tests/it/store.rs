@@ -213,8 +213,8 @@ fn a_key_in_the_wrong_place_is_rejected_and_not_repeated() {
         let mut settings = toml::toml! { store-url = "s3://logs" store-endpoint = (endpoint.as_str()) };
         settings.insert(name.to_owned(), value.into());
         write_file(&file, settings.to_string());
-        let flags =
-            Vec::from_iter(settings.iter().map(|(name, value)| format!("--{name}={}", value.as_str().expect("text"))));
+        let flags: Vec<_> =
+            settings.iter().map(|(name, value)| format!("--{name}={}", value.as_str().expect("text"))).collect();
         for error in [
             run(with_keys().args(["serve", "--print-config", "--config"]).arg(&file), b"").failed(2),
             run(with_keys().args(["serve", "--print-config"]).args(&flags), b"").failed(2),

@@ -23,7 +23,7 @@ pub(crate) fn table_rows(describe: impl Fn() -> Value, count: usize, columns: &[
     let files = table.data_files().into_iter().map(|path| read(folder, path));
     let mut rows: Vec<_> = files.flat_map(|(path, content)| read_rows(&path, content).expect("it is whole")).collect();
     rows.sort_by_key(|row| row["record_offset"].as_u64());
-    rows.iter().map(|row| Value::from_iter(columns.iter().map(|name| row[*name].clone()))).collect()
+    rows.iter().map(|row| columns.iter().map(|name| row[*name].clone()).collect::<Value>()).collect()
 }
 
 fn read(folder: &str, path: String) -> (String, bytes::Bytes) {
@@ -121,7 +121,7 @@ fn the_table_of_a_stream_has_the_values_that_sql_reads() {
     let query = "SELECT id, amount, gift, note, CAST(paid AS BIGINT) * 1000 AS paid FROM s";
     let in_sql = server.levada(&["sql", "--output=ndjson", query]).ok();
     let in_sql = in_sql.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let in_sql = Value::from_iter(in_sql.map(|row| json!(columns.map(|name| &row[name]))));
+    let in_sql: Value = in_sql.map(|row| json!(columns.map(|name| &row[name]))).collect();
     assert_eq!(in_sql[0], json!([7, 19.99, true, "5.10", 1_767_225_605_000_000_i64]));
     let in_table =
         table_rows(|| server.levada(&["topic", "describe", "shop.t", "--output=json"]).json(), values.len(), &columns);

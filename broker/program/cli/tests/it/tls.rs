@@ -16,7 +16,7 @@ fn flag(name: &str, path: &Path) -> String {
 }
 
 fn command(server: &Server, line: &str, flags: &[&str]) -> Printed {
-    run(server.command(&Vec::from_iter(line.split(' '))).args(flags), b"")
+    run(server.command(&line.split(' ').collect::<Vec<_>>()).args(flags), b"")
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn flags_and_files_that_do_not_fit_stop_the_start_with_the_cause() {
     ] {
         let data = flag("data-dir", &dir.path().join("data"));
         let arguments = ["serve", "--listen=127.0.0.1:0", &data].into_iter().chain(flags.iter().map(String::as_str));
-        let error = levada(&Vec::from_iter(arguments)).failed(code);
+        let error = levada(&arguments.collect::<Vec<_>>()).failed(code);
         assert!(error.contains(cause), "{flags:?}: {error}");
     }
 }

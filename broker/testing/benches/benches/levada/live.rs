@@ -16,7 +16,6 @@ pub(crate) mod shops;
 use crate::measuring::{is_wanted, number, table};
 use crate::viewers::raise_file_limit;
 
-/// A measurement.
 type Case = fn(Size);
 
 #[derive(Clone, Copy)]

@@ -9,7 +9,6 @@ mod set_up;
 use crate::live::Size;
 use crate::measuring::{is_wanted, table};
 
-/// A measurement.
 type Case = fn(Size);
 
 pub(crate) fn run() {

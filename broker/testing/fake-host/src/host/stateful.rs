@@ -26,7 +26,6 @@ struct Checked {
     native: Arc<dyn Stateful>,
 }
 
-/// Handles each event alone.
 struct EachEvent<F> {
     config: Value,
     handle: Arc<F>,

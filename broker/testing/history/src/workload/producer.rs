@@ -18,7 +18,6 @@ const SENDS_MAX: usize = 4;
 /// Maximum number of records in a request.
 const RECORDS_MAX: usize = 3;
 
-/// A transaction in progress.
 struct Open<B: Broker> {
     number: TransactionNumber,
     handle: B::Transaction,
@@ -37,7 +36,6 @@ enum Course {
     Open,
     /// It is unknown whether the broker executed the last request.
     Doubtful,
-    /// The producer is fenced.
     Fenced,
     /// The broker ended it.
     Ended,

@@ -9,7 +9,6 @@ use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
 pub(crate) use TransactionOutcome::{Abort, Commit};
 pub(crate) use View::{Committed, Uncommitted};
 
-/// Builds a history.
 #[derive(Default)]
 pub(crate) struct HistoryBuilder(History);
 
@@ -124,7 +123,6 @@ impl HistoryBuilder {
         assert!(found.is_empty(), "{}", found.iter().map(|one| format!("{one}\n")).collect::<String>());
     }
 
-    /// The reads so far.
     pub(crate) fn reads(&self) -> Vec<Read> {
         let events = self.0.events().into_iter();
         events.filter_map(|event| if let Event::Read(read) = event { Some(read) } else { None }).collect()

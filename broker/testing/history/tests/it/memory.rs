@@ -51,7 +51,6 @@ struct BrokerState {
     executed: HashMap<String, Vec<Offset>>,
 }
 
-/// The broker.
 pub(crate) struct Memory {
     inside: Mutex<BrokerState>,
     dice: Mutex<Dice>,
@@ -243,7 +242,9 @@ impl Broker for Memory {
         offset: Option<&(GroupName, Partition, Offset)>,
     ) -> Result<Vec<Offset>, Refusal> {
         self.ask(|inside| {
-            if let Some(before) = inside.executed.get(key).filter(|_| self.bug != Bug::StoreTwice) {
+            if self.bug != Bug::StoreTwice
+                && let Some(before) = inside.executed.get(key)
+            {
                 return Ok(before.clone());
             }
             let offsets: Vec<Offset> = records

@@ -59,11 +59,11 @@ fn oracle(api: &Api, direction: &str, version: i16, bytes: &[u8]) -> Option<Stri
     let mut output = BytesMut::new();
     let (written, fields) = if direction == "request" {
         RequestKind::decode(key, &mut input, version)
-            .map(|it| (it.encode(&mut output, version), format!("{it:?}")))
+            .map(|request| (request.encode(&mut output, version), format!("{request:?}")))
             .ok()?
     } else {
         ResponseKind::decode(key, &mut input, version)
-            .map(|it| (it.encode(&mut output, version), format!("{it:?}")))
+            .map(|response| (response.encode(&mut output, version), format!("{response:?}")))
             .ok()?
     };
     assert!(written.is_ok() && output == bytes, "{} {direction} {version}: {written:?} {fields}", api.name);

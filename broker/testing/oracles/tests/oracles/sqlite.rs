@@ -183,10 +183,11 @@ impl Generator<'_> {
     }
 
     fn number(&mut self, depth: u32) -> String {
-        let Some(next) = depth.checked_sub(1).filter(|_| self.dice.falls(65)) else {
+        if depth == 0 || !self.dice.falls(65) {
             let column = format!("{}.{}", self.dice.pick(self.aliases), self.dice.pick(&["k", "x"]));
             return if self.dice.falls(80) { column } else { self.dice.below(6).to_string() };
-        };
+        }
+        let next = depth - 1;
         let operator = *self.dice.pick(&["+", "-", "*", "/", "%"][..if self.divides { 5 } else { 3 }]);
         match self.dice.below(8) {
             0 => format!("{}({}, {})", self.dice.pick(&["COALESCE", "NULLIF"]), self.number(next), self.number(next)),
@@ -200,10 +201,11 @@ impl Generator<'_> {
     }
 
     fn text(&mut self, depth: u32) -> String {
-        let Some(next) = depth.checked_sub(1).filter(|_| self.dice.falls(50)) else {
+        if depth == 0 || !self.dice.falls(50) {
             let column = format!("{}.s", self.dice.pick(self.aliases));
             return if self.dice.falls(80) { column } else { (*self.dice.pick(&["'a'", "'o''k'", "''"])).to_owned() };
-        };
+        }
+        let next = depth - 1;
         match self.dice.below(4) {
             0 => format!("UPPER({})", self.text(next)),
             1 => format!("({} || {})", self.text(next), self.text(next)),

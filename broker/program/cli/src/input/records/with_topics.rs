@@ -93,7 +93,8 @@ fn whole_records(values: &[(u64, NewRecord)]) -> anyhow::Result<Vec<LineRecord>>
             record.map_err(|reason| anyhow!("line {line}: {}", reason.replace("allowed: ", "allowed: topic, ")))?;
         records.push(LineRecord { line: *line, topic, record });
     }
-    let doubt = records.iter().find_map(|it| Some((it.line, timestamp_note(Timestamp(it.record.timestamp?))?)));
+    let doubt =
+        records.iter().find_map(|input| Some((input.line, timestamp_note(Timestamp(input.record.timestamp?))?)));
     if let Some((line, doubt)) = doubt {
         note(format!("line {line}: {doubt}"));
     }

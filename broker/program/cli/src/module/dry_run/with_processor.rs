@@ -97,7 +97,8 @@ fn prepare(document: &mut ProcessorDocument, command: &Test) -> anyhow::Result<S
         bail!("--module names {name} twice, or the document does not use this module");
     }
     let file = command.module.display();
-    let name = match &Vec::from_iter(names)[..] {
+    let names: Vec<_> = names.into_iter().collect();
+    let name = match &names[..] {
         [name] => name.clone(),
         [] => bail!("no module of the document is left for {file}; name it in stateful, aggregate or a step"),
         several => bail!(
@@ -176,14 +177,14 @@ fn read_sources(args: &RecordArgs, sources: &[ProcessorSource]) -> anyhow::Resul
     }
     let mut by_topic = Sources::new();
     let mut before = None;
-    for mut it in records {
-        let topic = topic_of(it.topic.as_deref(), sources);
-        let topic = topic.map_err(|reason| anyhow!("line {} of {}: {reason}", it.line, args.name()))?;
+    for mut input in records {
+        let topic = topic_of(input.topic.as_deref(), sources);
+        let topic = topic.map_err(|reason| anyhow!("line {} of {}: {reason}", input.line, args.name()))?;
         // Sources are merged by time, so the same time in another source would lose the order of the input.
         let next_time = before.map_or(0, |(time, of)| if of == topic { time } else { time + 1 });
-        before = Some((*it.record.timestamp.get_or_insert(next_time), topic));
-        it.record.partition = None;
-        by_topic.entry(topic.to_owned()).or_default().push(it);
+        before = Some((*input.record.timestamp.get_or_insert(next_time), topic));
+        input.record.partition = None;
+        by_topic.entry(topic.to_owned()).or_default().push(input);
     }
     Ok(by_topic)
 }
@@ -228,8 +229,8 @@ async fn store(client: &Client, sources: &Sources) -> anyhow::Result<()> {
     for (topic, records) in sources {
         let producer = Producer::new(client.clone(), topic, ProducerOptions::default());
         let mut deliveries = Vec::with_capacity(records.len());
-        for it in records {
-            deliveries.push((it.line, producer.send(it.record.clone()).await));
+        for input in records {
+            deliveries.push((input.line, producer.send(input.record.clone()).await));
         }
         producer.close().await;
         for (line, delivery) in deliveries {

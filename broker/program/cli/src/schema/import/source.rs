@@ -36,7 +36,6 @@ pub(super) struct Source {
     from_client_cert: Option<PathBuf>,
 }
 
-/// What a registry has.
 pub(super) struct Contents {
     /// Each version comes after its references, and after the earlier versions of its subject.
     pub(super) versions: Vec<SubjectSchema>,
@@ -97,16 +96,19 @@ impl Source {
 async fn read_contents(client: &Client) -> anyhow::Result<Contents> {
     let subjects = client.subjects().await?;
     let contexts = client.schema_contexts().await?;
-    let in_names = subjects.iter().filter_map(|subject| subject.strip_prefix(':')?.split_once(':')).map(|it| it.0);
+    let in_names =
+        subjects.iter().filter_map(|subject| subject.strip_prefix(':')?.split_once(':')).map(|(context, _)| context);
     if let Some(context) =
-        contexts.iter().map(String::as_str).chain(in_names).find(|it| it.starts_with('.') && *it != ".")
+        contexts.iter().map(String::as_str).chain(in_names).find(|context| context.starts_with('.') && *context != ".")
     {
         bail!("the old registry has the context {context:?}, with ids of its own; Levada has no contexts");
     }
     let mut configs = Vec::new();
     for subject in [None].into_iter().chain(subjects.iter().cloned().map(Some)) {
-        let name =
-            format!("the config of {}", subject.as_ref().map_or("the registry".to_owned(), |it| format!("{it:?}")));
+        let name = format!(
+            "the config of {}",
+            subject.as_ref().map_or("the registry".to_owned(), |subject| format!("{subject:?}"))
+        );
         if let Some(config) = client.registry_config(subject.as_deref()).await.context(name.clone())? {
             configs.push((subject, supported(config, &name)?));
         }

@@ -50,7 +50,8 @@ async fn a_member_that_the_controller_cannot_call_says_so() {
         nodes.until("node 2 is alive", |cluster| cluster.nodes[1].alive).await;
         links.cut(&[(nodes.address(1), nodes.address(2))]);
         patiently("a node notices the cut", async || {
-            nodes.log(2).contains(words) || nodes.at(1).client.cluster().await.is_ok_and(|it| !it.nodes[1].alive)
+            nodes.log(2).contains(words)
+                || nodes.at(1).client.cluster().await.is_ok_and(|cluster| !cluster.nodes[1].alive)
         })
         .await;
         nodes.log(2).contains(words)

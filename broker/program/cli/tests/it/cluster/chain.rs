@@ -41,7 +41,7 @@ struct Orders {
 impl Orders {
     async fn store(&mut self, broker: &Broker) {
         let key = self.next_id.to_string();
-        let records = Vec::from_iter((0..REQUEST_ORDERS).map(|_| self.next_order()));
+        let records: Vec<_> = (0..REQUEST_ORDERS).map(|_| self.next_order()).collect();
         let stored = broker.client.produce_with_retries("orders", &records, AcksWord::All, &key, PATIENCE).await;
         stored.expect("they are stored");
     }
@@ -103,7 +103,7 @@ async fn start_queries(broker: &Broker) {
         let customer = json!({ "city": format!("city-{}", id % 5), "address": "x".repeat(1_000 + id) });
         NewRecord::json(customer.to_string()).expect("JSON").with_key(format!("c{id}"))
     });
-    broker.store("customers", &Vec::from_iter(customers)).await;
+    broker.store("customers", &customers.collect::<Vec<_>>()).await;
     broker.server.pipe(&["sql"], QUERIES).ok();
 }
 

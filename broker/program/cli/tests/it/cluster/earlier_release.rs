@@ -89,7 +89,7 @@ fn store_flag(nodes: &Nodes) -> String {
 
 /// Spaces separate the arguments.
 fn command(server: &Server, line: &str) -> Printed {
-    server.levada(&Vec::from_iter(line.split(' ')))
+    server.levada(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Spaces separate the expected rows.
@@ -119,7 +119,7 @@ async fn commit_the_open_transaction(broker: &Broker) {
         .until_ok(async || {
             let values: Vec<_> = texts(&broker.all("invoices").await).into_iter().flatten().collect();
             let offsets = broker.client.committed_offsets("invoicing").await.expect("the group exists");
-            let found = format!("{} {:?}", values.join(" "), Vec::from_iter(offsets.values()));
+            let found = format!("{} {:?}", values.join(" "), offsets.values().collect::<Vec<_>>());
             if found == r#""executed" "committed" "open" "plain" "committed" "open" [1, 3]"# {
                 Ok(())
             } else {

@@ -143,7 +143,9 @@ async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the
         consumed.insert(Record::from_wire(&member.line()).expect("a record").wire);
     }
     nodes
-        .until("node 1 is missing", |it| !it.nodes[0].alive && it.partitions.under_replicated == it.partitions.total)
+        .until("node 1 is missing", |cluster| {
+            !cluster.nodes[0].alive && cluster.partitions.under_replicated == cluster.partitions.total
+        })
         .await;
     patiently("the metrics show the next controller and the dead node", async || {
         let metrics = nodes.metrics(2).await;

@@ -36,7 +36,7 @@ fn set_secrets(nodes: &Nodes, node: u32, secrets: &str) {
 }
 
 fn run_as(nodes: &Nodes, token: &str, node: u32, line: &str) -> Printed {
-    run(nodes.at(node).server.command(&Vec::from_iter(line.split(' '))).env("LEVADA_TOKEN", token), b"1\n")
+    run(nodes.at(node).server.command(&line.split(' ').collect::<Vec<_>>()).env("LEVADA_TOKEN", token), b"1\n")
 }
 
 async fn until_members_are(nodes: &Nodes, ids: &[u32]) {
@@ -91,7 +91,7 @@ async fn the_join_secret_is_rotated_without_a_restart_and_the_first_token_stays_
     patiently("the file is read again", async || nodes.log(1).contains("the join secrets have changed")).await;
     drop(nodes.start_until_logged(2, "no join secret in common").await);
     let from_powershell = format!("\u{feff}{SECRET}\r\n{NEXT_SECRET}\r\n");
-    write_file(&nodes.path("secret-2"), Vec::from_iter(from_powershell.encode_utf16().flat_map(u16::to_le_bytes)));
+    write_file(&nodes.path("secret-2"), from_powershell.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
     nodes.start(2);
     until_members_are(&nodes, &[1, 2]).await;
 

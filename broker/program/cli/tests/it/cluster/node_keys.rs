@@ -39,7 +39,7 @@ fn run_past_stalls(mut command: Command) -> Printed {
 
 /// A command with the operator token of a node.
 fn operator_command(nodes: &Nodes, node: u32, line: &str) -> Command {
-    let mut command = nodes.at(node).server.command(&Vec::from_iter(line.split(' ')));
+    let mut command = nodes.at(node).server.command(&line.split(' ').collect::<Vec<_>>());
     command.env("LEVADA_DATA_DIR", nodes.path(node));
     command
 }
@@ -163,7 +163,7 @@ async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key
     nodes.start(3);
     nodes.start(2);
     patiently("node 1 is removed", async || {
-        operator_command(&nodes, 3, "cluster remove 1").output().is_ok_and(|it| it.status.success())
+        operator_command(&nodes, 3, "cluster remove 1").output().is_ok_and(|output| output.status.success())
     })
     .await;
     nodes.kill(1);

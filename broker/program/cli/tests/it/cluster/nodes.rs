@@ -87,12 +87,12 @@ impl Nodes {
 
     /// Runs a command at a node. Spaces separate its arguments.
     pub(super) fn levada(&self, node: u32, line: &str) -> Printed {
-        self.at(node).server.levada(&Vec::from_iter(line.split(' ')))
+        self.at(node).server.levada(&line.split(' ').collect::<Vec<_>>())
     }
 
     /// Starts a command at a node.
     pub(super) fn spawn(&self, node: u32, line: &str) -> Running {
-        Running::start(&mut self.at(node).server.command(&Vec::from_iter(line.split(' '))))
+        Running::start(&mut self.at(node).server.command(&line.split(' ').collect::<Vec<_>>()))
     }
 
     /// The command that starts a node.
@@ -186,7 +186,7 @@ impl Nodes {
     pub(super) async fn until(&self, what: &str, is_true: impl Fn(&Cluster) -> bool) {
         for broker in self.running.values() {
             patiently(what, async || {
-                broker.client.cluster().await.is_ok_and(|it| it.warning.is_none() && is_true(&it))
+                broker.client.cluster().await.is_ok_and(|cluster| cluster.warning.is_none() && is_true(&cluster))
             })
             .await;
         }

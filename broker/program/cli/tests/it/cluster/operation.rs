@@ -20,7 +20,11 @@ async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return
         nodes.at(1).server.pipe(&["produce", topic], "1\n2\n").ok();
     }
     (2..=4).for_each(|node| nodes.start(node));
-    nodes.until("the topic has three replicas", |it| it.nodes.iter().map(|node| node.replicas).sum::<u64>() >= 4).await;
+    nodes
+        .until("the topic has three replicas", |cluster| {
+            cluster.nodes.iter().map(|node| node.replicas).sum::<u64>() >= 4
+        })
+        .await;
     assert!(nodes.levada(2, "cluster describe").ok().contains("north"));
     assert!(nodes.levada(2, "cluster remove 1").failed(1).contains("node-in-use"));
 
@@ -33,7 +37,9 @@ async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return
     patiently("node 1 stops", async || nodes.log(1).contains("\nerror: ")).await;
     assert_eq!(nodes.take(1).ended().0.code(), Some(1));
     assert!(nodes.start_until_stopped(1).contains("node 1 was removed"));
-    nodes.until("the others vote", |it| it.nodes.len() == 3 && it.nodes.iter().all(|node| node.voter)).await;
+    nodes
+        .until("the others vote", |cluster| cluster.nodes.len() == 3 && cluster.nodes.iter().all(|node| node.voter))
+        .await;
     for topic in ["single", "grown"] {
         assert_eq!(nodes.levada(2, &format!("consume {topic}")).ok(), "1\n2\n");
     }
@@ -91,8 +97,14 @@ async fn missing_replicas_stop_writes_and_only_an_unclean_election_loses_records
     nodes.at(1).server.pipe(&["produce", "t"], "2\n").ok();
     nodes.stop(3);
     nodes.start(2);
-    nodes.until("the partition has no leader", |it| !it.nodes[2].alive && it.partitions.leaderless == 1).await;
-    nodes.until("it is named", |it| it.out_of_sync.first().is_some_and(|p| p.topic == "t" && p.leader.is_none())).await;
+    nodes
+        .until("the partition has no leader", |cluster| !cluster.nodes[2].alive && cluster.partitions.leaderless == 1)
+        .await;
+    nodes
+        .until("it is named", |cluster| {
+            cluster.out_of_sync.first().is_some_and(|p| p.topic == "t" && p.leader.is_none())
+        })
+        .await;
     nodes.until_metrics_show("t", 0, "leaderless").await;
     assert!(nodes.levada(1, "cluster remove 3").failed(1).contains("only node 3 may have all records"));
     assert_eq!(nodes.levada(1, "cluster elect t").ok(), "no leader has changed\n");
@@ -112,21 +124,25 @@ async fn a_replica_is_shown_as_catching_up_until_it_has_all_records() {
     nodes.flags.insert(2, "--catch-up-bytes-per-second=1".to_owned());
     nodes.start(2);
     nodes.levada(1, "cluster reassign t --partition 0 --replicas 2").ok();
-    nodes.until("it is counted", |it| it.partitions.catching_up > 0).await;
-    nodes.until("it is named", |it| it.out_of_sync.iter().any(|p| p.topic == "t" && p.catching_up == [2])).await;
+    nodes.until("it is counted", |cluster| cluster.partitions.catching_up > 0).await;
+    nodes
+        .until("it is named", |cluster| cluster.out_of_sync.iter().any(|p| p.topic == "t" && p.catching_up == [2]))
+        .await;
     nodes.until_metrics_show("t", 0, "catching_up").await;
 
     nodes.kill(2);
     nodes.flags.clear();
     nodes.start(2);
-    nodes.until("it has caught up", |it| it.partitions.catching_up == 0 && it.out_of_sync.is_empty()).await;
+    nodes
+        .until("it has caught up", |cluster| cluster.partitions.catching_up == 0 && cluster.out_of_sync.is_empty())
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_needs_a_voter_without_replicas_unless_it_is_drained() {
     let mut nodes = Nodes::new().with_three().await;
     nodes.stop(3);
-    nodes.until("node 3 is dead", |it| !it.nodes[2].alive && it.warning.is_none()).await;
+    nodes.until("node 3 is dead", |cluster| !cluster.nodes[2].alive && cluster.warning.is_none()).await;
     assert_eq!(nodes.levada(1, "cluster describe --wait 0").code, Some(1));
     nodes.levada(1, "cluster drain 3").ok();
     nodes.wait_until_in_sync();

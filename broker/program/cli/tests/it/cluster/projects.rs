@@ -15,11 +15,11 @@ async fn each_node_continues_the_project_of_another() {
     write_file(&nodes.path("rows"), format!("{SALES}; SELECT * FROM sums ORDER BY shop"));
     let add_rows = format!("sql --output=csv --wait-ms=60000 --file {}", nodes.path("rows").display());
     nodes.levada(1, &apply).ok();
-    assert_eq!(Vec::from_iter(nodes.levada(2, &add_rows).ok().lines()), ["shop,total", "a,10", "b,30"]);
+    assert_eq!(nodes.levada(2, &add_rows).ok().lines().collect::<Vec<_>>(), ["shop,total", "a,10", "b,30"]);
 
     write_file(&folder.join("a.sql"), PIPELINE.replace("'declined'", "'test'"));
     let plan = nodes.levada(2, &format!("{apply} --yes")).ok();
     assert!(plan.contains("(queue q)"), "{plan}");
     nodes.levada(3, &format!("{apply} --check")).ok();
-    assert_eq!(Vec::from_iter(nodes.levada(1, &add_rows).ok().lines()), ["shop,total", "a,20"]);
+    assert_eq!(nodes.levada(1, &add_rows).ok().lines().collect::<Vec<_>>(), ["shop,total", "a,20"]);
 }

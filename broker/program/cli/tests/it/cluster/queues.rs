@@ -43,8 +43,10 @@ async fn kill_the_coordinator(nodes: &mut Nodes) {
 }
 
 async fn until_finished(nodes: &Nodes) {
-    patiently("all records are finished", async || nodes.at(OTHER).client.queue("q").await.is_ok_and(|it| it.lag == 0))
-        .await;
+    patiently("all records are finished", async || {
+        nodes.at(OTHER).client.queue("q").await.is_ok_and(|queue| queue.lag == 0)
+    })
+    .await;
 }
 
 /// The next record must have this value. Returns its receipt.
@@ -81,7 +83,7 @@ async fn a_subscription_keeps_its_credit_and_its_locks_and_its_end_expires_them(
     drop(socket);
     let request = Receive { max_records: Some(9), wait_ms: Some(60_000), ..Receive::default() };
     let again = nodes.at(OTHER).client.receive("q", &request).await.expect("a response").records;
-    assert_eq!(Vec::from_iter(again.iter().map(|job| (job.record.offset, job.delivery_count))), [(2, 2)]);
+    assert_eq!(again.iter().map(|job| (job.record.offset, job.delivery_count)).collect::<Vec<_>>(), [(2, 2)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -107,10 +109,10 @@ async fn a_webhook_runs_its_module_at_each_coordinator() {
     }
     // A request can arrive twice.
     bodies.remove("first");
-    assert_eq!(Vec::from_iter(bodies), ["one", "three", "two"]);
+    assert_eq!(bodies.into_iter().collect::<Vec<_>>(), ["one", "three", "two"]);
     until_finished(&nodes).await;
     let letters = nodes.at(OTHER).all("t.dead-letter").await;
     assert_eq!(texts(&letters), ["bad", "reject"].map(|value| Some(value.to_owned())));
-    let errors = Vec::from_iter(letters.iter().map(|letter| header(letter, "error")));
+    let errors: Vec<_> = letters.iter().map(|letter| header(letter, "error")).collect();
     assert!(errors[0].contains("a bad record") && errors[1].contains("it asked for it"), "{errors:?}");
 }

@@ -137,7 +137,6 @@ impl Broker {
         self.client.topic(topic).await.expect("it is there").partitions[0].high_watermark
     }
 
-    /// Creates a processor.
     pub(crate) async fn processor(&self, name: &str, document: &Value) {
         self.client.put_processor(name, document.to_string()).await.expect("a right document");
     }
@@ -149,7 +148,9 @@ impl Broker {
     /// Waits until a processor has no lag, and readers see all its records.
     pub(crate) async fn wait_for_no_lag(&self, name: &str) -> Processor {
         let processor_info = self
-            .processor_that(name, |it: &Processor| !it.tasks.is_empty() && it.tasks.iter().all(|task| task.lag == 0))
+            .processor_that(name, |processor: &Processor| {
+                !processor.tasks.is_empty() && processor.tasks.iter().all(|task| task.lag == 0)
+            })
             .await;
         // A new position can be visible shortly before the records of its transaction.
         let begun = Instant::now();

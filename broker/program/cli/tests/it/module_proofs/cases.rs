@@ -50,7 +50,7 @@ async fn a_record_that_always_fails_follows_on_error_and_others_are_processed() 
         let mut values = texts(&broker.all(name).await);
         values.sort_unstable();
         assert_eq!(values, ["ok1", "ok2", "ok3", "ok4"].map(|value| Some(value.to_owned())));
-        broker.processor_that(name, |it| it.tasks.iter().map(|task| task.errors).sum::<u64>() == 1).await;
+        broker.processor_that(name, |processor| processor.tasks.iter().map(|task| task.errors).sum::<u64>() == 1).await;
     }
     let letters = broker.all("aside").await;
     assert_eq!(texts(&letters), [Some("bad".to_owned())]);

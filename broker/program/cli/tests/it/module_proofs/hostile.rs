@@ -67,9 +67,9 @@ async fn each_hostile_module_has_its_expected_outcome_and_does_not_disturb_other
     let calm = calm.end().await;
     let neighbour = Neighbour::start(&broker, "neighbour");
     let mut accepted = Vec::new();
-    for it in hostile() {
-        if outcome(&broker, &it).await {
-            accepted.push(it.name);
+    for module in hostile() {
+        if outcome(&broker, &module).await {
+            accepted.push(module.name);
         }
     }
     let times = neighbour.end().await;
@@ -83,28 +83,28 @@ async fn each_hostile_module_has_its_expected_outcome_and_does_not_disturb_other
 }
 
 /// Checks the outcome of a module. Returns whether the upload succeeded.
-async fn outcome(broker: &Broker, it: &Hostile) -> bool {
-    let put = broker.client.put_module(it.name, it.wasm.clone().into(), true).await;
-    let refusal = match (&put, it.outcome) {
-        (Err(error), _) => error.problem().cloned().unwrap_or_else(|| panic!("{}: {error}", it.name)),
-        (Ok(_), Outcome::Refused(_) | Outcome::TooLarge) => panic!("{} is accepted", it.name),
+async fn outcome(broker: &Broker, module: &Hostile) -> bool {
+    let put = broker.client.put_module(module.name, module.wasm.clone().into(), true).await;
+    let refusal = match (&put, module.outcome) {
+        (Err(error), _) => error.problem().cloned().unwrap_or_else(|| panic!("{}: {error}", module.name)),
+        (Ok(_), Outcome::Refused(_) | Outcome::TooLarge) => panic!("{} is accepted", module.name),
         (Ok(_), _) => {
-            used(broker, it).await;
+            used(broker, module).await;
             return true;
         }
     };
-    match it.outcome {
+    match module.outcome {
         Outcome::Refused(words) => says(&refusal, "invalid-module", words),
         Outcome::TooLarge => assert_eq!(refusal.status, 413, "{refusal:?}"),
-        _ => panic!("{}: {refusal:?}", it.name),
+        _ => panic!("{}: {refusal:?}", module.name),
     }
     false
 }
 
-async fn used(broker: &Broker, it: &Hostile) {
-    let name = it.name;
-    let filter = format!("module:{}", it.name);
-    match it.outcome {
+async fn used(broker: &Broker, module: &Hostile) {
+    let name = module.name;
+    let filter = format!("module:{}", module.name);
+    match module.outcome {
         Outcome::ConfigRefused(words) => {
             let at_read = broker.filtered("stored", &filter).await.expect_err(name);
             says(&at_read, "invalid-module-config", words);
@@ -200,8 +200,8 @@ async fn a_processor_with_a_hostile_module_writes_dead_letters_and_others_contin
     let rule = |name: &str| json!({ "on_error": { "attempts": 2, "topic": format!("aside.{name}") } });
     broker.put("good", levada_fixtures::CASES).await;
     for name in names {
-        let it = list.iter().find(|it| it.name == name).expect("it is listed");
-        broker.put(name, it.wasm.clone()).await;
+        let module = list.iter().find(|module| module.name == name).expect("it is listed");
+        broker.put(name, module.wasm.clone()).await;
         broker.topic(&format!("out.{name}"), 1, json!({})).await;
         let document = document("in", name, &format!("out.{name}"), rule(name));
         broker.processor(name, &document).await;

@@ -81,8 +81,9 @@ async fn transforms_have_the_same_outputs_as_native_code() {
     let at_least = json!({ "guarantee": "at-least-once" });
     broker.processor("stamped", &document("in", "stamp", "stamped", at_least)).await;
     for name in ["kept", "stamped"] {
-        let processor_info =
-            broker.processor_that(name, |it| it.tasks.iter().any(|task| task.records_in == count())).await;
+        let processor_info = broker
+            .processor_that(name, |processor| processor.tasks.iter().any(|task| task.records_in == count()))
+            .await;
         assert_eq!((processor_info.tasks[0].lag, processor_info.tasks[0].errors), (0, 0), "{processor_info:?}");
     }
     same(

@@ -63,7 +63,7 @@ fn protobuf_keeps_the_bytes_of_all_other_fields() {
             "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; import 'google/protobuf/struct.proto';
              import 'confluent/type/decimal.proto'; import 'google/protobuf/field_mask.proto';
              message Row {{ int64 n = 1; {} }} message Part {{ double x = 1; }} enum E {{ A = 0; }}",
-            Vec::from_iter(fields).join(" ")
+            fields.collect::<Vec<_>>().join(" ")
         );
         let rests: Vec<_> = (0..RECORDS).map(|_| random.protobuf_value(&kinds)).collect();
         check_copies(&server, &format!("t{round}"), "protobuf", &schema, [&[0, 8, 1], &[0, 8, 2]], &rests);
@@ -117,7 +117,7 @@ fn a_value_that_is_moved_over_the_same_json_is_an_error() {
 pub(super) fn store(server: &Server, topic: &str, values: &[Vec<u8>]) {
     let records =
         values.iter().map(|bytes| NewRecord { value: NewValue::Bytes(bytes.clone().into()), ..NewRecord::default() });
-    server.store(topic, &Vec::from_iter(records));
+    server.store(topic, &records.collect::<Vec<_>>());
 }
 
 /// The stored values of a topic, when it has at least so many.
@@ -137,7 +137,7 @@ pub(super) fn stored(server: &Server, topic: &str, count: usize) -> Vec<Vec<u8>>
 fn check_copies(server: &Server, topic: &str, kind: &str, schema: &str, starts: [&[u8]; 2], rests: &[Vec<u8>]) {
     let id = register(server, topic, kind, schema);
     let [before, after] = starts
-        .map(|start| Vec::from_iter(rests.iter().map(|rest| [&[0][..], &id.to_be_bytes(), start, rest].concat())));
+        .map(|start| rests.iter().map(|rest| [&[0][..], &id.to_be_bytes(), start, rest].concat()).collect::<Vec<_>>());
     store(server, topic, &before);
     let set = format!("{topic}_set");
     register(server, &set, kind, schema);

@@ -43,7 +43,7 @@ fn a_loss_needs_its_own_flag_and_keep_state_avoids_it() {
 
     project.edit("a.sql", "SUM(total)", "COUNT(*)");
     assert_has(&project.apply("--keep-state --accept-loss sums"), "it cannot keep its state");
-    assert_eq!(Vec::from_iter(project.sql("SELECT * FROM sums").lines()), ["shop,total", "a,1"]);
+    assert_eq!(project.sql("SELECT * FROM sums").lines().collect::<Vec<_>>(), ["shop,total", "a,1"]);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn a_team_changes_its_own_queries_and_learns_nothing_of_others() {
     project.sql(SALES);
     project.edit("a.sql", "'declined'", "'test'");
     run(&mut apply, b"").ok();
-    assert_eq!(Vec::from_iter(project.sql("SELECT * FROM sums").lines()), ["shop,total", "a,10"]);
+    assert_eq!(project.sql("SELECT * FROM sums").lines().collect::<Vec<_>>(), ["shop,total", "a,10"]);
 
     project.sql("CREATE STREAM hidden AS SELECT shop FROM sold");
     project.edit("a.sql", "'test'", "'other'");

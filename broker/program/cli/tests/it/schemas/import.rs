@@ -79,7 +79,8 @@ fn respond(responses: &BTreeMap<String, String>, request: &Request) -> (StatusCo
     }
     let path = request.uri().path().trim_start_matches("/registry");
     let with_deleted = request.uri().query().is_some_and(|query| query.contains("deleted=true"));
-    match responses.get(&format!("{path}?")).filter(|_| with_deleted).or(responses.get(path)) {
+    let body_with_deleted = if with_deleted { responses.get(&format!("{path}?")) } else { None };
+    match body_with_deleted.or(responses.get(path)) {
         Some(body) => (StatusCode::OK, body.clone()),
         None => (StatusCode::NOT_FOUND, json!({ "error_code": 40401, "message": "Not found." }).to_string()),
     }

@@ -49,8 +49,10 @@ async fn each_listener_logs_why_it_rejects_a_certificate() {
             open.push(ours.connect(address(&broker, listener), Some(&certificate)).await.expect("it learns it later"));
         }
         for listener in ["levada_http", "levada_kafka"] {
-            patiently(words, async || home.read("log").lines().any(|it| it.contains(listener) && it.contains(words)))
-                .await;
+            patiently(words, async || {
+                home.read("log").lines().any(|line| line.contains(listener) && line.contains(words))
+            })
+            .await;
         }
     }
     assert!(home.read("log").lines().any(|line| line.contains("WARN") && line.contains("rejected the certificate")));

@@ -36,7 +36,7 @@ impl Provider {
         let claims =
             json!({ "iss": self.issuer, "aud": "levada", "sub": "bob", "exp": 4_102_444_800_u64, "nonce": nonce });
         let message =
-            [json!({ "alg": "EdDSA" }), claims].map(|it| BASE64_URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
+            [json!({ "alg": "EdDSA" }), claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature = BASE64_URL_SAFE_NO_PAD.encode(self.key.sign(message.as_bytes()).expect("a signature"));
         let id_token = format!("{message}.{signature}");
         self.id_tokens.send(id_token.clone()).expect("it serves");

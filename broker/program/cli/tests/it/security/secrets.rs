@@ -110,7 +110,9 @@ async fn through_provider(broker: &Broker<'_>, provider: &Provider, responses: &
         let response = browser.get(callback).header("cookie", &attempt).send().await.expect("a response");
         let location = header(&response, "location");
         assert!(if is_accepted { location == "/" } else { location.contains("invalid_grant") }, "{location}");
-        secrets.extend(is_accepted.then(|| header(&response, "set-cookie")));
+        if is_accepted {
+            secrets.push(header(&response, "set-cookie"));
+        }
         responses.push(location);
     }
     secrets
@@ -180,8 +182,11 @@ async fn over_websocket(broker: &Broker<'_>, first: &str, second: &str) -> Strin
         Ok((mut socket, response)) => {
             let frame = json!({ "type": "authenticate", "id": 1, "token": second });
             socket.send(Message::text(frame.to_string())).await.expect("it is open");
-            let frames: Vec<_> =
-                socket.take(2).map(|frame| frame.map(|it| it.to_string()).unwrap_or_default()).collect().await;
+            let frames: Vec<_> = socket
+                .take(2)
+                .map(|frame| frame.map(|message| message.to_string()).unwrap_or_default())
+                .collect()
+                .await;
             format!("WebSocket {:?} {}", response.headers(), frames.concat())
         }
         Err(Error::Http(response)) => {

@@ -110,7 +110,7 @@ impl<'a> User<'a> {
         for (key, status) in [("a", 200), ("none", 404)] {
             let response = self.get(&format!("topics/{result}_next/lookup?key={key}")).await;
             assert_eq!(response.status(), status);
-            let header = response.headers().get("levada-omissions").map(|it| it.to_str().expect("text"));
+            let header = response.headers().get("levada-omissions").map(|header| header.to_str().expect("text"));
             said.push((format!("look-up of {key}"), header.unwrap_or_default().to_owned()));
         }
         let select = format!("SELECT n FROM {result}");

@@ -98,8 +98,11 @@ async fn above_the_memory_limit_a_processor_continues_and_its_description_has_th
     broker.topic("in", 1, json!({})).await;
     broker.aggregate("p", 1, json!({})).await;
     broker.store("in", &many_keys(1000)).await;
-    let moved = broker.processor_that("p", |it| {
-        it.tasks.iter().any(|task| task.state_entries == 1000 && task.state_bytes < 10_000 && task.file_bytes > 0)
+    let moved = broker.processor_that("p", |processor| {
+        processor
+            .tasks
+            .iter()
+            .any(|task| task.state_entries == 1000 && task.state_bytes < 10_000 && task.file_bytes > 0)
     });
     assert_eq!(moved.await.warning, None);
     let description = broker.server.levada(&["processor", "describe", "p"]).ok();
@@ -124,8 +127,11 @@ async fn the_demo_aggregates_its_feed() {
     broker.wait_for_no_lag("quakes-avro").await;
     let encoded = broker.server.levada(&["consume", "quakes-avro", "--output=json"]).json();
     let encoded = encoded.as_array().expect("records");
-    assert_eq!(encoded.len(), quakes.iter().filter(|it| it["magnitude"].as_f64() > Some(2.5)).count());
-    assert!(encoded.iter().all(|it| it["value_schema_id"] == 2 && it["value"]["id"] == it["key"]), "{encoded:?}");
+    assert_eq!(encoded.len(), quakes.iter().filter(|quake| quake["magnitude"].as_f64() > Some(2.5)).count());
+    assert!(
+        encoded.iter().all(|record| record["value_schema_id"] == 2 && record["value"]["id"] == record["key"]),
+        "{encoded:?}"
+    );
 
     for (sql, count) in [
         ("SELECT network, COUNT(*) FROM earthquakes GROUP BY network", "col_0"),
@@ -141,13 +147,15 @@ async fn the_demo_aggregates_its_feed() {
     let query = StateQuery { key: Some("Alaska".to_owned()), ..StateQuery::default() };
     let state = broker.client.processor_state("strongest-per-region", &query).await.expect("it has state");
     let first_day: Value = serde_json::from_str(state.entries[0].value.get()).expect("JSON");
-    let in_alaska = quakes.iter().filter(|it| it["place"].as_str().is_some_and(|place| place.ends_with(", Alaska")));
+    let in_alaska =
+        quakes.iter().filter(|quake| quake["place"].as_str().is_some_and(|place| place.ends_with(", Alaska")));
     let strongest = in_alaska.filter_map(|quake| quake["magnitude"].as_f64()).reduce(f64::max);
     assert_eq!(first_day["strongest"]["magnitude"].as_f64(), Some(strongest.expect("Alaska has earthquakes")));
 
     broker.wait_for_no_lag("energy-per-day").await;
     let gigajoules: f64 = broker.last_values("energy-per-day").await.values().filter_map(Value::as_f64).sum();
-    let magnitudes = quakes.iter().filter(|it| it["kind"] == "earthquake").filter_map(|it| it["magnitude"].as_f64());
+    let magnitudes =
+        quakes.iter().filter(|quake| quake["kind"] == "earthquake").filter_map(|quake| quake["magnitude"].as_f64());
     let expected: f64 = magnitudes.map(|magnitude| 10_f64.powf(1.5 * magnitude - 4.2)).sum();
     assert!((gigajoules - expected).abs() < 0.01, "{gigajoules} and {expected}");
 }

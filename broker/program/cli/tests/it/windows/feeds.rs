@@ -57,7 +57,7 @@ impl Feed {
         let mut found = self.broker.last_values(name).await;
         for (key, start, end, value) in windows {
             let window = (key, start, end);
-            assert_eq!(found.remove(&window).and_then(|it| it.as_f64()), Some(value), "{name}: {window:?}");
+            assert_eq!(found.remove(&window).and_then(|result| result.as_f64()), Some(value), "{name}: {window:?}");
         }
         assert_eq!(found, BTreeMap::new(), "{name}: the script does not have these windows");
         assert_eq!(dropped_late(&processor), late, "{name}");

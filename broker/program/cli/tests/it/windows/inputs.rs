@@ -28,7 +28,8 @@ async fn each_spelling_of_a_time_gives_the_same_windows() {
         (None, json!(["2026-01-01T00:00:05", "2026-01-01 01:00:30+01:00", "Thu, 01 Jan 2026 00:01:10 GMT"])),
     ];
     broker.topic("in", 1, json!({})).await;
-    let values = (0..3).map(|event| json!({ "t": Vec::from_iter(spellings.iter().map(|(_, times)| &times[event])) }));
+    let values =
+        (0..3).map(|event| json!({ "t": spellings.iter().map(|(_, times)| &times[event]).collect::<Vec<_>>() }));
     broker.store("in", &records(values)).await;
     for (index, (unit, _)) in spellings.iter().enumerate() {
         let name = format!("p{index}");
@@ -97,7 +98,8 @@ async fn the_changes_of_a_table_give_its_rows_and_its_deletes() {
     let document = manual.split("```").nth(1).and_then(|block| block.strip_prefix("json")).expect("a document");
     broker.processor("p", &serde_json::from_str(document).expect("JSON")).await;
     assert_eq!(broker.wait_for_no_lag("p").await.warning, None);
-    let table: BTreeMap<_, _> = broker.all("customers").await.into_iter().map(|it| (it.key, it.value)).collect();
+    let table: BTreeMap<_, _> =
+        broker.all("customers").await.into_iter().map(|record| (record.key, record.value)).collect();
     let ada = Bytes::from(r#"{"id":1,"name":"Ada L."}"#);
     assert_eq!(table, [(Some("1".into()), Some(ada)), (Some("2".into()), None)].into());
 }

@@ -45,7 +45,8 @@ type Row = (u32, i64, Option<Bytes>, Option<Bytes>);
 /// The number of late records, and the rows.
 async fn output(broker: &Broker, name: &str) -> (u64, Vec<Row>) {
     let late = dropped_late(&broker.wait_for_no_lag(name).await);
-    (late, broker.all(name).await.into_iter().map(|it| (it.partition, it.timestamp, it.key, it.value)).collect())
+    let records = broker.all(name).await.into_iter();
+    (late, records.map(|record| (record.partition, record.timestamp, record.key, record.value)).collect())
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ async fn count_orders(broker: &Broker, partitions: u32, aggregate: Value) {
     assert_eq!(rows[6].timestamp, 299_000, "the time of the window's latest record");
 
     let explained = broker.client.explain_window(SINK, "A", Some(0)).await.expect("it is open");
-    let orders: Vec<_> = explained.offsets.iter().map(|it| (it.topic.as_str(), it.time / 1000)).collect();
+    let orders: Vec<_> = explained.offsets.iter().map(|offset| (offset.topic.as_str(), offset.time / 1000)).collect();
     assert_eq!((orders, explained.matches), ([10, 30, 299, 50].map(|time| ("orders", time)).to_vec(), Some(true)));
 }
 
@@ -57,7 +57,7 @@ async fn an_uploaded_module_counts_orders_and_its_digest_explains_the_value() {
     let (module, _) = broker.client.put_module("mine", wasm.into(), true).await.expect("a module");
     count_orders(&broker, 3, json!({ "module": "mine" })).await;
     let explained = broker.client.explain_window(SINK, "B", Some(0)).await.expect("it is open");
-    let modules: Vec<_> = explained.modules.iter().map(|it| (it.module.as_str(), &it.digest)).collect();
+    let modules: Vec<_> = explained.modules.iter().map(|used| (used.module.as_str(), &used.digest)).collect();
     assert_eq!(modules, [("mine", &module.digest)]);
     says(&refused(broker.client.delete_module("mine").await.expect_err("it is in use")), "module-in-use", SINK);
 }

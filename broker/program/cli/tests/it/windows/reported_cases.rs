@@ -41,12 +41,12 @@ async fn no_window_waits_for_a_silent_partition() {
     // Key a belongs to partition 0, and key d to partition 1.
     broker.store("in", &at("a", &[1000, 11_000, 21_000])).await;
     assert_eq!(broker.rows("p", 3).await, ["a [0,10000)=1", "a [10000,20000)=1", "a [20000,30000)=1"]);
-    let processor = broker.processor_that("p", |it| it.tasks[0].stream_time >= Some(30_000)).await;
+    let processor = broker.processor_that("p", |processor| processor.tasks[0].stream_time >= Some(30_000)).await;
     assert_eq!(processor.tasks[1].stream_time, None);
 
     broker.store("in", &at("d", &[5000, 22_000])).await;
     assert_eq!(broker.rows("p", 4).await[3], "d [0,10000)=1");
-    let processor = broker.processor_that("p", |it| it.tasks[1].stream_time >= Some(22_000)).await;
+    let processor = broker.processor_that("p", |processor| processor.tasks[1].stream_time >= Some(22_000)).await;
     assert_eq!(dropped_late(&processor), 0);
 }
 
@@ -98,7 +98,7 @@ async fn a_dead_letter_is_the_original_record_and_a_rejected_one_stops_the_proce
 
     broker.server.levada(&["topic", "alter", "p.aside", "--config", "cleanup.policy=compact"]).ok();
     broker.store("in", &[NewRecord::text("a compacted topic rejects it, because it has no key")]).await;
-    let failed = broker.processor_that("p", |it| it.state == ProcessorState::Failed).await;
+    let failed = broker.processor_that("p", |processor| processor.state == ProcessorState::Failed).await;
     assert_eq!(failed.failure.expect("it has a reason").offset, Some(4));
     broker.server.levada(&["topic", "alter", "p.aside", "--config", "cleanup.policy=delete"]).ok();
     broker.client.resume_processor("p").await.expect("it resumes");

@@ -64,7 +64,8 @@ impl Nodes {
     pub(crate) fn request_p50_ms(&self, is_at_leader: bool, has_key: bool) -> f64 {
         let client = Client::new(&self.url()).expect("a valid address");
         let partitions = self.runtime.block_on(client.topic("bench")).expect("it exists").partitions;
-        let chosen = partitions.iter().find(|it| (it.leader == Some(1)) == is_at_leader).unwrap_or(&partitions[0]);
+        let chosen =
+            partitions.iter().find(|partition| (partition.leader == Some(1)) == is_at_leader).unwrap_or(&partitions[0]);
         let records = [NewRecord { partition: Some(chosen.partition), ..NewRecord::text("x".repeat(1024)) }];
         let times = (chosen.high_watermark..).take(300).map(|offset| {
             let key = has_key.then(|| format!("{}-{offset}", chosen.partition));

@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 #[expect(clippy::disallowed_methods, reason = "the pause is a part of the load")]
 pub(crate) fn start(setting: &Setting<'_>) {
-    let offsets = Vec::from_iter((0..PARTITIONS).map(|index| json!({"topic": "t", "partition": index, "offset": 0})));
+    let offsets: Vec<_> = (0..PARTITIONS).map(|index| json!({"topic": "t", "partition": index, "offset": 0})).collect();
     let body = json!({ "offsets": offsets });
     for commits in [GROUPS, 10_000] {
         let dir = setting.fresh("aged");

@@ -17,7 +17,6 @@ pub(crate) const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.
 /// Bytes of one record's value.
 const VALUE_BYTES: usize = 1024;
 
-/// What every measurement needs.
 pub(crate) struct Setting<'a> {
     /// An empty directory on the disk under test.
     pub(crate) dir: &'a Path,
@@ -59,7 +58,6 @@ pub(crate) fn batch(count: usize) -> Vec<u8> {
     built.stamp(levada_model::Offset(0), levada_model::LeaderEpoch(0)).bytes().to_vec()
 }
 
-/// Creates a topic.
 pub(crate) fn create(server: &Server, topic: &str, partitions: u32, durability: &str) {
     let body = format!(
         r#"{{"name":"{topic}","partitions":{partitions},"config":{{"durability":"{durability}","retention.bytes":2147483648}}}}"#

@@ -12,7 +12,6 @@ use tokio::time::{MissedTickBehavior, interval, timeout_at};
 
 use crate::measuring::process::Server;
 
-/// What a push measured.
 pub(crate) struct PushMeasurement {
     /// Megabytes of messages a second, of all sockets together.
     pub(crate) megabytes_a_second: f64,

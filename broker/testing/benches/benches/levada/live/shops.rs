@@ -105,8 +105,9 @@ impl Shops {
             store(source, n);
         }
         let state = delays.state.lock().expect("no thread panics");
-        let waited =
-            delays.shown.wait_timeout_while(state, Duration::from_secs(60), |it| it.times_ms.len() < count as usize);
+        let waited = delays
+            .shown
+            .wait_timeout_while(state, Duration::from_secs(60), |state| state.times_ms.len() < count as usize);
         let (state, wait) = waited.expect("no thread panics");
         assert!(!wait.timed_out(), "the pages show only {} of {count} writes", state.times_ms.len());
         Percentiles::of(state.times_ms.clone())

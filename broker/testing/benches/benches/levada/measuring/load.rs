@@ -15,7 +15,6 @@ use tokio::net::TcpStream;
 
 use super::process::Server;
 
-/// What a load measured.
 pub(crate) struct Measurement {
     /// Requests answered with a 2xx.
     pub(crate) requests: u64,
@@ -49,7 +48,6 @@ impl Measurement {
     }
 }
 
-/// A request as bytes.
 pub(crate) fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n");
     for (name, value) in headers {
@@ -70,7 +68,6 @@ pub(crate) trait RequestSource: Send {
     fn answered(&mut self, body: &[u8]) -> bool;
 }
 
-/// The same request repeatedly.
 struct RepeatedRequest(Vec<u8>);
 
 impl RequestSource for RepeatedRequest {

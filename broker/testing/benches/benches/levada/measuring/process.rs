@@ -23,7 +23,6 @@ pub(crate) fn program() -> Command {
 const OWN_TIMES: usize = 11;
 const CHILD_TIMES: usize = 13;
 
-/// A running server.
 pub(crate) struct Server {
     child: Child,
     /// The port it listens on.

@@ -23,7 +23,6 @@ const PARTITIONS: u32 = 4;
 /// Modules of a broker that has many.
 const MODULES: u32 = 100;
 
-/// What every measurement needs.
 pub(crate) struct Setting<'a> {
     /// An empty directory on the disk under test.
     pub(crate) dir: &'a Path,

@@ -18,7 +18,6 @@ pub(crate) fn passes(value: &[u8]) -> bool {
     serde_json::from_slice::<Body>(value).is_ok_and(|body| body.amt >= 500)
 }
 
-/// So many values.
 pub(crate) fn values(count: usize) -> Vec<Bytes> {
     let mut random = 0x1234_5678_9abc_def1_u64;
     let mut next = || {

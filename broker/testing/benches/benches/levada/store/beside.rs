@@ -77,7 +77,9 @@ impl Subject {
         turns.push(Percentiles::of(requests.into_iter().map(|(_, took)| to_ms(took)).collect()));
         // An upload must not run in the turn of the other broker.
         node.wait_for("bulk", |topic| {
-            topic["partitions"][0]["tier"]["pending_bytes"].as_u64().is_none_or(|it| it < TIER_OBJECT_BYTES_MAX as u64)
+            topic["partitions"][0]["tier"]["pending_bytes"]
+                .as_u64()
+                .is_none_or(|bytes| bytes < TIER_OBJECT_BYTES_MAX as u64)
         });
     }
 }

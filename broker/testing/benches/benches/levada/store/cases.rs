@@ -151,7 +151,7 @@ fn alter_all(node: &Node, config: &Value) {
 }
 
 fn wait_for_rows(node: &Node, topic: &str, rows: u64) {
-    node.wait_for(topic, |it| it["table"]["rows"] == rows && it["table"]["bad_rows"] == 0);
+    node.wait_for(topic, |description| description["table"]["rows"] == rows && description["table"]["bad_rows"] == 0);
 }
 
 /// Writes a record to each of the first partitions.

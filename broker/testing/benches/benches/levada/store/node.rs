@@ -104,8 +104,8 @@ impl Node {
     }
 
     pub(crate) fn wait_until_cold(&self, topic: &str) {
-        self.wait_for(topic, |it| {
-            let partitions = it["partitions"].as_array().expect("partitions");
+        self.wait_for(topic, |description| {
+            let partitions = description["partitions"].as_array().expect("partitions");
             partitions.iter().all(|partition| partition["size_bytes"] == 0)
         });
     }

@@ -23,7 +23,6 @@ pub(super) const TUMBLING: Count =
     Count { key_field: "customer", size_ms: 300_000, advance_ms: 300_000, is_final: false };
 const HOPPING: Count = Count { key_field: "shop", size_ms: 300_000, advance_ms: 5_000, is_final: false };
 
-/// What every measurement needs.
 pub(crate) struct Setting<'a> {
     /// An empty directory on the disk under test.
     pub(crate) dir: &'a Path,
@@ -179,8 +178,8 @@ pub(crate) fn commit(setting: &Setting<'_>) {
     });
     let buckets: Vec<_> = buckets.collect();
     let (_, all) = buckets.last().expect("a histogram");
-    let [p50, p99] =
-        [0.5, 0.99].map(|part| buckets.iter().find(|it| it.1 >= part * all).expect("the last has all").0 * 1e3);
+    let [p50, p99] = [0.5, 0.99]
+        .map(|part| buckets.iter().find(|(_, count)| *count >= part * all).expect("the last has all").0 * 1e3);
     let what = format!("{all} commits of a tumbling count, with up to {each} records each");
     table::figure(&what, &format!("p50 at most {p50:.0} ms, p99 at most {p99:.0} ms"));
 }
@@ -366,10 +365,13 @@ fn count_caught_up(broker: &Broker) -> usize {
     /// The feed never stops, so some task almost always has a lag.
     const LAG_MAX: u64 = 10;
     let list = broker.get("/v1/processors");
-    let names = list["processors"].as_array().expect("processors").iter().filter_map(|it| it["name"].as_str());
+    let names =
+        list["processors"].as_array().expect("processors").iter().filter_map(|processor| processor["name"].as_str());
     names
         .map(|name| broker.get(&format!("/v1/processors/{name}")))
-        .filter(|it| it["state"] == "running" && total(it, "records_in") > 0 && total(it, "lag") <= LAG_MAX)
+        .filter(|processor| {
+            processor["state"] == "running" && total(processor, "records_in") > 0 && total(processor, "lag") <= LAG_MAX
+        })
         .count()
 }
 

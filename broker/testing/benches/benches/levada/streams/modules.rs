@@ -123,7 +123,7 @@ fn move_timers(keys: u64) -> [f64; 2] {
     put(&broker, json!({ "stateful": { "module": "silence-alert", "config": { "after_ms": 60_000 } } }));
     let mut stored = 0;
     [1, 3].map(|step| {
-        let records = Vec::from_iter((stored..).zip((0..keys).step_by(step)));
+        let records: Vec<_> = (stored..).zip((0..keys).step_by(step)).collect();
         let cpu_before = broker.server.cpu_seconds();
         for records in records.chunks(REQUEST_RECORDS) {
             let body = orders::to_batches(records, |&(offset, key): &(u64, u64)| {
@@ -202,7 +202,7 @@ pub(super) fn upload(broker: &Broker, name: &str, wasm: &[u8]) {
 
 /// The number of rows that an aggregator emits.
 fn changes(values: &[String]) -> u64 {
-    orders::totals(values, 0).values().map(|it| it.0).sum()
+    orders::totals(values, 0).values().map(|(count, _)| count).sum()
 }
 
 /// The number of records that `silence-alert` emits.

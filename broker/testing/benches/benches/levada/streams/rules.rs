@@ -29,7 +29,7 @@ pub(super) fn rules(setting: &Setting<'_>) {
     let broker = start(setting.dir);
     let values = orders::values(0..setting.records);
     let requests: Vec<_> =
-        values.chunks(REQUEST_RECORDS).map(|it| orders::batches(it, |order| order.customer)).collect();
+        values.chunks(REQUEST_RECORDS).map(|values| orders::batches(values, |order| order.customer)).collect();
     broker.module("thresholds", levada_fixtures::THRESHOLDS);
     let topic = json!({ "name": "rules", "partitions": 1, "config": { "cleanup.policy": "compact" } });
     broker.json(Method::POST, "/v1/topics", &topic);

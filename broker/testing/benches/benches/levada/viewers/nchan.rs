@@ -19,7 +19,10 @@ pub(super) fn module() -> PathBuf {
 /// gets a heartbeat from Levada.
 #[expect(clippy::disallowed_methods, reason = "nginx reads a file, and does not say when it listens")]
 pub(super) fn start(module: &Path, dir: &Path, ping_seconds: u64) -> Server {
-    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr()).expect("a free port").port();
+    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+        .and_then(|listener| listener.local_addr())
+        .expect("a free port")
+        .port();
     let module = module.display();
     let config = format!(
         "load_module {module};

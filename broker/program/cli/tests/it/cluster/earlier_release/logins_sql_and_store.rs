@@ -28,7 +28,7 @@ struct User<'a> {
 impl User<'_> {
     /// Spaces separate the arguments.
     fn pipe(&self, line: &str, input: &str) -> Printed {
-        let mut command = self.server.command(&Vec::from_iter(line.split(' ')));
+        let mut command = self.server.command(&line.split(' ').collect::<Vec<_>>());
         run(command.env("LEVADA_TOKEN_FILE", self.token_file), input.as_bytes())
     }
 
@@ -95,7 +95,7 @@ async fn topics_of_billing(port: &ReservedPort, mechanism: ScramMechanism) -> us
     let key = mechanism.sign(&salted, b"Client Key");
     let last = format!("c=biws,r={nonce}");
     let signature = mechanism.sign(&mechanism.hash(&key), format!("{first},{challenge},{last}").as_bytes());
-    let proof = BASE64_STANDARD.encode(Vec::from_iter(key.iter().zip(&signature).map(|(one, other)| one ^ other)));
+    let proof = BASE64_STANDARD.encode(key.iter().zip(&signature).map(|(one, other)| one ^ other).collect::<Vec<_>>());
     let response = client.call(&sasl_authenticate::Request { auth_bytes: format!("{last},p={proof}").into() }).await;
     assert_eq!(response.error_code, ErrorCode::NONE);
     client.call(&metadata::Request::default()).await.topics.len()
@@ -121,7 +121,7 @@ async fn continue_the_queries(ada: &User<'_>) {
         Wait::patient()
             .until_ok(async || {
                 let printed = ada.pipe("sql --output=csv", &format!("SELECT {query} ORDER BY 1, 2"));
-                let rows = Vec::from_iter(printed.out.lines().skip(1)).join(" ");
+                let rows = printed.out.lines().skip(1).collect::<Vec<_>>().join(" ");
                 if rows == expected { Ok(()) } else { Err(format!("{query}: {printed:?}")) }
             })
             .await;
