@@ -5,6 +5,7 @@
 
 mod cluster_settings;
 mod directory_lock;
+mod error;
 mod jwt_keys;
 mod kafka_settings;
 mod node;
@@ -12,22 +13,23 @@ mod operator_files;
 mod options;
 mod process_limits;
 mod process_metrics;
+mod recovery;
 mod store_settings;
 mod tls;
 
 pub use cluster_settings::ClusterSettings;
 pub use directory_lock::DirectoryLock;
+pub use error::{ReadyError, ShutdownError, StartError};
 pub use jwt_keys::JwtSettings;
 pub use kafka_settings::KafkaSettings;
 pub use levada_access::Secret;
 pub use levada_engine::{RecoveryLosses, Watermarks};
 pub use levada_extension::ModuleHost;
 pub use levada_http::{ClusterSecret, OidcOptions, OptionError, ServerOptions, StartError as ServerStartError};
-pub use node::{
-    Node, ReadyError, ShutdownError, StartError, dry_run_recovery, recover, start, start_with, start_with_modules,
-};
+pub use node::{Node, start, start_with, start_with_modules};
 pub use operator_files::OperatorFiles;
 pub use options::{Auth, EngineSettings, NodeOptions};
 pub use process_limits::resident_bytes;
+pub use recovery::{dry_run_recovery, recover};
 pub use store_settings::StoreSettings;
 pub use tls::{TlsSettings, authority_file};

@@ -1,7 +1,6 @@
 //! The life of a node: lock the data directory, listen, open the engine and the processors, join the cluster, serve, and shut
 //! down without losing anything.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,11 +9,11 @@ use std::time::Duration;
 use levada_access::{JwtVerifier, Secret};
 use levada_backup::{BackupOptions, BackupService};
 use levada_engine::{
-    AccessOptions, CloseError, ClusterOptions, Engine, EngineOptions, EngineStore, GroupOptions, NodeFailure,
-    OpenError, RecoveredCluster, RecoveryLosses, new_operator_token,
+    AccessOptions, ClusterOptions, Engine, EngineOptions, EngineStore, GroupOptions, NodeFailure, OpenError,
+    new_operator_token,
 };
 use levada_extension::ModuleHost;
-use levada_http::{Backend, OptionError, Server, ServerOptions};
+use levada_http::{Backend, Server, ServerOptions};
 use levada_inlets::InletService;
 use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions};
 use levada_mirrors::MirrorService;
@@ -25,12 +24,12 @@ use levada_tables::TableService;
 use levada_threads::boxed;
 use levada_tls::AllowList;
 use levada_webhooks::{AllowedAddresses, WebhookService};
-use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout_at};
 
 use crate::directory_lock::DirectoryLock;
+use crate::error::{ReadyError, ShutdownError, StartError};
 use crate::jwt_keys::JwtKeys;
 use crate::operator_files::OperatorFiles;
 use crate::process_limits::{OpenFiles, handle_file_size_signal, raise_file_size_limit};
@@ -41,67 +40,6 @@ use crate::{EngineSettings, NodeOptions, process_metrics};
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
 /// The least time for closing the logs, however long the requests took.
 const CLOSE_TIME_MIN: Duration = Duration::from_secs(2);
-
-/// Why a node did not start; nothing was changed.
-#[derive(Debug, Error)]
-pub enum StartError {
-    /// An option has an invalid value.
-    #[error(transparent)]
-    Option(#[from] OptionError),
-    /// A setting of the object store is invalid, or its keys are missing.
-    #[error("{0}")]
-    Store(String),
-    /// The data directory cannot be used.
-    #[error("cannot use the data directory {path}; choose another with --data-dir")]
-    DataDir {
-        path: String,
-        /// The error of the system.
-        source: io::Error,
-    },
-    /// Another broker uses the data directory.
-    #[error(
-        "the data directory {path} is in use by another broker; stop that broker, or choose another with --data-dir"
-    )]
-    InUse { path: String },
-    /// [`recover`] could not found a cluster from the data directory.
-    #[error(transparent)]
-    Recover(OpenError),
-    /// A certificate or a key cannot be used.
-    #[error(transparent)]
-    Tls(#[from] levada_tls::TlsError),
-    /// The HTTP server did not start.
-    #[error(transparent)]
-    Server(#[from] levada_http::StartError),
-    /// The Kafka listener did not start.
-    #[error("cannot listen for Kafka clients on {address}: {error}; choose another address with --kafka-listen")]
-    Kafka {
-        address: SocketAddr,
-        /// The error of the system.
-        error: io::Error,
-    },
-}
-
-/// Why a node did not become ready for clients.
-#[derive(Debug, Error)]
-pub enum ReadyError {
-    /// The data directory could not be opened.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// The node cannot be a member of its cluster.
-    #[error(transparent)]
-    Failed(#[from] NodeFailure),
-}
-
-/// Why a shutdown was not clean; the next start recovers.
-#[derive(Debug, Error)]
-pub enum ShutdownError {
-    /// A log could not be closed.
-    #[error(transparent)]
-    Close(#[from] CloseError),
-    /// The logs were not closed in time.
-    #[error("the logs were not closed within --shutdown-timeout-ms")]
-    TimedOut,
-}
 
 /// A running node. Dropping it closes every connection and no log, so that the next start recovers; see
 /// [`shutdown`](Self::shutdown).
@@ -234,30 +172,6 @@ pub async fn start_with(
         _tls: tls,
         lock,
     })
-}
-
-/// Founds a new cluster from the data directory of a stopped node, after its cluster has lost its quorum for ever. It blocks.
-///
-/// # Errors
-/// When a broker uses the directory, or it is not that of a node.
-pub fn recover(data_dir: &Path) -> Result<RecoveredCluster, StartError> {
-    let lock = lock_existing(data_dir)?;
-    Engine::recover(&lock.storage(data_dir)?, data_dir).map_err(StartError::Recover)
-}
-
-/// What [`recover`] would lose. The node stays a member of its cluster. It blocks.
-///
-/// # Errors
-/// As [`recover`].
-pub fn dry_run_recovery(data_dir: &Path) -> Result<RecoveryLosses, StartError> {
-    let lock = lock_existing(data_dir)?;
-    Engine::dry_run_recovery(&lock.storage(data_dir)?, data_dir).map_err(StartError::Recover)
-}
-
-fn lock_existing(data_dir: &Path) -> Result<DirectoryLock, StartError> {
-    // The lock would create a directory whose name is mistyped.
-    data_dir.metadata().map_err(|source| StartError::DataDir { path: data_dir.display().to_string(), source })?;
-    DirectoryLock::acquire(data_dir)
 }
 
 fn start_kafka(
