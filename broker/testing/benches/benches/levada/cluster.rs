@@ -11,7 +11,7 @@ mod standby;
 
 use std::time::Instant;
 
-use nodes::Nodes;
+use nodes::{IdempotencyKey, Nodes, Role};
 
 use crate::measuring::turns::{Turns, in_turns};
 use crate::measuring::{is_wanted, median, number, table};
@@ -58,12 +58,12 @@ fn produce(turns: u64) {
         compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), three, one);
     }
     compare_rates("three nodes, linger 20 ms against linger 0", &three[2], &three[0]);
-    for (what, is_at_leader, has_key) in [
-        ("at the leader", true, false),
-        ("at a follower", false, false),
-        ("at the leader, with an idempotency key", true, true),
+    for (what, role, key) in [
+        ("at the leader", Role::Leader, IdempotencyKey::Omitted),
+        ("at a follower", Role::Follower, IdempotencyKey::Omitted),
+        ("at the leader, with an idempotency key", Role::Leader, IdempotencyKey::Sent),
     ] {
-        compare_p50(what, &both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key));
+        compare_p50(what, &both, turns, |nodes| nodes.request_p50_ms(role, key));
     }
 }
 
@@ -71,7 +71,7 @@ fn produce(turns: u64) {
 fn beside_idle(partitions: u64, turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(partitions));
     let what = format!("at the leader, to one of {partitions} partitions");
-    compare_p50(&what, &both, turns, |nodes| nodes.request_p50_ms(true, false));
+    compare_p50(&what, &both, turns, |nodes| nodes.request_p50_ms(Role::Leader, IdempotencyKey::Omitted));
 }
 
 fn compare_p50(what: &str, both: &[Nodes; 2], turns: u64, measure_ms: impl Fn(&Nodes) -> f64) {

@@ -21,6 +21,19 @@ pub(crate) struct Nodes {
     dir: TempDir,
 }
 
+/// The role of the node that gets a request, in the partition of the request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    Follower,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IdempotencyKey {
+    Sent,
+    Omitted,
+}
+
 impl Nodes {
     pub(crate) fn start(count: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -61,14 +74,15 @@ impl Nodes {
     }
 
     /// The median time of requests with one record, sent one after the other. A single node is always the leader.
-    pub(crate) fn request_p50_ms(&self, is_at_leader: bool, has_key: bool) -> f64 {
+    pub(crate) fn request_p50_ms(&self, role: Role, key: IdempotencyKey) -> f64 {
+        let is_at_leader = role == Role::Leader;
         let client = Client::new(&self.url()).expect("a valid address");
         let partitions = self.runtime.block_on(client.topic("bench")).expect("it exists").partitions;
         let chosen =
             partitions.iter().find(|partition| (partition.leader == Some(1)) == is_at_leader).unwrap_or(&partitions[0]);
         let records = [NewRecord { partition: Some(chosen.partition), ..NewRecord::text("x".repeat(1024)) }];
         let times = (chosen.high_watermark..).take(300).map(|offset| {
-            let key = has_key.then(|| format!("{}-{offset}", chosen.partition));
+            let key = (key == IdempotencyKey::Sent).then(|| format!("{}-{offset}", chosen.partition));
             let begun = Instant::now();
             let request = client.produce_with_key("bench", &records, AcksWord::All, key.as_deref());
             assert!(!self.runtime.block_on(request).expect("it is stored").duplicate);
