@@ -248,8 +248,8 @@ fn record_parts<M: Module>(offset: u64, record: &TestRecord) -> RecordParts<'_> 
     (
         offset,
         record.timestamp_ms.wrapping_sub(CALL.time_ms),
-        record.key.filter(|_| M::FIELDS.contains(Fields::KEY)),
-        record.value.filter(|_| M::FIELDS.contains(Fields::VALUE)),
+        if M::FIELDS.contains(Fields::KEY) { record.key } else { None },
+        if M::FIELDS.contains(Fields::VALUE) { record.value } else { None },
         if M::FIELDS.contains(Fields::HEADERS) { record.headers } else { vec![] },
     )
 }

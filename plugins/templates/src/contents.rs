@@ -147,9 +147,9 @@ pub(crate) fn files(world: World, language: Language) -> Vec<File> {
     });
     match language {
         Language::Go => (),
-        Language::Rust => {
-            files.extend([WIT, STATEFUL_WIT, CONTRACT_WIT].into_iter().flat_map(|it| moved(it, "wit/", "levada/wit/")))
-        }
+        Language::Rust => files.extend(
+            [WIT, STATEFUL_WIT, CONTRACT_WIT].into_iter().flat_map(|files| moved(files, "wit/", "levada/wit/")),
+        ),
         Language::JavaScript | Language::TypeScript | Language::Python => {
             // The toolchains read one package, and find those that it depends on in `deps`.
             files.extend(moved(CONTRACT_WIT, "wit/0.2.0/", "levada/wit/"));

@@ -94,9 +94,9 @@ impl Language {
     pub fn commands(self, name: &str, world: World) -> Vec<String> {
         let mut commands =
             vec!["sh build.sh".to_owned(), format!("levada module push {name} {} --activate", self.wasm())];
-        commands.extend(
-            (world == World::Stateful).then(|| format!("levada processor put {name} processor.json --create-topics")),
-        );
+        if world == World::Stateful {
+            commands.push(format!("levada processor put {name} processor.json --create-topics"));
+        }
         commands
     }
 

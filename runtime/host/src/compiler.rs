@@ -63,17 +63,20 @@ pub(crate) enum Task {
     Config,
 }
 
-/// Why a task failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TaskError {
-    /// The input is invalid.
     Input(String),
     /// The task used all its CPU time.
-    OutOfTime { cpu_s: u64 },
+    OutOfTime {
+        cpu_s: u64,
+    },
     /// The input needed too much memory, or crashed the compiler.
     Crashed(String),
     /// The output is too large.
-    TooLarge { what: &'static str, max: usize },
+    TooLarge {
+        what: &'static str,
+        max: usize,
+    },
     /// The input is not the cause.
     Host(String),
 }

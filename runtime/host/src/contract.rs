@@ -17,7 +17,6 @@ const MODULE: &str = "levada:plugin/module@0.1.0";
 const TYPES: &str = "levada:plugin/types@0.1.0";
 const PARTITIONER: &str = "levada:plugin/partitioner@0.1.0";
 const ASSIGNOR: &str = "levada:plugin/assignor@0.1.0";
-/// The interface of transforms.
 pub(crate) const TRANSFORM: &str = "levada:plugin/transform@0.1.0";
 /// The interface of transforms over JSON.
 pub(crate) const TRANSFORM_JSON: &str = "levada:plugin/transform-json@0.1.0";

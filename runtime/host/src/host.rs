@@ -47,7 +47,6 @@ const COMPILER_STACK_BYTES: usize = 64 << 20;
 pub struct HostOptions {
     /// The directory for compiled modules. The host creates it; no other program may write to it.
     pub directory: PathBuf,
-    /// How modules are compiled.
     pub compiler: Compiler,
     /// The clock for log lines and for the start of an instance, until an engine sets its own.
     pub clock: Arc<dyn Clock>,
@@ -56,7 +55,6 @@ pub struct HostOptions {
     /// Most memory of one instance, its memories and tables together. It is clamped to
     /// [`MODULE_MEMORY_BYTES`](levada_model::limits::MODULE_MEMORY_BYTES).
     pub instance_memory_bytes_max: usize,
-    /// Most instances.
     pub instances_max: usize,
     /// The largest time limits of a module.
     pub time_limits_max: ModuleTimeLimits,
@@ -163,7 +161,7 @@ impl Host {
     }
 
     fn keeps(&self, known: &BTreeSet<ModuleDigest>, digest: &ModuleDigest) -> bool {
-        known.contains(digest) || self.interpreter.as_ref().is_some_and(|it| it.digest() == *digest)
+        known.contains(digest) || self.interpreter.as_ref().is_some_and(|interpreter| interpreter.digest() == *digest)
     }
 
     /// Compiles a module, unless all its files are stored.
@@ -333,7 +331,8 @@ impl Inner {
 
     /// Returns a version that is already loaded, if the component for its dry runs is stored too.
     fn loaded_and_stored(&self, digest: ModuleDigest) -> Option<Arc<Version>> {
-        self.loaded(digest).filter(|_| self.artifacts.component(digest).is_some())
+        let version = self.loaded(digest)?;
+        self.artifacts.component(digest).is_some().then_some(version)
     }
 
     /// Loads a version from its compiled files. This does not wait for a compilation: incomplete files are not loaded.

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use crate::instance::Instance;
 use crate::threads::job_principal;
 
-/// Most idle instances.
 const IDLE_MAX: usize = 128;
 
 /// The memory and the number of all instances together.

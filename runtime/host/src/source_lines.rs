@@ -46,7 +46,8 @@ pub(crate) fn with_lines_in_names(wasm: &[u8]) -> Option<Vec<u8>> {
                 continue;
             }
             Payload::ImportSection(imports) => {
-                imported = imports.into_imports().flatten().filter(|it| matches!(it.ty, TypeRef::Func(_))).count();
+                imported =
+                    imports.into_imports().flatten().filter(|import| matches!(import.ty, TypeRef::Func(_))).count();
             }
             Payload::CodeSectionStart { range, .. } => code_start = range.start,
             Payload::CodeSectionEntry(body) => bodies.push(body),

@@ -23,7 +23,6 @@ pub(crate) struct Telemetry {
     stats: Mutex<Stats>,
 }
 
-/// How a call ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallEnd {
     /// With a result, or with an error that the module did not cause.

@@ -34,7 +34,6 @@ use crate::telemetry::CallEnd;
 use crate::threads::{QueueKey, is_host_thread, note_missed_deadline};
 use crate::time_limits::{Call, TimeRules, near_limit_warning};
 
-/// A module version.
 pub(crate) struct Version {
     this: Weak<Self>,
     host: Arc<Inner>,

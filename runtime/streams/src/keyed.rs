@@ -118,7 +118,7 @@ impl KeyedRun<'_> {
     fn add_backlog(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
         let loaded_before = self.store.load_ending_in(self.progress.closing_bounds(), |_| true);
         let due = self.store.parts_from(self.first_due()).take_while(|(bounds, _)| *bounds < loaded_before);
-        let due = Vec::from_iter(due.take(steps_max));
+        let due: Vec<_> = due.take(steps_max).collect();
         match due.iter().position(|(bounds, _)| bounds.is_waiting_record()) {
             // The file may name parts that have moved or gone since its last checkpoint.
             None if due.is_empty() => self.skip_before(loaded_before),
@@ -199,12 +199,14 @@ impl KeyedRun<'_> {
 
     /// Stores the keys and the emitted records of a wave. Only a complete wave has used its records.
     fn store_wave(&mut self, wave: &mut Wave<'_>, is_complete: bool) {
-        if let Some(last) = wave.last_timer.filter(|_| is_complete) {
+        if is_complete && let Some(last) = wave.last_timer {
             self.progress.close_from(Bounds { start: last.start + 1, ..last });
         }
         wave.changed_keys().for_each(|key| self.store_key(key));
         let first_input = self.outcome.handled.len();
-        let emitted = wave.take_emitted().map(|it| Emission { input: it.input.map(|index| first_input + index), ..it });
+        let emitted = wave
+            .take_emitted()
+            .map(|emission| Emission { input: emission.input.map(|index| first_input + index), ..emission });
         self.outcome.emitted.extend(emitted);
         if is_complete {
             for record in wave.records() {

@@ -19,7 +19,6 @@ pub struct Pair<'a> {
     pub record: Option<usize>,
 }
 
-/// A list of pairs.
 #[derive(Debug, Default)]
 pub struct Pairs {
     keys: String,
@@ -37,7 +36,6 @@ struct Entry {
 }
 
 impl Pairs {
-    /// The number of pairs.
     pub fn len(&self) -> usize {
         self.entries.len()
     }

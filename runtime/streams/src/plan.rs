@@ -341,7 +341,10 @@ impl Plan {
 
     fn execute_range_folds(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<(), ModuleCallError> {
         let RangeFolds { accumulators, records: indexes, ranges } = mem::take(&mut self.range_folds);
-        let Some(aggregator) = calls.aggregator.as_range_fold().filter(|_| !ranges.is_empty()) else { return Ok(()) };
+        let Some(aggregator) = calls.aggregator.as_range_fold() else { return Ok(()) };
+        if ranges.is_empty() {
+            return Ok(());
+        }
         let batch = select_records(calls, &mut [Group { records: indexes, ..Group::default() }], records);
         let before: Vec<_> = accumulators.iter().map(|(from, _)| from.map(|from| &*self.node(from).value)).collect();
         let after = aggregator.fold_ranges(&before, &batch, &ranges)?;
@@ -468,7 +471,7 @@ fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord
     let reads_places = calls.aggregator.reads_places();
     let selected = places.iter_mut().zip(records).filter(|(place, _)| place.is_some());
     for (index, (place, record)) in (0..).zip(selected) {
-        let origin = record.origin.filter(|_| reads_places);
+        let origin = if reads_places { record.origin } else { None };
         if index > 0 && !shares_section(last, origin) {
             sections.push(finish_section(mem::take(&mut writer), last, calls));
         }

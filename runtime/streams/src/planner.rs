@@ -70,7 +70,10 @@ impl Planner<'_> {
                 self.steps += 1;
                 continue;
             }
-            let Some(of_offset) = offsets.next().filter(|_| self.outcome.used < MODULE_CALL_RECORDS_MAX) else { break };
+            let Some(of_offset) = offsets.next() else { break };
+            if self.outcome.used >= MODULE_CALL_RECORDS_MAX {
+                break;
+            }
             self.steps += 1;
             for record in of_offset {
                 while self.progress.has_backlog() && self.close_next_window() {}

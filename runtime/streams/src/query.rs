@@ -151,7 +151,6 @@ impl StateQuery {
 }
 
 impl Search {
-    /// Begins a search.
     pub fn new(query: StateQuery) -> Self {
         Self { is_full: query.limit == 0, query, place: ScanPlace::START, entries: Vec::new() }
     }
@@ -371,7 +370,7 @@ impl Recomputation {
     pub fn value(&self, calls: Calls<'_>) -> Result<Option<Bytes>, ModuleCallError> {
         let mut plan = Plan::default();
         let parts = self.operator.store.groups_from(0).flat_map(|(_, group)| group.parts.iter());
-        let mut parts = Vec::from_iter(parts);
+        let mut parts: Vec<_> = parts.collect();
         // Hopping windows with entries have no panes.
         if let Some(whole) = parts.iter().find(|part| part.is_window && part.bounds == self.bounds) {
             parts = vec![whole];

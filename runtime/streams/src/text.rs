@@ -20,7 +20,9 @@ pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
     let mut key = String::from("[");
     for json in found {
         let json = json.filter(|json| *json != "null")?;
-        key.extend((key.len() > 1).then_some(','));
+        if key.len() > 1 {
+            key.push(',');
+        }
         // Producers escape different characters of the same string.
         match json::string(json) {
             Some(Cow::Owned(text)) => key.push_str(&serde_json::Value::from(text).to_string()),

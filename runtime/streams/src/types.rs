@@ -55,7 +55,6 @@ pub enum Emit {
 /// The settings of an aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowOptions {
-    /// The kind of window.
     pub windows: Windows,
     /// How long a window stays open after its end: 0 to [`TIME_MS_MAX`].
     pub grace_ms: i64,

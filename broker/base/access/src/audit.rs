@@ -29,7 +29,6 @@ pub struct AuditEntry {
     pub action: String,
     /// The object of the action, such as `orders`.
     pub resource: String,
-    /// How it ended.
     pub outcome: AuditOutcome,
     /// The id of the HTTP request; for a sum, of the first one.
     pub request_id: Option<String>,
@@ -41,7 +40,6 @@ pub struct AuditEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditOutcome {
-    /// It was done.
     Done,
     /// The permission was missing, or the credential was wrong.
     Denied,

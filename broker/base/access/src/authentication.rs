@@ -86,7 +86,6 @@ pub enum LoginError {
         /// which users exist.
         detail: String,
     },
-    /// The credential has expired.
     #[error("the credential has expired; get a new one")]
     Expired,
     /// The principal is disabled, or the maker of a ticket has lost its credential.
@@ -101,7 +100,6 @@ pub enum LoginError {
 }
 
 impl ExternalIdentity {
-    /// An identity without groups.
     pub fn new(principal: Subject, expires: Option<Timestamp>) -> Self {
         Self { principal, groups: Vec::new(), lacks_groups: false, expires, issued_at: None, display_name: None }
     }

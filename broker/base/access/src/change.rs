@@ -16,11 +16,7 @@ use crate::{AccessImage, Credential, Grant, LastLogin, Quota, Subject, SubjectIm
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum AccessChange {
     /// Sets those properties of a principal that are given.
-    PutPrincipal {
-        name: Subject,
-        groups: Option<BTreeSet<Subject>>,
-        disabled: Option<bool>,
-    },
+    PutPrincipal { name: Subject, groups: Option<BTreeSet<Subject>>, disabled: Option<bool> },
     /// Deletes a subject with its credentials, grants and quotas.
     DeleteSubject(Subject),
     /// Adds operations.
@@ -58,7 +54,6 @@ pub enum AccessRefusal {
     /// The change is invalid, for this reason.
     #[error("{0}")]
     Invalid(String),
-    /// A limit is reached.
     #[error("at most {max} {what}; remove one first")]
     Limit {
         /// What is counted.
@@ -192,7 +187,9 @@ impl AccessImage {
     }
 
     fn set_storage_quota(&mut self, prefix: &str, bytes: Option<u64>) -> Result<(), AccessRefusal> {
-        if let (Err(error), false) = (TopicName::new(prefix), prefix.is_empty()) {
+        if let Err(error) = TopicName::new(prefix)
+            && !prefix.is_empty()
+        {
             return Err(AccessRefusal::Invalid(format!("no topic can have this prefix: {error}")));
         }
         let quotas = &mut Arc::make_mut(&mut self.settings).storage_quotas;

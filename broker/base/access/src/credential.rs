@@ -41,13 +41,11 @@ pub struct Token {
     pub secret: Secret,
 }
 
-/// A stored credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Credential {
     /// The name of its principal.
     pub principal: String,
-    /// When it was created.
     pub created_at: Timestamp,
     /// When it ends; none: never.
     pub expires: Option<Timestamp>,
@@ -93,7 +91,6 @@ pub struct OriginalToken {
 }
 
 impl Secret {
-    /// Wraps a text.
     pub fn new(text: String) -> Self {
         Self(text)
     }
@@ -205,7 +202,10 @@ impl Credential {
         max: usize,
     ) -> Option<CredentialId> {
         let own: Vec<_> = own.map(|(id, credential)| (credential.created_at, *id)).collect();
-        own.iter().min().filter(|_| own.len() >= max).map(|(_, id)| *id)
+        if own.len() < max {
+            return None;
+        }
+        own.iter().min().map(|(_, id)| *id)
     }
 
     /// Whether this is its secret. The time of the comparison says nothing about the stored digest.

@@ -17,7 +17,6 @@ pub struct Grant {
     pub pattern: Pattern,
     /// A name or a prefix. The empty prefix matches all names, and the cluster.
     pub name: String,
-    /// What is allowed.
     pub operations: BTreeSet<Operation>,
 }
 

@@ -49,7 +49,6 @@ pub struct AccessSettings {
 }
 
 impl AccessImage {
-    /// Whether nothing is stored.
     pub fn is_empty(&self) -> bool {
         !self.has_principals()
             && self.credentials.is_empty()

@@ -253,8 +253,9 @@ impl JwtIssuer {
         }
         let issued_at = time(&claims["iat"]).map(|issued| issued.min(Timestamp(latest_start)));
         let display_name = NAME_CLAIMS.into_iter().find_map(|name| claims[name].as_str());
-        let display_name = display_name
-            .map(|name| name.chars().filter(|it| !it.is_control()).take(PRINCIPAL_NAME_CHARS_MAX).collect());
+        let display_name = display_name.map(|name| {
+            name.chars().filter(|character| !character.is_control()).take(PRINCIPAL_NAME_CHARS_MAX).collect()
+        });
         Ok(ExternalIdentity { principal, groups, lacks_groups, expires: Some(expires), issued_at, display_name })
     }
 }

@@ -34,7 +34,6 @@ pub enum OwnerAbsence {
     Disabled,
     /// An operator has deleted the principal.
     Deleted,
-    /// The broker owns nothing.
     Broker,
 }
 

@@ -82,7 +82,6 @@ impl Quota {
 }
 
 impl Quotas {
-    /// One limit.
     pub fn get(&self, quota: Quota) -> Option<NonZeroU64> {
         self.0[quota as usize]
     }

@@ -15,9 +15,7 @@ pub const SCRAM_ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero"
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ScramMechanism {
-    /// SCRAM-SHA-256.
     Sha256,
-    /// SCRAM-SHA-512.
     Sha512,
 }
 
@@ -39,7 +37,6 @@ pub struct ScramKeys {
 }
 
 impl ScramMechanism {
-    /// Both mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// Its name in SASL.

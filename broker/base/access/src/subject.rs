@@ -19,14 +19,12 @@ const CERTIFICATE: &str = "cert:";
 #[serde(try_from = "String", into = "String")]
 pub struct Subject(Arc<str>);
 
-/// What a [`Subject`] names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubjectKind {
     /// A principal that logs in with the broker's own credentials.
     Local,
     /// A principal that logs in with a JWT or a certificate.
     External,
-    /// A group of principals.
     Group,
     /// Every principal that has logged in.
     Everyone,
@@ -111,7 +109,6 @@ impl Subject {
         self.0.strip_prefix(GROUP)
     }
 
-    /// What it names.
     pub fn kind(&self) -> SubjectKind {
         match self.as_str() {
             EVERYONE => SubjectKind::Everyone,

@@ -19,7 +19,6 @@ use crate::{QuerySecret, Secret};
 
 const PREFIX: &str = "lvt_";
 
-/// What a ticket says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ticket {

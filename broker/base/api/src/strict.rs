@@ -199,8 +199,10 @@ pub(crate) fn whole<'de, T: TryFrom<u64>, D: Deserializer<'de>>(deserializer: D)
             write!(f, "an integer from 0 to {most}")
         }
         fn visit_u64<E: Error>(self, n: u64) -> Result<T, E> {
-            let integer = T::try_from(n).ok().filter(|_| n <= JSON_INTEGER_MAX);
-            integer.ok_or_else(|| E::invalid_value(serde::de::Unexpected::Unsigned(n), &self))
+            match T::try_from(n) {
+                Ok(integer) if n <= JSON_INTEGER_MAX => Ok(integer),
+                _ => Err(E::invalid_value(serde::de::Unexpected::Unsigned(n), &self)),
+            }
         }
     }
     deserializer.deserialize_u64(WholeVisitor(PhantomData))

@@ -96,7 +96,10 @@ impl Storing {
         let mut index = 0;
         json::rewrite_parts(json, out, &mut |name, part, out| {
             index += 1;
-            let Some(places) = places.part(name).filter(|_| result.is_ok()) else {
+            if result.is_err() {
+                return out.extend_from_slice(part.as_bytes());
+            }
+            let Some(places) = places.part(name) else {
                 return out.extend_from_slice(part.as_bytes());
             };
             let had_doubt = self.doubt.is_some();

@@ -108,7 +108,7 @@ impl Protobuf {
 
     /// Whether no map changes the indexes of a message.
     pub(crate) fn has_maps_last(&self) -> bool {
-        let is_entry = Vec::from_iter(self.types.own().iter().map(|message| message.is_map_entry));
+        let is_entry: Vec<_> = self.types.own().iter().map(|message| message.is_map_entry).collect();
         self.types.own().iter().all(|message| message.nested.is_sorted_by_key(|id| is_entry[*id]))
     }
 
@@ -245,8 +245,9 @@ fn read(text: &str, references: &[Reference]) -> Result<Vec<FileDescriptorProto>
 /// None if the texts need no repair, or have other errors too.
 fn read_repaired(text: &str, references: &[Reference]) -> Option<Vec<FileDescriptorProto>> {
     let own = repairs::repair(text);
-    let others =
-        references.iter().map(|it| Reference { name: it.name.clone(), text: repairs::repair(&it.text).into() });
+    let others = references
+        .iter()
+        .map(|reference| Reference { name: reference.name.clone(), text: repairs::repair(&reference.text).into() });
     let others: Vec<_> = others.collect();
     let is_unchanged = own == text && others.iter().zip(references).all(|(new, old)| new.text == old.text);
     if is_unchanged { None } else { read(&own, &others).ok() }

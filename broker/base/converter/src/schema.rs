@@ -95,7 +95,6 @@ impl Schema {
         }
     }
 
-    /// Its language.
     pub fn kind(&self) -> SchemaType {
         self.kind
     }
@@ -133,7 +132,7 @@ impl Schema {
     pub fn warnings(&self) -> Vec<String> {
         let own = match &self.compiled {
             Compiled::Avro(avro) => avro.warnings.clone(),
-            Compiled::Protobuf(protobuf) => Vec::from_iter(protobuf.flaw.clone()),
+            Compiled::Protobuf(protobuf) => protobuf.flaw.iter().cloned().collect(),
             Compiled::Json(json) => json.warnings(),
         };
         let all = language::doubt(self.kind, &self.text).into_iter().chain(own);

@@ -5,7 +5,6 @@ use levada_model::{ConnectType, SchemaType, TimeUnit};
 /// The type of a value. Every value may also be null, or absent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// True or false.
     Boolean,
     /// An integer with 32 bits.
     Int,
@@ -126,7 +125,7 @@ impl Shape {
             Self::Array(element) => Self::Array(change(None, *element).into()),
             Self::Map(value) => Self::Map(change(None, *value).into()),
             Self::Struct(fields) => {
-                Self::Struct(fields.into_iter().map(|(name, it)| (name.clone(), change(Some(&name), it))).collect())
+                Self::Struct(fields.into_iter().map(|(name, part)| (name.clone(), change(Some(&name), part))).collect())
             }
             other => other,
         }

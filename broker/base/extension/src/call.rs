@@ -44,7 +44,6 @@ pub struct CallSection {
     pub base_timestamp: Timestamp,
     /// Whether the timestamps are the producer's or the broker's.
     pub timestamp_type: TimestampType,
-    /// The number of records.
     pub record_count: u32,
     /// The record section of a batch of version 2 (KIP-98), decompressed and without control records.
     pub records: Bytes,
@@ -58,17 +57,10 @@ pub enum ModuleCallError {
     Unsupported,
     /// The module returned an error.
     #[error("{reason}")]
-    Failed {
-        /// The module's message.
-        reason: String,
-    },
+    Failed { reason: String },
     /// The module was stopped; its instance is lost.
     #[error("{reason}")]
-    Stopped {
-        cause: StopCause,
-        /// A description.
-        reason: String,
-    },
+    Stopped { cause: StopCause, reason: String },
     /// The module returned an invalid result.
     #[error(transparent)]
     InvalidResult(#[from] crate::ModuleResultError),
@@ -86,23 +78,15 @@ pub enum ModuleCallError {
     Off,
     /// The module does not exist or cannot be loaded.
     #[error("{reason}")]
-    NotLoaded {
-        reason: String,
-    },
+    NotLoaded { reason: String },
     /// The call is larger than the limit. Smaller ones may succeed.
     #[error("{bytes} bytes are too many for a module: it accepts at most {bytes_max} at once")]
-    TooLarge {
-        /// The size.
-        bytes: usize,
-        /// The limit.
-        bytes_max: usize,
-    },
+    TooLarge { bytes: usize, bytes_max: usize },
 }
 
 /// Why a module was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopCause {
-    /// It trapped.
     Trap,
     /// It exceeded its time limit.
     Deadline,
@@ -126,7 +110,6 @@ impl CallBatch {
         places.any(|place| Some(place) != first)
     }
 
-    /// The number of records.
     pub fn record_count(&self) -> usize {
         self.sections.iter().map(|section| section.record_count as usize).sum()
     }

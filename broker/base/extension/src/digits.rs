@@ -152,7 +152,9 @@ impl Restorer {
                 texts.rotate_left(1);
                 texts.back().copied()
             });
-            let Some(original) = original.filter(|it| self.types.may_write(it, number.text)) else { continue };
+            let Some(original) = original.filter(|original| self.types.may_write(original, number.text)) else {
+                continue;
+            };
             let growth = original.len().saturating_sub(number.text.len());
             self.bytes_left = self.bytes_left.checked_sub(growth).ok_or(ModuleResultError::TooLarge {
                 bytes: MODULE_ANSWER_BYTES_MAX - self.bytes_left + growth,

@@ -214,6 +214,5 @@ pub trait ModuleVersion: Send + Sync {
     /// Lines of the log, starting with number `from`, at most `lines_max`.
     fn logs(&self, from: u64, lines_max: usize) -> LogPage;
 
-    /// The module's statistics.
     fn stats(&self) -> ModuleStats;
 }

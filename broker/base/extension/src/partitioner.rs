@@ -45,7 +45,6 @@ pub enum PartitionerError {
         /// The index of the key.
         index: usize,
         partition: PartitionIndex,
-        /// The number of partitions.
         partition_count: u32,
     },
 }

@@ -61,7 +61,8 @@ impl CallBatch {
     /// If a record is malformed.
     pub fn halves(&self) -> Result<(Self, Self), MalformedRecord> {
         let middle = self.record_count() / 2;
-        let positions = Vec::from_iter(self.records().flatten().map(|it| (it.topic, it.partition, it.offset)));
+        let positions: Vec<_> =
+            self.records().flatten().map(|record| (record.topic, record.partition, record.offset)).collect();
         let starts = (1..positions.len()).filter(|index| positions[index - 1] != positions[*index]);
         if let Some(start) = starts.min_by_key(|start| start.abs_diff(middle)) {
             return self.split_at(start);

@@ -142,7 +142,8 @@ impl TopicAliases {
 impl Reaction {
     /// The memory of its records, with what they share with the event's record.
     pub fn output_bytes(&self, event: &Event<'_>) -> usize {
-        let (key, value, headers) = event.record.map_or((None, None, &[][..]), |it| (it.key, it.value, it.headers));
+        let (key, value, headers) =
+            event.record.map_or((None, None, &[][..]), |record| (record.key, record.value, record.headers));
         let sizes = self.emit.iter().map(|(_, emitted)| {
             held(
                 if let Part::Given(given) = &emitted.key { given.as_deref() } else { key },

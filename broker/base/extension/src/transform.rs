@@ -60,9 +60,7 @@ impl Verdicts {
 /// What happens to a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The record passes unchanged.
     Pass,
-    /// The record is dropped.
     Drop,
     /// These records replace it, in order.
     Emit(Vec<EmittedRecord>),
@@ -75,7 +73,6 @@ pub enum Verdict {
 pub struct EmittedRecord {
     /// The output that a transform names. The use of the transform checks it.
     pub to: Option<String>,
-    /// The key, or none.
     pub key: Part<Option<Bytes>>,
     /// The value; none is a tombstone.
     pub value: Part<Option<Bytes>>,

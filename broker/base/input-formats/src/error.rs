@@ -22,7 +22,6 @@ pub struct InputError {
 /// The kinds of [`InputError`]. Reading continues only after `Value`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// One value is invalid.
     Value,
     /// The input is ambiguous or damaged.
     Input,
@@ -30,7 +29,6 @@ pub enum ErrorKind {
     TooLarge,
     /// The input is another kind of file, such as a spreadsheet.
     Unsupported,
-    /// Reading failed.
     Io,
 }
 

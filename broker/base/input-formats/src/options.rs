@@ -9,10 +9,8 @@ use levada_model::limits::MESSAGE_BYTES_CEILING;
 
 use crate::{Encoding, KeptMembers};
 
-/// How a [`Reader`](crate::Reader) reads.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// What the input contains.
     pub format: Format,
     /// The encoding of input without a byte order mark. Without one it is UTF-8, or UTF-16 if it looks so.
     pub encoding: Option<Encoding>,
@@ -44,7 +42,6 @@ pub struct Options {
     pub unpacked_bytes_max: u64,
 }
 
-/// What the input contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
     /// JSON values: one in each line, indented, or several in a row. An array of objects that spans lines gives its elements.

@@ -97,7 +97,7 @@ impl<'a> Reader<'a> {
                 [&mut options.key_pointer, &mut options.time_pointer]
                     .into_iter()
                     .flatten()
-                    .for_each(|it| table.rename(it));
+                    .for_each(|pointer| table.rename(pointer));
                 Values::Table(Box::new(table))
             }
             Format::Json if options.key_separator.is_some() || options.terminator.is_some() => Values::Lines(source),

@@ -30,7 +30,6 @@ pub struct Converter {
     unescaped: Vec<u8>,
 }
 
-/// A converted row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row<'a> {
     /// In the format `TEXT`: the text of one column, or a JSON array of several.

@@ -10,7 +10,6 @@ pub enum Change<'a> {
     Begin {
         /// The start of its commit record.
         commit: Lsn,
-        /// Its id.
         xid: u32,
     },
     /// The end of a transaction.
@@ -20,30 +19,21 @@ pub enum Change<'a> {
     },
     /// The columns of a table. They come before its first change, and again when they may have changed.
     Relation(Relation),
-    /// A new row.
     Insert {
-        /// The table's id.
         table: u32,
-        /// The row.
         new: Tuple<'a>,
     },
-    /// A changed row.
     Update {
-        /// The table's id.
         table: u32,
         /// The earlier key, if it has changed or is large. With `REPLICA IDENTITY FULL`, always the whole earlier row.
         old: Option<Tuple<'a>>,
-        /// The row.
         new: Tuple<'a>,
     },
-    /// A deleted row.
     Delete {
-        /// The table's id.
         table: u32,
         /// At least its key.
         old: Tuple<'a>,
     },
-    /// A `TRUNCATE`.
     Truncate {
         /// The ids of its tables.
         tables: Vec<u32>,
@@ -55,7 +45,6 @@ pub enum Change<'a> {
 /// The published columns of a table, as they were at a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relation {
-    /// The table's id.
     pub id: u32,
     pub(crate) has_full_identity: bool,
     pub(crate) columns: Vec<RelationColumn>,

@@ -23,7 +23,6 @@ pub struct ServerState {
     pub inserted: Lsn,
 }
 
-/// A replication slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {
     /// The position that its client has stored. None while the slot is created.

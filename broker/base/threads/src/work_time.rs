@@ -33,7 +33,6 @@ pub enum WorkKind {
 /// The sum of the time slices of one principal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkTime {
-    /// Its name.
     pub principal: String,
     pub kind: WorkKind,
     /// The sum. On a busy machine it is more than the CPU time.

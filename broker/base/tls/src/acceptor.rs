@@ -27,7 +27,6 @@ pub enum CertificateSource {
     Files {
         /// The server's certificate, followed by those of its intermediate authorities.
         chain: PathBuf,
-        /// Its private key.
         key: PathBuf,
     },
     /// The broker's own authority.
@@ -90,9 +89,9 @@ impl Acceptor {
         {
             return Ok(false);
         }
-        let clients = match files.last().filter(|_| client_authorities.is_some()) {
-            Some(file) => client_verifier(file)?,
-            None => WebPkiClientVerifier::no_client_auth(),
+        let clients = match files.last() {
+            Some(file) if client_authorities.is_some() => client_verifier(file)?,
+            _ => WebPkiClientVerifier::no_client_auth(),
         };
         let (config, expires) = match source {
             CertificateSource::Files { .. } => from_files(&files[0], &files[1], clients, now)?,

@@ -17,7 +17,6 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("cannot use {}: {reason}", path.display())]
 pub struct TlsError {
-    /// The file.
     pub path: PathBuf,
     /// What is wrong, and what to do. It has nothing of the file's content.
     pub reason: String,

@@ -43,7 +43,6 @@ pub enum HandshakeError {
     /// The server speaks plain HTTP.
     #[error("the server does not use TLS")]
     PlainServer,
-    /// Another error of TLS.
     #[error("{0}")]
     Other(String),
 }

@@ -25,7 +25,6 @@ const HANDSHAKE: u8 = 0x16;
 /// What a client begins to speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// No TLS.
     Plain,
     /// The TLS of a client.
     Tls,
@@ -101,7 +100,9 @@ impl Stream {
     fn other_end(&self, is_node: bool) -> Option<&CertificateDer<'static>> {
         let Self::Tls(stream) = self else { return None };
         let state = stream.get_ref().1;
-        state.peer_certificates()?.first().filter(|_| is_node == (state.alpn_protocol() == Some(PEER_PROTOCOL)))
+        let certificate = state.peer_certificates()?.first()?;
+        let claims_node = state.alpn_protocol() == Some(PEER_PROTOCOL);
+        (is_node == claims_node).then_some(certificate)
     }
 }
 

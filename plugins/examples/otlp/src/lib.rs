@@ -85,10 +85,14 @@ fn span(bytes: &[u8]) -> Result<Value, DecodeError> {
     let events = span
         .events
         .into_iter()
-        .map(|it| json!({ "time_ns": it.time_ns, "name": it.name, "attributes": object(it.attributes) }));
-    let links = span.links.into_iter().map(
-        |it| json!({ "trace_id": id(&it.trace_id), "span_id": id(&it.span_id), "attributes": object(it.attributes) }),
-    );
+        .map(|event| json!({ "time_ns": event.time_ns, "name": event.name, "attributes": object(event.attributes) }));
+    let links = span.links.into_iter().map(|link| {
+        json!({
+            "trace_id": id(&link.trace_id),
+            "span_id": id(&link.span_id),
+            "attributes": object(link.attributes),
+        })
+    });
     Ok(json!({
         "signal": "span",
         "time_ns": span.start_ns,
@@ -97,8 +101,8 @@ fn span(bytes: &[u8]) -> Result<Value, DecodeError> {
         "kind": span.kind,
         "status": { "code": status.code, "message": status.message },
         "attributes": object(span.attributes),
-        "events": Value::from_iter(events),
-        "links": Value::from_iter(links),
+        "events": events.collect::<Value>(),
+        "links": links.collect::<Value>(),
         "trace_id": id(&span.trace_id),
         "trace_state": span.trace_state,
         "span_id": id(&span.span_id),

@@ -87,14 +87,14 @@ impl Aggregator for ModuleAggregator {
         let expected = groups.groups.len();
         let decode = |answers| Ok(decode_values(answers, expected, &ModuleResultLimits::default())?);
         let are_alike = groups.groups.windows(2).all(|pair| pair[0].window.is_some() == pair[1].window.is_some());
-        match self.json_accumulators(groups, bytes.len()).filter(|_| are_alike) {
-            Some(accumulators) => self.extension.call(
+        match self.json_accumulators(groups, bytes.len()) {
+            Some(accumulators) if are_alike => self.extension.call(
                 call,
                 || subject(groups),
                 move |store, exports| json_exports(exports).result.call(store, (&bytes[..], &*accumulators)),
                 |lines| decode(json::answers(&lines?, expected)?),
             ),
-            None => self.extension.call(
+            _ => self.extension.call(
                 call,
                 || subject(groups),
                 move |store, exports| aggregator_exports(exports).result.call(store, (&bytes[..],)),

@@ -30,7 +30,7 @@ impl Stateful for StatefulModule {
         let text = encode_events(events, self.extension.version.description.fields).map_err(form_error)?;
         check_size(text.len())?;
         let asked = if self.extension.version.imports_records { events.events.len() } else { 1 };
-        let seeds = Vec::from_iter(events.events.iter().take(asked).map(|event| event.seed(events.moment.seed)));
+        let seeds: Vec<_> = events.events.iter().take(asked).map(|event| event.seed(events.moment.seed)).collect();
         // A module that cannot ask for seeds needs another one in each call.
         let moment = Moment { seed: seeds.first().map_or(0, |first| first.0), ..events.moment };
         let records = CallRecords::of_seeds(seeds);

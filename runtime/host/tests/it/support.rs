@@ -48,7 +48,6 @@ pub(crate) fn clock() -> Arc<ManualClock> {
     Arc::new(ManualClock::at(Timestamp(1_700_000_000_000)))
 }
 
-/// A batch of values.
 pub(crate) fn batch(values: &[&str]) -> CallBatch {
     let records = values.iter().map(|value| {
         let value = Some(Bytes::copy_from_slice(value.as_bytes()));

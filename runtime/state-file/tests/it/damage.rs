@@ -89,7 +89,8 @@ fn a_cut_file_is_found() {
 
 #[test]
 fn stale_pages_are_found_together_with_their_stale_checksums() {
-    let history = History::new((0..4).map(|round| (0..800).map(|it| (key(it), Some(vec![round; 3000]))).collect()));
+    let history =
+        History::new((0..4).map(|round| (0..800).map(|number| (key(number), Some(vec![round; 3000]))).collect()));
     let section = 1026 * PAGE_BYTES;
     assert!(history.last().len() > section, "the file has a second section");
     for earlier in &history.files[1..3] {

@@ -82,7 +82,7 @@ fn rewrite_entries(
     changes: &mut Vec<u8>,
     until_bytes: usize,
 ) -> ControlFlow<Item> {
-    for set in BTreeSet::from_iter(group.parts.iter().filter_map(|part| part.entries)) {
+    for set in group.parts.iter().filter_map(|part| part.entries).collect::<BTreeSet<_>>() {
         let first_key = match from {
             Item::Entry(first, _) if set < *first => continue,
             Item::Entry(first, key) if set == *first => &key[..],

@@ -40,8 +40,10 @@ impl Joiner<'_> {
                 self.outcome.pairs.push(tombstone(probe.pair(key, Side::Left, old_partner)));
             }
         }
-        let kept = old_bounds.filter(|_| right == old_right);
-        if let Some(bounds) = old_bounds.filter(|_| kept.is_none()) {
+        let kept = if right == old_right { old_bounds } else { None };
+        if kept.is_none()
+            && let Some(bounds) = old_bounds
+        {
             iter::once(slot).chain(old_right).for_each(|slot| self.store.remove(slot, bounds));
         }
         let (Some(right), Some(row)) = (right, probe.row) else {

@@ -57,7 +57,9 @@ impl Joiner<'_> {
                 break;
             }
             self.outcome.pairs.push(probe.pair(key, side.other(), Some(partner)));
-            matched.extend(partner.is_window.then_some(partner.bounds));
+            if partner.is_window {
+                matched.push(partner.bounds);
+            }
         }
         matched.into_iter().for_each(|bounds| self.store.edit(slot, bounds).1.is_window = false);
         rest

@@ -15,7 +15,7 @@ impl Joiner<'_> {
         }
         let gives_old_rows = self.options == OperatorOptions::Table { gives_old_rows: true };
         if self.gives_changes() {
-            let left = old.and_then(|old| old.accumulator.as_deref()).filter(|_| gives_old_rows);
+            let left = if gives_old_rows { old.and_then(|old| old.accumulator.as_deref()) } else { None };
             self.outcome.pairs.push(Pair { left, ..probe.pair(key, Side::Right, None) });
         }
         if probe.row.is_none() || gives_old_rows || !self.gives_changes() {

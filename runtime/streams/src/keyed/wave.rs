@@ -303,7 +303,8 @@ impl Wave<'_> {
         let StatefulAggregator { names, state_bytes_max, .. } = self.module;
         let call = Events { moment: self.calls.moment, names, state_bytes_max: *state_bytes_max, events: &events };
         let reactions = self.module.module.handle(&call)?;
-        self.bytes += events.iter().zip(&reactions).map(|(event, it)| it.output_bytes(event)).sum::<usize>();
+        self.bytes +=
+            events.iter().zip(&reactions).map(|(event, reaction)| reaction.output_bytes(event)).sum::<usize>();
         self.call_count += 1;
         self.events += count;
         for reaction in reactions {

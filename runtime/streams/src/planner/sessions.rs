@@ -26,7 +26,7 @@ impl Planner<'_> {
             end: joined.last().map_or(time, |last| last.bounds.end.max(time)),
         };
         if bounds.end < self.progress.open_from {
-            return Vec::from_iter(bounds.window());
+            return bounds.window().into_iter().collect();
         }
         if joined.iter().any(|session| session.bounds != bounds) {
             let sessions: Vec<_> = joined.iter().map(|session| session.bounds).collect();

@@ -196,7 +196,7 @@ impl<'a> Checkpoint<'a> {
             self.garbage.extend(expired.iter().filter_map(|part| part.entries));
             self.evicted += Size::of(&key, kept);
             self.evicted -= Size::of(&key, &parts);
-            self.set_group(writer, &key, &Vec::from_iter(kept))?;
+            self.set_group(writer, &key, &kept.iter().collect::<Vec<_>>())?;
         }
         Ok(())
     }

@@ -76,7 +76,9 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
         is_in_sink: flags & IS_IN_SINK != 0,
         ..Part::empty(bounds)
     });
-    if let Some(part) = part.as_mut().filter(|_| flags & HAS_ACCUMULATOR != 0) {
+    if flags & HAS_ACCUMULATOR != 0
+        && let Some(part) = &mut part
+    {
         part.origin = Origin {
             newest: rest.try_get_i64_le()?,
             first: Offset(rest.try_get_u64_le()?),
@@ -85,10 +87,14 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
         };
         part.accumulator = Some(take_sized(rest)?.into());
     }
-    if let Some(part) = part.as_mut().filter(|_| flags & HAS_ROW_COUNT != 0) {
+    if flags & HAS_ROW_COUNT != 0
+        && let Some(part) = &mut part
+    {
         part.row_count = rest.try_get_u32_le()?;
     }
-    if let Some(part) = part.as_mut().filter(|_| flags & HAS_ENTRIES != 0) {
+    if flags & HAS_ENTRIES != 0
+        && let Some(part) = &mut part
+    {
         part.entries = rest.try_get_u64_le()?.try_into().ok().map(EntrySet);
     }
     Ok(Change { key, bounds, part })

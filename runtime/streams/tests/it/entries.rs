@@ -44,8 +44,12 @@ impl Accumulator {
     fn add(&mut self, value: &str, change: i8, entries: MaybeEntries<'_, '_>) {
         let Some(set) = self.set() else {
             let count = self.counts.remove(value).unwrap_or(0).saturating_add_signed(change);
-            self.counts.extend((count > 0).then(|| (value.to_owned(), count)));
-            if let Some(entries) = entries.as_mut().filter(|_| self.counts.len() >= 2) {
+            if count > 0 {
+                self.counts.insert(value.to_owned(), count);
+            }
+            if self.counts.len() >= 2
+                && let Some(entries) = entries.as_mut()
+            {
                 let set = entries.create();
                 self.counts.iter().for_each(|(value, count)| entries.put(set, value.as_bytes(), &[*count]));
                 self.set = Some(set.0.get());
@@ -286,14 +290,18 @@ fn change(
                 && accumulator
                     .set()
                     .zip(entries.as_ref())
-                    .is_some_and(|(set, it)| it.get(set, value.as_bytes()).is_none());
+                    .is_some_and(|(set, entries)| entries.get(set, value.as_bytes()).is_none());
             if value == "fail" || is_missing {
                 return Err(ModuleCallError::Failed { reason: value.into_owned() });
             }
             accumulator.add(&value, change, entries);
-            answers.extend(each_record.then(|| accumulator.write(entries)));
+            if each_record {
+                answers.push(accumulator.write(entries));
+            }
         }
-        answers.extend((!each_record).then(|| accumulator.write(entries)));
+        if !each_record {
+            answers.push(accumulator.write(entries));
+        }
     }
     Ok(answers)
 }

@@ -48,7 +48,7 @@ fn one_record_of_5000_that_traps_a_module_is_found_and_no_other_counts_twice() {
         assert!(matches!(error, ProcessError::Record(_)), "{error}");
         assert_eq!(position, 3_210);
         let rows = task.process(concat, &records[position + 1..]).rows;
-        assert_eq!(Vec::from_iter(rows.iter().map(show)), [format!("a 0..10 {}@2", "x".repeat(4_999))]);
+        assert_eq!(rows.iter().map(show).collect::<Vec<_>>(), [format!("a 0..10 {}@2", "x".repeat(4_999))]);
     });
 }
 
@@ -85,7 +85,7 @@ fn check_examples(count: &dyn Aggregator, sum: &dyn Aggregator, concat: &dyn Agg
 
 fn check_example(example: &Value, aggregator: &dyn Aggregator) {
     let name = &example["name"];
-    let events = Vec::from_iter(list(&example["input"]).iter().filter_map(event));
+    let events: Vec<_> = list(&example["input"]).iter().filter_map(event).collect();
     let mut expected = list(&example["output"]).iter().map(|row| {
         let start = &row["window_start"];
         let end = &row["window_end"];

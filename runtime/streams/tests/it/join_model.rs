@@ -19,7 +19,9 @@ pub(crate) fn streams(
     let mut open = Vec::<(Record<'_>, i64, bool)>::new();
     for (index, record) in records.iter().enumerate().filter(|(_, record)| record.value.is_some()) {
         if matches!(record.role, Role::Left | Role::Right) {
-            late.extend((record.time.0 < stream_time - grace).then_some(index));
+            if record.time.0 < stream_time - grace {
+                late.push(index);
+            }
             let count = pairs.len();
             for (other, _, is_matched) in &mut open {
                 let (left, right) = if is_left(record) { (record, *other) } else { (*other, record) };
@@ -36,7 +38,9 @@ pub(crate) fn streams(
         stream_time = stream_time.max(record.time.0);
         open.sort_by_key(|(_, last, _)| *last);
         for (closed, _, is_matched) in open.extract_if(.., |(_, last, _)| stream_time > *last + grace) {
-            pairs.extend(alone(kind, closed).filter(|_| !is_matched));
+            if !is_matched {
+                pairs.extend(alone(kind, closed));
+            }
         }
     }
     (pairs, late)
@@ -101,7 +105,8 @@ pub(crate) fn tables(kind: JoinKind, is_foreign: bool, records: &[KeyedRecord<'_
 pub(crate) fn table(gives_old_rows: bool, records: &[KeyedRecord<'_>]) -> Vec<String> {
     let changes = records.iter().enumerate().filter_map(|(index, record)| {
         let old = records[..index].iter().rfind(|old| old.group == record.group).and_then(|old| old.value);
-        let change = show_pair(record.group, old.filter(|_| gives_old_rows), record.value, record.time.0);
+        let given_old = if gives_old_rows { old } else { None };
+        let change = show_pair(record.group, given_old, record.value, record.time.0);
         old.or(record.value).map(|_| change)
     });
     changes.collect()

@@ -83,16 +83,16 @@ fn an_outcome_names_late_and_skipped_records_and_the_cause_of_each_pair() {
     let text = format!("R:k=x@20 L:k@20 L:k=a@-1 L:{long}=a@20 L:k=b@18 L:k=c@17 L:j=d@3 L:j=e@{TIME_MS_MAX}");
     let mut operator = Operator::new(join(streams(5, 5, 2), Left), true);
     let outcome = operator.process(calls(&Concat(1)), &with_roles(&text)).expect("an outcome");
-    assert_eq!(Vec::from_iter(show_outcome(&outcome)), ["k=b,x@20", "k=c,x@20", "j=d,@3"]);
-    assert_eq!(Vec::from_iter(outcome.pairs.iter().map(|pair| pair.record)), [4, 5, 6].map(Some));
-    assert_eq!((outcome.skipped, Vec::from_iter(outcome.late.iter().map(|late| late.index))), (3, vec![5, 6]));
+    assert_eq!(show_outcome(&outcome).collect::<Vec<_>>(), ["k=b,x@20", "k=c,x@20", "j=d,@3"]);
+    assert_eq!(outcome.pairs.iter().map(|pair| pair.record).collect::<Vec<_>>(), [4, 5, 6].map(Some));
+    assert_eq!((outcome.skipped, outcome.late.iter().map(|late| late.index).collect::<Vec<_>>()), (3, vec![5, 6]));
 }
 
 #[test]
 fn released_and_idle_time_close_outer_records() {
     let mut task = Task::with(join(streams(5, 5, 2), Left), true);
     let held = with_roles("L:k=a@0 L:j=b@50").into_iter().map(|record| KeyedRecord { is_held: true, ..record });
-    assert!(task.lines(&Concat(1), &Vec::from_iter(held)).is_empty());
+    assert!(task.lines(&Concat(1), &held.collect::<Vec<_>>()).is_empty());
     task.operator.release_time(Timestamp(50));
     assert_eq!(task.lines(&Concat(1), &[]), ["k=a,@0"]);
     task.commit(b"");
@@ -215,7 +215,7 @@ fn a_sweep_divides_a_large_group_over_its_commits() {
     assert!(sizes.len() > 10 && sizes.iter().all(|size| *size < 21_000), "{sizes:?}");
     task.restart().expect("a valid log");
     let expected = (0..2_000).map(|n| format!("{n}={n},x@0"));
-    assert_eq!(task.lines(&Concat(1), &with_roles("R:k=x")), Vec::from_iter(expected));
+    assert_eq!(task.lines(&Concat(1), &with_roles("R:k=x")), expected.collect::<Vec<_>>());
 }
 
 #[test]

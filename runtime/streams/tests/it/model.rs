@@ -73,7 +73,9 @@ impl Model {
             Windows::Session { gap_ms } => self.add_to_session(event, gap_ms),
             Windows::Timers { .. } => unreachable!("stateful modules have their own model"),
         };
-        self.late.extend(is_late.then_some(index));
+        if is_late {
+            self.late.push(index);
+        }
         let with_rows: Vec<_> = match self.options.emit {
             Emit::Final => were_open.iter().filter(|window| !self.is_open(window.0)).collect(),
             Emit::Changes => {
@@ -131,8 +133,9 @@ impl Model {
         let Some(mut records) = self.windows.get(window).cloned() else {
             return format!("{key} {start}..{end} null@{end}");
         };
-        if let (Windows::Hopping { size_ms, advance_ms }, Emit::Final, true) =
-            (self.options.windows, self.options.emit, self.merges)
+        if let Windows::Hopping { size_ms, advance_ms } = self.options.windows
+            && self.options.emit == Emit::Final
+            && self.merges
         {
             // Panes are merged in the order of time, not of arrival.
             records.sort_by_key(|(_, time, _)| {

@@ -34,7 +34,7 @@ fn a_search_of_several_steps_finds_the_first_keys_and_the_largest_values() {
     task.commit(b"");
     for (largest_first, keys) in [(false, ["a", "k00000", "k00001"]), (true, ["y", "x", "z"])] {
         let entries = task.search(&*sum, StateQuery { largest_first, limit: 3, ..all() });
-        assert_eq!(Vec::from_iter(entries.iter().map(|entry| &*entry.key)), keys);
+        assert_eq!(entries.iter().map(|entry| &*entry.key).collect::<Vec<_>>(), keys);
     }
 }
 

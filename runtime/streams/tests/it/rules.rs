@@ -67,7 +67,7 @@ fn wrong_times_make_no_other_record_late() {
     records[4].advances_to = Timestamp(1);
     let outcome = Task::new(TUMBLING, Emit::Changes).process(&Concat(1), &records);
     assert_eq!(
-        Vec::from_iter(outcome.rows.iter().map(show)),
+        outcome.rows.iter().map(show).collect::<Vec<_>>(),
         ["a 0..10 x@1", "a 86400000..86400010 x@86400000", "a 0..10 xx@2"]
     );
     assert_eq!(outcome.skipped, 3);
@@ -162,12 +162,15 @@ fn a_failed_result_or_merge_of_panes_fails_only_its_window() {
     task.commit(b"");
     let entries = task.search(&Concat(1), all());
     assert_eq!(
-        Vec::from_iter(entries.iter().map(|entry| entry.error.as_deref())),
+        entries.iter().map(|entry| entry.error.as_deref()).collect::<Vec<_>>(),
         [None, Some("merge"), None, Some("result"), None]
     );
     let outcome = task.process(&Concat(1), &keyed(&events("z@99")));
-    assert_eq!(Vec::from_iter(outcome.rows.iter().map(show)), ["a 0..10 x@1", "d 0..10 x@1", "b 5..15 x@6"]);
-    assert_eq!(Vec::from_iter(outcome.failed.iter().map(|(row, _)| show(row))), ["b 0..10 null@6", "c 0..10 null@1"]);
+    assert_eq!(outcome.rows.iter().map(show).collect::<Vec<_>>(), ["a 0..10 x@1", "d 0..10 x@1", "b 5..15 x@6"]);
+    assert_eq!(
+        outcome.failed.iter().map(|(row, _)| show(row)).collect::<Vec<_>>(),
+        ["b 0..10 null@6", "c 0..10 null@1"]
+    );
     assert_eq!(outcome.failed[1].0.accumulator, "result");
 }
 

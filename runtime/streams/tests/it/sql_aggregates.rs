@@ -32,7 +32,9 @@ impl Aggregator for Having {
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
         let values = Concat(1).result(groups)?.into_iter().zip(&groups.groups);
-        Ok(values.map(|(value, group)| value.filter(|_| group.accumulators[0].len() % self.0 != 0)).collect())
+        Ok(values
+            .map(|(value, group)| if group.accumulators[0].len().is_multiple_of(self.0) { None } else { value })
+            .collect())
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -132,7 +134,7 @@ proptest! {
             let offsets = entry.offsets.clone().expect("offsets");
             let mut again = Recomputation::new(RUNNING, false, &entry);
             let own = records.iter().filter(|record| offsets.contains(&record.offset));
-            again.add(calls(&Having(having)), &Vec::from_iter(own.copied())).expect("offsets");
+            again.add(calls(&Having(having)), &own.copied().collect::<Vec<_>>()).expect("offsets");
             assert_eq!(again.value(calls(&Having(having))), Ok(entry.value));
         }
     }
@@ -148,7 +150,7 @@ proptest! {
         let current = groups.iter().filter(|(_, text)| text.len() % 3 != 0).map(|(key, text)| format!("{key} 0..0 {text}@0"));
         let mut found = lines(&mut operator, &Having(3), &[]);
         found.sort();
-        assert_eq!(found, Vec::from_iter(current));
+        assert_eq!(found, current.collect::<Vec<_>>());
         assert_eq!(lines(&mut operator, &Having(3), &records[split..]), subtraction_model(&records, 3).0[earlier.len()..]);
     }
 
@@ -166,7 +168,7 @@ proptest! {
         let endless = WindowOptions { grace_ms: TIME_MS_MAX, emit: Emit::Changes, ..options };
         let changes = Task::with(endless, false).lines(&Having(2), &keyed(&events));
         let last: BTreeMap<_, _> = changes.iter().map(|row| (row.rsplit_once(' ').expect("a value").0, row)).collect();
-        assert_eq!(found, Vec::from_iter(last.into_values().filter(|row| !row.contains("null")).cloned()));
+        assert_eq!(found, last.into_values().filter(|row| !row.contains("null")).cloned().collect::<Vec<_>>());
     }
 }
 

@@ -132,9 +132,9 @@ fn a_failed_timer_is_alone_in_its_outcome_and_an_undo_brings_it_back() {
     task.lines(&module, &keyed(&events("a@0=T1 b@0=ST2/F c@0=T3")));
     task.operator.advance_to(Timestamp(10));
     let before = task.operator.process(calls(&module), &[]).expect("an outcome");
-    assert_eq!(Vec::from_iter(show_outcome(&before)), ["a timer 1::"]);
+    assert_eq!(show_outcome(&before).collect::<Vec<_>>(), ["a timer 1::"]);
     let failed = task.operator.process(calls(&module), &[]).expect("an outcome");
-    assert_eq!(Vec::from_iter(show_outcome(&failed)), ["b failed 2:ST2/F"]);
+    assert_eq!(show_outcome(&failed).collect::<Vec<_>>(), ["b failed 2:ST2/F"]);
     task.operator.undo();
     assert_eq!(task.lines(&module, &[]), ["b failed 2:ST2/F", "c timer 3::"]);
 }
@@ -172,14 +172,14 @@ fn more_timers_than_a_page_of_the_file_fire_once_each_unless_they_have_moved() {
     let mut task = task(0, None);
     let module = module(1);
     let set = (0..5_000).map(|key| format!("k{key}@0=T10 "));
-    task.lines(&module, &keyed(&events(&String::from_iter(set))));
+    task.lines(&module, &keyed(&events(&set.collect::<String>())));
     task.commit(b"");
     task.evict(usize::MAX);
     let moved = (0..2_500).map(|key| format!("k{key}@0=T20 "));
-    task.lines(&module, &keyed(&events(&String::from_iter(moved))));
+    task.lines(&module, &keyed(&events(&moved.collect::<String>())));
     for (time, keys) in [(10, 2_500..5_000), (20, 0..2_500)] {
         task.operator.advance_to(Timestamp(time));
-        assert_eq!(task.lines(&module, &[]), Vec::from_iter(keys.map(|key| format!("k{key} timer {time}::"))));
+        assert_eq!(task.lines(&module, &[]), keys.map(|key| format!("k{key} timer {time}::")).collect::<Vec<_>>());
     }
 }
 
@@ -284,7 +284,7 @@ fn check_run(
     inputs: &[(crate::support::Event, bool, bool)],
     run: impl FnOnce(&mut Task, &[KeyedRecord<'_>]) -> Vec<String>,
 ) {
-    let events = Vec::from_iter(inputs.iter().map(|(event, ..)| event.clone()));
+    let events: Vec<_> = inputs.iter().map(|(event, ..)| event.clone()).collect();
     let mut records = keyed(&events);
     let mut offset = Offset(0);
     for (record, (_, is_held, is_joined)) in records.iter_mut().zip(inputs) {

@@ -118,9 +118,13 @@ impl Aggregator for Concat {
             let mut text = join(group, "fold")?;
             for index in &group.records {
                 text += &check(records[*index as usize].value.unwrap_or(b"_"), "fold")?;
-                answers.extend(each_record.then(|| text.clone().into()));
+                if each_record {
+                    answers.push(text.clone().into());
+                }
             }
-            answers.extend((!each_record).then(|| text.into()));
+            if !each_record {
+                answers.push(text.into());
+            }
         }
         Ok(answers)
     }

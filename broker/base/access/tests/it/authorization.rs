@@ -35,13 +35,17 @@ impl Model {
                 for operation in &grant.operations {
                     let row = (to.to_string(), grant.resource, grant.pattern, grant.name.clone(), *operation);
                     self.allowed.remove(&row);
-                    self.allowed.extend(matches!(change, AccessChange::Grant(..)).then_some(row));
+                    if matches!(change, AccessChange::Grant(..)) {
+                        self.allowed.insert(row);
+                    }
                 }
             }
             AccessChange::PutPrincipal { name, groups: Some(groups), disabled: Some(disabled) } => {
                 self.forget_principal(name.as_str());
                 self.memberships.extend(groups.iter().map(|group| (name.to_string(), group.to_string())));
-                self.disabled.extend(disabled.then(|| name.to_string()));
+                if *disabled {
+                    self.disabled.insert(name.to_string());
+                }
             }
             AccessChange::DeleteSubject(name) => {
                 self.forget_principal(name.as_str());
@@ -82,9 +86,11 @@ impl Model {
 fn grants() -> impl Strategy<Value = Grant> {
     let kinds = select(&[ResourceKind::Topic, ResourceKind::Group, ResourceKind::Cluster][..]);
     let parts = (kinds, any::<bool>(), option::weighted(0.8, select(NAMES)), subsequence(&Operation::ALL[..], 1..4));
-    parts.prop_map(|(kind, is_literal, name, operations)| match name.filter(|_| kind != ResourceKind::Cluster) {
-        Some(name) => Grant::new(kind, if is_literal { Pattern::Literal } else { Pattern::Prefix }, name, &operations),
-        None => Grant::new(kind, Pattern::Prefix, "", &operations),
+    parts.prop_map(|(kind, is_literal, name, operations)| match name {
+        Some(name) if kind != ResourceKind::Cluster => {
+            Grant::new(kind, if is_literal { Pattern::Literal } else { Pattern::Prefix }, name, &operations)
+        }
+        _ => Grant::new(kind, Pattern::Prefix, "", &operations),
     })
 }
 

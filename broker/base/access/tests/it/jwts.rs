@@ -153,10 +153,8 @@ fn groups_come_from_the_configured_claim() {
     ] {
         let user = UserClaims { groups: claim.to_owned(), ..UserClaims::default() };
         let identity = issuer(&[1], JwtRules { claims: user, ..rules() }).verify(&jwt(&claims), NOW);
-        assert_eq!(
-            identity.expect("valid").groups,
-            Vec::from_iter(group.map(|name| subject(&format!("group:{name}"))))
-        );
+        let expected: Vec<_> = group.into_iter().map(|name| subject(&format!("group:{name}"))).collect();
+        assert_eq!(identity.expect("valid").groups, expected);
     }
 }
 

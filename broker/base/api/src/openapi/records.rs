@@ -240,7 +240,8 @@ fn text(description: &str) -> ObjectBuilder {
 }
 
 fn text_or_null(description: &str) -> ObjectBuilder {
-    text(description).schema_type(SchemaType::from_iter([Type::String, Type::Null]))
+    let either: SchemaType = [Type::String, Type::Null].into_iter().collect();
+    text(description).schema_type(either)
 }
 
 fn base64(description: &str) -> ObjectBuilder {
@@ -259,7 +260,7 @@ fn schema_id(description: &str) -> ObjectBuilder {
 }
 
 fn integer_or_null(description: &str, format: KnownFormat, max: u64) -> ObjectBuilder {
-    let either = SchemaType::from_iter([Type::Integer, Type::Null]);
+    let either: SchemaType = [Type::Integer, Type::Null].into_iter().collect();
     integer(description, format).schema_type(either).maximum(Some(max as f64))
 }
 

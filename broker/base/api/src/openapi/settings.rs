@@ -47,7 +47,7 @@ impl PartialSchema for TopicSettings {
             let types = [kind(&key.default_value()), Type::String];
             object.property(
                 key.name,
-                if key.takes_text() { typed.schema_type(SchemaType::from_iter(types)) } else { typed },
+                if key.takes_text() { typed.schema_type(types.into_iter().collect::<SchemaType>()) } else { typed },
             )
         });
         object.into()
@@ -83,7 +83,9 @@ fn setting(key: &ConfigKey) -> ObjectBuilder {
     }
     // A rule has every allowed word in quotation marks.
     let words = key.rule.split('"').skip(1).step_by(2);
-    if let Some(word) = words.clone().next().filter(|_| words.clone().any(|word| word.starts_with("module:"))) {
+    if let Some(word) = words.clone().next()
+        && words.clone().any(|word| word.starts_with("module:"))
+    {
         return schema.pattern(Some(format!("^({word}|module:[a-zA-Z0-9._-]{{1,249}}(@[1-9][0-9]*)?)$")));
     }
     schema.enum_values(Some(words))

@@ -353,7 +353,7 @@ pub enum GuaranteeWord {
 impl ProcessorDocument {
     /// All rows as which it reads its sources.
     pub fn source_rows_mut(&mut self) -> Vec<&mut ProcessorRow> {
-        let mut rows = Vec::from_iter(&mut self.row);
+        let mut rows: Vec<_> = self.row.iter_mut().collect();
         rows.extend(self.inputs.iter_mut().map(|input| &mut input.row));
         for side in self.join.iter_mut().flat_map(|join| [&mut join.left, &mut join.right]) {
             rows.push(&mut side.row);

@@ -89,7 +89,8 @@ pub(super) fn read_record(
         (Some(json), Some(text)) if !is_same_json(&json, text) => Some((Field::ValueText, OTHER_TEXT)),
         (json, _) => {
             record.record.value = record.record.value.take().or(json);
-            take_base64(&mut record, base64).or(seen.misplaced().filter(|_| topic.is_none()))
+            let misplaced = if topic.is_none() { seen.misplaced() } else { None };
+            take_base64(&mut record, base64).or(misplaced)
         }
     };
     if let Some((field, rule)) = broken {

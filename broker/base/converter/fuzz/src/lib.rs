@@ -25,13 +25,13 @@ pub struct Checked {
     pub versions: usize,
 }
 
-/// Checks one input.
 pub fn check(bytes: &[u8]) -> Option<Checked> {
     let parts = split(bytes);
     let [kind, text, rest @ ..] = &parts[..] else { return None };
     let kind = SchemaType::named(str::from_utf8(kind).ok()?)?;
     let reference = rest.iter().find_map(|part| str::from_utf8(part).ok()?.strip_prefix("reference\n"));
-    let references = Vec::from_iter(reference.map(|text| Reference { name: "other".to_owned(), text: text.into() }));
+    let references: Vec<_> =
+        reference.into_iter().map(|text| Reference { name: "other".to_owned(), text: text.into() }).collect();
     let schema = parse(kind, text, &references)?;
     check_texts(&schema, &references);
     check_spellings(&schema, &references);

@@ -15,7 +15,7 @@ pub(crate) fn cells(schema: &Avro) -> HashMap<&str, (Absence, CellKind)> {
         for field in &record.fields {
             let types = branches(schema, &schema.types[field.type_id]);
             let absence = match &field.default {
-                _ if types.iter().any(|it| matches!(it, Type::Null)) => Absence::Null,
+                _ if types.iter().any(|branch| matches!(branch, Type::Null)) => Absence::Null,
                 Some(_) => Absence::Omitted,
                 None => Absence::Forbidden,
             };
@@ -34,10 +34,11 @@ fn branches<'a>(schema: &'a Avro, of: &'a Type) -> Vec<&'a Type> {
 }
 
 fn kind_of(types: &[&Type]) -> CellKind {
-    if !types.iter().any(|it| matches!(it, Type::String)) {
+    if !types.iter().any(|branch| matches!(branch, Type::String)) {
         return CellKind::Guessed;
     }
-    let fractions = types.iter().any(|it| matches!(it, Type::Float | Type::Double) || it.decimal().is_some());
-    let integers = fractions || types.iter().any(|it| matches!(it, Type::Int(_) | Type::Long(_)));
-    CellKind::TextOr { integers, fractions, booleans: types.iter().any(|it| matches!(it, Type::Boolean)) }
+    let fractions =
+        types.iter().any(|branch| matches!(branch, Type::Float | Type::Double) || branch.decimal().is_some());
+    let integers = fractions || types.iter().any(|branch| matches!(branch, Type::Int(_) | Type::Long(_)));
+    CellKind::TextOr { integers, fractions, booleans: types.iter().any(|branch| matches!(branch, Type::Boolean)) }
 }

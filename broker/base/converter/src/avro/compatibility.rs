@@ -163,7 +163,8 @@ impl<'a> Comparison<'a> {
         if let (Some(reader), Some(writer)) = (reader.decimal(), writer.decimal())
             && (reader.scale != writer.scale || reader.precision < writer.precision)
         {
-            let [own, other] = [reader, writer].map(|it| format!("decimal({}, {})", it.precision, it.scale));
+            let [own, other] =
+                [reader, writer].map(|decimal| format!("decimal({}, {})", decimal.precision, decimal.scale));
             let types = format!("{own} in {}, which cannot read {other} of {}", self.reader, self.writer);
             self.report(None, format!("has the type {types}: keep the precision and the scale"));
         }
@@ -190,7 +191,7 @@ impl<'a> Comparison<'a> {
         if self.conflicts.len() == PROBLEM_ERRORS_MAX {
             return;
         }
-        let mut path = Vec::from_iter(field);
+        let mut path: Vec<_> = field.into_iter().collect();
         let mut at = self.current;
         while at > 0 && path.len() < PATH_NAMES_MAX {
             path.extend(self.pairs[at].field);

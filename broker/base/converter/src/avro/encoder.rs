@@ -115,7 +115,7 @@ pub(crate) fn encode(
     };
     let mut encoder = Encoder::new(&schema.types, Form::Input(input), out);
     encoder.steps_max =
-        SCHEMA_STEPS_MAX.min(STEPS_PER_VALUE + STEPS_PER_BYTE * (json.len() + root.map_or(0, |it| it.json.len())));
+        SCHEMA_STEPS_MAX.min(STEPS_PER_VALUE + STEPS_PER_BYTE * (json.len() + root.map_or(0, |root| root.json.len())));
     encoder.history = History::new(root, matches!(source, Source::Unknown));
     let are_places_unsure = matches!(source, Source::Rearranged(..)) && encoder.history.has_twins();
     encoder.stored = if are_places_unsure { None } else { root };

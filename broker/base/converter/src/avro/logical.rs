@@ -39,7 +39,7 @@ pub(super) fn decimal_within(attributes: &Attributes, size: u32) -> Option<Decim
 /// A sentence for a type whose logical type is ignored.
 pub(super) fn why_ignored(keyword: &str, attributes: &Attributes) -> Option<String> {
     let logical = logical_type(attributes);
-    let size = attributes.get("size").and_then(Json::as_count).filter(|_| keyword == "fixed");
+    let size = if keyword == "fixed" { attributes.get("size").and_then(Json::as_count) } else { None };
     let cause = match (logical, keyword, size) {
         ("", ..) => {
             let name =
@@ -73,7 +73,9 @@ pub(super) fn why_misplaced(field: &Attributes) -> Option<String> {
         Json::Array(branches) => &branches[..],
         only => std::slice::from_ref(only),
     };
-    if logical.is_empty() || branches.iter().any(|it| matches!(it, Json::Object(own) if logical_type(own) == logical)) {
+    if logical.is_empty()
+        || branches.iter().any(|branch| matches!(branch, Json::Object(own) if logical_type(own) == logical))
+    {
         return None;
     }
     let logical = shorten(logical);
@@ -100,7 +102,7 @@ pub(super) fn connect_type(attributes: &Attributes) -> Option<(ConnectType, Opti
         });
     Some((
         ConnectType::named(attributes.get("connect.name")?.as_str()?, scale)?,
-        precision.and_then(|it| it.parse().ok()),
+        precision.and_then(|precision| precision.parse().ok()),
     ))
 }
 

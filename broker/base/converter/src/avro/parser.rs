@@ -1,7 +1,7 @@
 //! Compiles the JSON of a schema to its types. On the way it changes the JSON to the normal form: names become full names, and what
 //! has no meaning is removed.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt::Display;
 
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
@@ -261,7 +261,7 @@ impl Parser {
         let aliases = self.read_aliases(attributes, Some(split_name(&full).0))?;
         attributes.remove("namespace");
         attributes.insert("name".to_owned(), Json::String(full.clone()));
-        Ok(Name { full, aliases: HashSet::from_iter(aliases) })
+        Ok(Name { full, aliases: aliases.into_iter().collect() })
     }
 
     /// The aliases of a field have no namespace. Aliases are not checked, because they serve to replace invalid names.

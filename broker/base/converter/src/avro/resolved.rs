@@ -81,7 +81,7 @@ fn parts(json: &mut Json) -> Vec<&mut Json> {
             let Some(Json::Array(fields)) = attributes.get_mut("fields") else { return Vec::new() };
             fields
                 .iter_mut()
-                .filter_map(|it| if let Json::Object(it) = it { it.get_mut("type") } else { None })
+                .filter_map(|field| if let Json::Object(field) = field { field.get_mut("type") } else { None })
                 .collect()
         }
         _ => Vec::new(),

@@ -55,7 +55,8 @@ pub(super) fn broken(keyword: &str, rule: &Value, value: &Value) -> Mismatch {
     let finding = match keyword {
         "const" => format!("is not the constant {rule}"),
         "enum" => {
-            format!("is not one of {}", Value::from_iter(rule.as_array().into_iter().flatten().take(50).cloned()))
+            let allowed: Value = rule.as_array().into_iter().flatten().take(50).cloned().collect();
+            format!("is not one of {allowed}")
         }
         "minimum" => format!("is less than the minimum of {rule}"),
         "maximum" => format!("is greater than the maximum of {rule}"),

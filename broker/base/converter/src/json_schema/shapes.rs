@@ -262,7 +262,7 @@ fn typed_keywords(shape: &Shape, other_type: Option<&str>, nulls: Nulls) -> Stri
             });
             (
                 "object",
-                format!(r#","properties":{{{}}},"additionalProperties":false"#, Vec::from_iter(fields).join(",")),
+                format!(r#","properties":{{{}}},"additionalProperties":false"#, fields.collect::<Vec<_>>().join(",")),
             )
         }
     };

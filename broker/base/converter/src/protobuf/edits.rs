@@ -205,7 +205,9 @@ fn value_length(tokens: &[Token<'_>]) -> usize {
     let mut depth = 0;
     for (index, &(at, token)) in tokens.iter().enumerate() {
         let is_joined = tokens[..index].last().is_none_or(|&before| {
-            span(before).end == at || before.1 == "-" || [before.1, token].iter().all(|it| it.starts_with(['"', '\'']))
+            span(before).end == at
+                || before.1 == "-"
+                || [before.1, token].iter().all(|text| text.starts_with(['"', '\'']))
         });
         match token {
             "{" | "[" if depth > 0 || index == 0 => depth += 1,

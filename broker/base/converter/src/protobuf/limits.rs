@@ -92,7 +92,8 @@ pub(super) fn has_overlaps(messages: &[DescriptorProto], enums: &[EnumDescriptor
         let extensions = message.extension_range.iter().map(|range| (range.start(), range.end() - 1));
         overlap(reserved.chain(extensions)) || has_overlaps(&message.nested_type, &message.enum_type)
     });
-    in_messages || enums.iter().any(|it| overlap(it.reserved_range.iter().map(|range| (range.start(), range.end()))))
+    in_messages
+        || enums.iter().any(|symbols| overlap(symbols.reserved_range.iter().map(|range| (range.start(), range.end()))))
 }
 
 /// The name of a declaration in a package or a message.

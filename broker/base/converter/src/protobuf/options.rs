@@ -139,7 +139,7 @@ impl fmt::Display for Options {
 /// The value of an option of Protobuf that is true or false.
 pub(super) fn flag(list: &[UninterpretedOption], name: &str) -> Option<bool> {
     let named =
-        list.iter().filter(|option| matches!(&option.name[..], [it] if it.name_part == name && !it.is_extension));
+        list.iter().filter(|option| matches!(&option.name[..], [part] if part.name_part == name && !part.is_extension));
     named.map(|option| option.identifier_value() == "true").max()
 }
 
@@ -147,7 +147,10 @@ pub(super) fn flag(list: &[UninterpretedOption], name: &str) -> Option<bool> {
 pub(super) fn without_unread(mut file: FileDescriptorProto) -> FileDescriptorProto {
     file.options = None;
     file.service.clear();
-    file.extension.iter_mut().flat_map(|field| &mut field.options).for_each(|it| it.uninterpreted_option.clear());
+    file.extension
+        .iter_mut()
+        .flat_map(|field| &mut field.options)
+        .for_each(|options| options.uninterpreted_option.clear());
     remove_unread(&mut file.message_type, &mut file.enum_type);
     file
 }
@@ -155,8 +158,8 @@ pub(super) fn without_unread(mut file: FileDescriptorProto) -> FileDescriptorPro
 fn remove_unread(messages: &mut [DescriptorProto], enums: &mut [EnumDescriptorProto]) {
     for message in messages {
         let fields = message.field.iter_mut().chain(&mut message.extension);
-        fields.flat_map(|field| &mut field.options).for_each(|it| it.uninterpreted_option.clear());
-        message.options.iter_mut().for_each(|it| it.uninterpreted_option.clear());
+        fields.flat_map(|field| &mut field.options).for_each(|options| options.uninterpreted_option.clear());
+        message.options.iter_mut().for_each(|options| options.uninterpreted_option.clear());
         message.oneof_decl.iter_mut().for_each(|oneof| oneof.options = None);
         message.extension_range.iter_mut().for_each(|range| range.options = None);
         remove_unread(&mut message.nested_type, &mut message.enum_type);

@@ -62,7 +62,7 @@ impl Outline {
         text.extend(enums.iter().map(|symbols| self.symbols(symbols)));
         let extensions =
             extensions.iter().map(|field| field.extendee().to_owned() + &self.field(field, &type_of(field)));
-        text.extend(BTreeSet::from_iter(extensions));
+        text.extend(extensions.collect::<BTreeSet<_>>());
     }
 
     fn message(self, name: &str, message: &DescriptorProto, text: &mut String) {
@@ -85,7 +85,7 @@ impl Outline {
             }
             let kind = match entries.get(field.type_name()) {
                 Some(entry) if field.label() == Label::Repeated => {
-                    format!("map{:?}", Vec::from_iter(entry.field.iter().map(type_of)))
+                    format!("map{:?}", entry.field.iter().map(type_of).collect::<Vec<_>>())
                 }
                 _ => type_of(field),
             };
@@ -103,7 +103,8 @@ impl Outline {
     }
 
     fn symbols(self, symbols: &EnumDescriptorProto) -> String {
-        let mut values: Vec<_> = symbols.value.iter().map(|it| (it.number(), it.name(), options!(self, it))).collect();
+        let mut values: Vec<_> =
+            symbols.value.iter().map(|value| (value.number(), value.name(), options!(self, value))).collect();
         if self.ignores_order {
             values.sort_unstable();
         }
@@ -117,7 +118,7 @@ impl Outline {
             let streams = [method.client_streaming(), method.server_streaming()];
             (method.name(), method.input_type(), method.output_type(), streams, options!(self, method))
         });
-        format!("service {} {:?}{}\n", service.name(), Vec::from_iter(methods), options!(self, service))
+        format!("service {} {:?}{}\n", service.name(), methods.collect::<Vec<_>>(), options!(self, service))
     }
 
     fn options(self, list: &[UninterpretedOption]) -> String {
@@ -132,7 +133,7 @@ impl Outline {
 /// Java writes each end from the highest number of a field on as `max`, which an enum reads as a higher number.
 fn reserved(ranges: impl Iterator<Item = (i32, i32)>, names: &[String]) -> String {
     let ranges: BTreeSet<_> = ranges.map(|(start, end)| (start, end.min((1 << 29) - 1))).collect();
-    format!("{ranges:?} {:?}", BTreeSet::from_iter(names))
+    format!("{ranges:?} {:?}", names.iter().collect::<BTreeSet<_>>())
 }
 
 fn oneof_of(field: &FieldDescriptorProto) -> Option<i32> {

@@ -376,12 +376,15 @@ fn assignments<'a>(
         let start = all.len();
         let elements = match (value, &kind) {
             (Value::List(list), _) => Cow::Borrowed(&list[..]),
-            (Value::Map(map), Kind::Message(entry)) => Cow::from_iter(map.iter().map(|(key, value)| {
-                let mut entry = DynamicMessage::new(entry.clone());
-                entry.set_field_by_number(1, key.clone().into());
-                entry.set_field_by_number(2, value.clone());
-                Value::Message(entry)
-            })),
+            (Value::Map(map), Kind::Message(entry)) => map
+                .iter()
+                .map(|(key, value)| {
+                    let mut entry = DynamicMessage::new(entry.clone());
+                    entry.set_field_by_number(1, key.clone().into());
+                    entry.set_field_by_number(2, value.clone());
+                    Value::Message(entry)
+                })
+                .collect(),
             _ => Cow::Borrowed(std::slice::from_ref(value)),
         };
         for element in elements.iter() {

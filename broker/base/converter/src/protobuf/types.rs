@@ -214,7 +214,8 @@ impl MessageType {
             if row.count == Count::Optional && !has_presence {
                 row.count = Count::Implicit;
             }
-            row.digits = declared.options.as_ref().and_then(|it| digits(&Options::read(&it.uninterpreted_option)));
+            row.digits =
+                declared.options.as_ref().and_then(|options| digits(&Options::read(&options.uninterpreted_option)));
             name_bytes += row.name.len();
             if row.kind == Type::Enum {
                 name_bytes += all.enums[row.target].1.value.first().map_or(0, |default| default.name().len());
@@ -240,7 +241,11 @@ impl MessageType {
             form: Form::of(file.name(), message.name()),
             is_map_entry: is_map_entry(message),
             indexes: indexes.clone(),
-            nested: message.nested_type.iter().map(|it| all.targets[&format!("{name}.{}", it.name())]).collect(),
+            nested: message
+                .nested_type
+                .iter()
+                .map(|nested| all.targets[&format!("{name}.{}", nested.name())])
+                .collect(),
             required: (0..fields.len()).filter(|index| fields[*index].count == Count::Required).collect(),
             oneofs: message.oneof_decl.iter().map(|oneof| oneof.name().to_owned()).collect(),
             fields,
@@ -288,7 +293,8 @@ impl Field {
     fn new(name: &str, declared: &FieldDescriptorProto, file: &FileDescriptorProto, all: &Declarations<'_>) -> Self {
         let target = declared.type_name.as_ref().map_or(0, |name| all.targets[name]);
         let is_entry = declared.r#type() == Type::Message && is_map_entry(all.messages[target].message);
-        let is_packed = declared.options.as_ref().and_then(|it| it.packed).unwrap_or(file.syntax() == "proto3");
+        let is_packed =
+            declared.options.as_ref().and_then(|options| options.packed).unwrap_or(file.syntax() == "proto3");
         Self {
             name: name.to_owned(),
             number: declared.number() as u32,

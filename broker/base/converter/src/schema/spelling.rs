@@ -41,7 +41,6 @@ enum Forms<'a> {
 }
 
 impl<'a> SoughtSchema<'a> {
-    /// Prepares the comparisons.
     pub fn new(schema: &'a Schema) -> Self {
         Self(match &schema.compiled {
             Compiled::Avro(_) => Forms::Avro(schema.resolved()),

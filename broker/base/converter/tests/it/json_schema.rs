@@ -270,7 +270,7 @@ fn a_recursive_schema_is_checked_at_each_level() {
 
 #[test]
 fn long_lists_of_codes_cost_little_and_endless_work_is_rejected() {
-    let codes = Vec::from_iter((0..9000).map(|code| json!({"const": code, "title": "a code"})));
+    let codes: Vec<_> = (0..9000).map(|code| json!({"const": code, "title": "a code"})).collect();
     let schema = parse(&json!({"items": {"oneOf": codes}}).to_string());
     assert!(fits(&schema, &json!(vec![8999; 30_000]).to_string()) && !fits(&schema, "[9000]"));
     let error = encode_as(&parse(&chain(1000, "NEXT", "true")), "1", Input::Plain).expect_err("it is too deep");

@@ -35,7 +35,6 @@ pub enum NativeAggregator {
 }
 
 impl NativeAggregator {
-    /// Creates the aggregator.
     pub fn build(self) -> Arc<dyn Aggregator> {
         match self {
             Self::Count => Arc::new(Native(Count)),
@@ -66,7 +65,6 @@ trait Fold: Send + Sync {
     fn of_record(&self, record: &CallRecord<'_>) -> Self::State;
     /// Reads what [`write`](Self::write) wrote.
     fn read(&self, bytes: &[u8]) -> Option<Self::State>;
-    /// Encodes an accumulator.
     fn write(&self, state: &Self::State, out: &mut Vec<u8>);
     /// Adds an accumulator of a later time.
     fn merge(&self, state: &mut Self::State, later: &Self::State);
@@ -201,7 +199,8 @@ impl<F: Fold> RangeFold for Native<F> {
         batch: &CallBatch,
         ranges: &[Range<usize>],
     ) -> Result<Vec<Bytes>, ModuleCallError> {
-        let states = accumulators.iter().map(|bytes| bytes.map_or(Some(F::State::default()), |it| self.0.read(it)));
+        let states =
+            accumulators.iter().map(|bytes| bytes.map_or(Some(F::State::default()), |bytes| self.0.read(bytes)));
         let states: Option<Vec<_>> = states.collect();
         let mut states =
             states.ok_or_else(|| failed("a window has an accumulator of another aggregator".to_owned()))?;
@@ -271,7 +270,6 @@ struct Sum {
     worth: Worth,
 }
 
-/// The value to compute.
 enum Worth {
     Total,
     Mean,

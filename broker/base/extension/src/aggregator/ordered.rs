@@ -19,7 +19,6 @@ pub trait OrderedRows: Send + Sync {
     fn apply(&self, call: OrderedCall<'_>) -> Result<(), ModuleCallError>;
 }
 
-/// One call of [`OrderedRows`].
 pub struct OrderedCall<'a> {
     /// The wall-clock time.
     pub moment: Moment,

@@ -12,7 +12,6 @@ pub struct CallRecord<'a> {
     pub partition: PartitionIndex,
     pub offset: Offset,
     pub timestamp: Timestamp,
-    /// The key, or none.
     pub key: Option<&'a [u8]>,
     /// The value; none is a tombstone.
     pub value: Option<&'a [u8]>,

@@ -67,8 +67,8 @@ impl CallBatch {
                     &mut bytes,
                     record.timestamp_delta,
                     record.offset_delta,
-                    record.key.filter(|_| key),
-                    record.value.filter(|_| value),
+                    if key { record.key } else { None },
+                    if value { record.value } else { None },
                     if headers { record.header_bytes } else { NO_HEADERS },
                 );
             }
@@ -95,7 +95,6 @@ pub struct Keys<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRecord<'a> {
     pub timestamp: Timestamp,
-    /// The key, or none.
     pub key: Option<&'a [u8]>,
     /// The value; none is a tombstone.
     pub value: Option<&'a [u8]>,

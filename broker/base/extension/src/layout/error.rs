@@ -8,12 +8,7 @@ use thiserror::Error;
 pub enum ModuleResultError {
     /// The result is too large.
     #[error("the result has {bytes} bytes; at most {bytes_max} are allowed")]
-    TooLarge {
-        /// The size.
-        bytes: usize,
-        /// The limit.
-        bytes_max: usize,
-    },
+    TooLarge { bytes: usize, bytes_max: usize },
     /// The result has another layout version.
     #[error("the result has layout version {got}; expected {}", super::LAYOUT_VERSION)]
     Version {
@@ -40,7 +35,6 @@ pub enum ModuleResultError {
     /// The result has another number of items.
     #[error("the result has {got} items; expected {expected}")]
     Count {
-        /// The expected number.
         expected: usize,
         /// The number in the result, or in its header.
         got: usize,
@@ -97,7 +91,6 @@ pub enum ModuleResultError {
         /// The text.
         part: &'static str,
     },
-    /// A limit is exceeded.
     #[error("item {item} of the result: {got} {part}; at most {max} are allowed")]
     TooMany {
         /// Index in the result.
@@ -106,7 +99,6 @@ pub enum ModuleResultError {
         part: &'static str,
         /// The number in the result.
         got: usize,
-        /// The limit.
         max: usize,
     },
     /// The timestamp of a record is out of range. The range is the same as for produced records.
@@ -121,14 +113,11 @@ pub enum ModuleResultError {
     StateTooLarge {
         /// The size of its JSON text.
         bytes: usize,
-        /// The limit.
         bytes_max: usize,
     },
     /// A timer is beyond the range of times.
     #[error("the result sets the timer {}; expected milliseconds since 1970, at most 2^53 - 1", .timer.0)]
-    TimerTooLate {
-        timer: Timestamp,
-    },
+    TimerTooLate { timer: Timestamp },
     /// The event of a timer has set a timer that is not later, which would fire without end.
     #[error("the event of the timer {} sets the timer {}; it may only set a later one", .fired.0, .timer.0)]
     TimerNotLater {
@@ -151,7 +140,6 @@ pub enum ModuleResultError {
     /// A timer has no record whose value an emitted one could copy.
     #[error(r#"the event of a timer emits a record without a value; give it a value, or "tombstone": true"#)]
     TimerWithoutValue,
-    /// Invalid JSON.
     #[error("the result is invalid: {detail}")]
     Json {
         /// A description, with at most [`MODULE_REASON_BYTES_MAX`](limits::MODULE_REASON_BYTES_MAX) bytes.

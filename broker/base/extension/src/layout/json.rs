@@ -29,7 +29,6 @@ pub enum JsonFormError {
         /// The required format.
         wanted: &'static str,
     },
-    /// The batch is malformed.
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
 }
@@ -154,7 +153,9 @@ pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Res
     if fields.contains(Fields::KEY) {
         shown.key = Some(record.key.map(|key| utf8(place, "key", key)).transpose()?);
     }
-    if let Some(value) = record.value.filter(|_| fields.contains(Fields::VALUE)) {
+    if fields.contains(Fields::VALUE)
+        && let Some(value) = record.value
+    {
         let json = serde_json::from_slice(value);
         shown.value = Some(json.map_err(|_| JsonFormError::Record { place, part: "value", wanted: "JSON" })?);
     }

@@ -26,7 +26,6 @@ pub enum ModuleLoadError {
          install both and build the program again, or upload a built module"
     )]
     NoInterpreter,
-    /// It exceeds a limit.
     #[error("the module has {got} {what}; at most {max} are allowed")]
     Limit {
         /// What is limited, with its unit.
@@ -40,15 +39,10 @@ pub enum ModuleLoadError {
         "the compiler ran out of time: it may use {cpu_s} s of CPU time for a module; \
          make the module smaller, or use a faster machine"
     )]
-    CompileTimeout {
-        /// The limit.
-        cpu_s: u64,
-    },
+    CompileTimeout { cpu_s: u64 },
     /// It lacks a required export, or exports none of the worlds.
     #[error("the module does not export {export}")]
-    MissingExport {
-        export: String,
-    },
+    MissingExport { export: String },
     /// An export has the wrong type.
     #[error("the module's export {export} has the wrong signature: {detail}")]
     Signature {
@@ -58,29 +52,21 @@ pub enum ModuleLoadError {
     },
     /// It imports something that the host does not provide.
     #[error("the module imports {import}, which the host does not provide{}", import_remedy(.import))]
-    Import {
-        import: String,
-    },
+    Import { import: String },
     /// It was stopped during its start.
     #[error("the module was stopped while it {during}: {reason}")]
     Stopped {
         /// What it did: `started` or `described itself`.
         during: &'static str,
         cause: StopCause,
-        /// A description.
         reason: String,
     },
     /// Its description of itself is invalid.
     #[error("the module's description is invalid: {detail}")]
-    Description {
-        /// The error.
-        detail: String,
-    },
+    Description { detail: String },
     /// The host has reached a limit, or its disk failed. The module may be valid.
     #[error("the host cannot load the module now: {reason}")]
-    Host {
-        reason: String,
-    },
+    Host { reason: String },
 }
 
 /// Why a module cannot be used with a config.
@@ -88,10 +74,7 @@ pub enum ModuleLoadError {
 pub enum ModuleConfigError {
     /// The module does not implement this world.
     #[error("the module is not {}", with_article(*.world))]
-    World {
-        /// The requested world.
-        world: ModuleWorld,
-    },
+    World { world: ModuleWorld },
     /// The config is not JSON or does not match the module's schema.
     #[error("the config does not match the module's schema: {detail}")]
     Schema {
@@ -100,17 +83,10 @@ pub enum ModuleConfigError {
     },
     /// The module rejects the config.
     #[error("the module rejects the config: {reason}")]
-    Refused {
-        /// The module's reason.
-        reason: String,
-    },
+    Refused { reason: String },
     /// The module was stopped during its setup.
     #[error("the module was stopped during its setup: {reason}")]
-    Stopped {
-        cause: StopCause,
-        /// A description.
-        reason: String,
-    },
+    Stopped { cause: StopCause, reason: String },
     /// The host has reached a limit. The config may be valid.
     #[error(transparent)]
     Busy(#[from] ModuleBusy),

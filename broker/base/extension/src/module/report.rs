@@ -24,7 +24,6 @@ pub struct LogLine {
     pub number: u64,
     /// The time at which it was written.
     pub time: Timestamp,
-    /// Its severity.
     pub level: LogLevel,
     /// At most `MODULE_LOG_LINE_BYTES_MAX` bytes; longer messages are cut.
     pub message: String,
@@ -77,13 +76,10 @@ pub struct ModuleStats {
 /// The resources that all modules of a host use now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostUsage {
-    /// Existing instances.
     pub instances: u64,
     pub memory_bytes: u64,
     /// The limit for their memory.
     pub memory_bytes_max: u64,
-    /// Running jobs.
     pub running: u64,
-    /// Waiting jobs.
     pub waiting: u64,
 }

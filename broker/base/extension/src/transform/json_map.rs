@@ -108,7 +108,9 @@ impl Node<'_> {
             Self::Object(members) => {
                 out.push(b'{');
                 for (index, (name, member)) in members.iter().enumerate() {
-                    out.extend((index > 0).then_some(b','));
+                    if index > 0 {
+                        out.push(b',');
+                    }
                     json::write_string(name, out);
                     out.push(b':');
                     member.write(out, bytes_max)?;

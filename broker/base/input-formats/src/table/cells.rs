@@ -86,7 +86,7 @@ impl Numbers {
             None if point.is_none() && self.delimiter != b',' => Ok(comma),
             // Of `1.234` and `1234`, only one fits the field.
             None | Some(DecimalMark::Comma)
-                if kind == CellKind::Integer && point.iter().chain(&comma).any(|it| has_fraction(it)) =>
+                if kind == CellKind::Integer && point.iter().chain(&comma).any(|number| has_fraction(number)) =>
             {
                 Ok(point.into_iter().chain(comma).min_by_key(|number| has_fraction(number)))
             }

@@ -27,13 +27,15 @@ pub(super) struct Column {
 pub(super) fn of_header(names: &[String], options: &CsvOptions) -> Result<Vec<Column>, InputError> {
     let mut columns = with_unique_names(names);
     match_fields(&mut columns, &options.schema);
-    for name in options.text_columns.iter().filter(|_| !names.is_empty()) {
-        let Some(column) = columns.iter_mut().find(|column| column.header == *name || column.name == *name) else {
-            let cause = format!("the table has no column {}; it has {}", quoted(name), quoted(&names.join(", ")));
-            return Err(InputError::value(cause).fatal());
-        };
-        column.kind = CellKind::Text;
-        column.is_verbatim = true;
+    if !names.is_empty() {
+        for name in &options.text_columns {
+            let Some(column) = columns.iter_mut().find(|column| column.header == *name || column.name == *name) else {
+                let cause = format!("the table has no column {}; it has {}", quoted(name), quoted(&names.join(", ")));
+                return Err(InputError::value(cause).fatal());
+            };
+            column.kind = CellKind::Text;
+            column.is_verbatim = true;
+        }
     }
     for column in &mut columns {
         column.json_name = json_string(&column.name);

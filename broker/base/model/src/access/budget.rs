@@ -105,7 +105,6 @@ impl ByteBudget {
         own > allowed
     }
 
-    /// The limit.
     pub fn bytes_max(&self) -> usize {
         self.total.bytes_max
     }
@@ -162,7 +161,6 @@ pub struct HeldBytes {
 }
 
 impl HeldBytes {
-    /// Its size.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -17,9 +17,7 @@ pub enum Operation {
     Read,
     /// Append records, or use a transactional id.
     Write,
-    /// Create the resource.
     Create,
-    /// Change the resource.
     Alter,
     /// Delete the resource, or records of a topic.
     Delete,
@@ -29,7 +27,6 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     Topic(&'a TopicName),
-    /// One consumer group.
     Group(&'a GroupName),
     TransactionalId(&'a TransactionalId),
     Module(&'a ModuleName),
@@ -43,9 +40,7 @@ pub enum Resource<'a> {
 #[serde(rename_all = "snake_case")]
 pub enum ResourceKind {
     Topic,
-    /// Consumer groups.
     Group,
-    /// Transactional ids.
     TransactionalId,
     Module,
     Processor,
@@ -62,7 +57,6 @@ pub struct Denied {
     pub kind: ResourceKind,
     /// The name of the resource; empty for the cluster.
     pub resource: String,
-    /// Why not.
     pub cause: DenialCause,
 }
 
@@ -95,7 +89,6 @@ pub enum DenialCause {
     OtherMember,
     /// The client has not logged in.
     NoLogin,
-    /// The credential has expired.
     Expired,
     /// The credential was revoked, or the principal is disabled.
     Revoked,

@@ -112,7 +112,6 @@ impl Principal {
         Self::named(ANONYMOUS)
     }
 
-    /// The broker itself.
     pub fn broker() -> Self {
         Self::named(BROKER)
     }
@@ -244,7 +243,10 @@ impl FromStr for CredentialId {
 
     fn from_str(text: &str) -> Result<Self, CredentialIdError> {
         let is_valid = text.len() == 16 && text.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f'));
-        u64::from_str_radix(text, 16).ok().filter(|_| is_valid).map(Self).ok_or(CredentialIdError)
+        match u64::from_str_radix(text, 16) {
+            Ok(id) if is_valid => Ok(Self(id)),
+            _ => Err(CredentialIdError),
+        }
     }
 }
 

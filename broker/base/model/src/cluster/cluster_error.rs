@@ -13,7 +13,6 @@ use crate::{NodeId, PartitionIndex};
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("{message}")]
 pub struct ClusterError {
-    /// What is missing.
     pub cause: ClusterCause,
     /// Whether the request may have had its effect, or may still have it.
     pub possible: bool,
@@ -21,7 +20,6 @@ pub struct ClusterError {
     pub message: Arc<str>,
 }
 
-/// The kinds of [`ClusterError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClusterCause {

@@ -33,7 +33,6 @@ pub struct SharedEntries<'a, K, V> {
 }
 
 impl<K, V> SharedMap<K, V> {
-    /// The number of entries.
     pub fn len(&self) -> usize {
         self.len
     }

@@ -51,7 +51,6 @@ pub fn read(bytes: &[u8], at: &mut usize) -> Result<u64, VarintError> {
     Err(VarintError::TooWide)
 }
 
-/// Appends a number.
 #[inline(always)]
 pub fn put(bytes: &mut impl BufMut, number: u64) {
     match number {
@@ -70,7 +69,6 @@ fn put_long(bytes: &mut impl BufMut, mut number: u64) {
     bytes.put_u8(number as u8);
 }
 
-/// Appends a signed number.
 #[inline(always)]
 pub fn put_signed(bytes: &mut impl BufMut, number: i64) {
     put(bytes, zigzag(number));

@@ -204,7 +204,6 @@ impl FeatureLevel {
 }
 
 impl Needs {
-    /// Adds one feature.
     pub fn add(&mut self, feature: Feature) {
         if self.0.is_none_or(|newest| newest.level() < feature.level()) {
             self.0 = Some(feature);
@@ -253,6 +252,7 @@ mod tests {
         for feature in [Feature::Sql, Feature::Views, Feature::Queues] {
             needs.add(feature);
         }
-        assert_eq!(Needs::from_iter([needs, Needs::default()]).newest(), Some(Feature::Views));
+        let together: Needs = [needs, Needs::default()].into_iter().collect();
+        assert_eq!(together.newest(), Some(Feature::Views));
     }
 }

@@ -12,7 +12,6 @@ use thiserror::Error;
 #[serde(try_from = "String", into = "String")]
 pub struct ModuleDigest(pub [u8; 32]);
 
-/// An invalid digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("invalid digest: expected \"sha256:\" and 64 hex digits")]
 pub struct ModuleDigestError;
@@ -27,7 +26,6 @@ pub enum ModuleWorld {
     Assignor,
     /// It filters, changes or rejects records (`transform`, `transform-json` or both).
     Transform,
-    /// It aggregates records.
     Aggregator,
     /// It handles records and timers, with a state for each key.
     Stateful,

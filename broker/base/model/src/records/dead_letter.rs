@@ -14,9 +14,7 @@ pub const SUFFIX: &str = ".dead-letter";
 pub const ERROR: &str = "error";
 /// Header: the original topic of the record.
 pub const ORIGINAL_TOPIC: &str = "original_topic";
-/// Header: the original partition.
 pub const ORIGINAL_PARTITION: &str = "original_partition";
-/// Header: the original offset.
 pub const ORIGINAL_OFFSET: &str = "original_offset";
 /// Header: the original timestamp, in milliseconds since 1970.
 pub const ORIGINAL_TIMESTAMP: &str = "original_timestamp";
@@ -77,7 +75,6 @@ pub struct DeadLetter {
     pub group: Option<String>,
     /// The module that could not process it.
     pub module: Option<String>,
-    /// The number of attempts.
     pub attempts: Option<u32>,
     /// How often it was sent back.
     pub redrive_count: u32,
@@ -87,7 +84,6 @@ pub struct DeadLetter {
 #[derive(Clone, Debug)]
 pub struct RefusedRecord {
     pub record: Record,
-    /// Why it was refused.
     pub reason: String,
     /// What a redrive must know about its request.
     pub origin: Option<RefusedOrigin>,

@@ -20,9 +20,7 @@ use crate::{LockId, Offset, PartitionIndex, QueueEpoch};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct QueueReceipt {
-    /// The record's partition.
     pub partition: PartitionIndex,
-    /// The record's offset.
     pub offset: Offset,
     /// The number of the delivery, from 1. It distinguishes two deliveries under the same lock id.
     pub delivery_count: u16,

@@ -18,7 +18,6 @@ pub struct Header {
 /// A record without its partition and offset. For keys and values, null and empty are different.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Record {
-    /// The key, or none.
     #[serde(with = "crate::base64_bytes::option")]
     pub key: Option<Bytes>,
     /// The value; none is a tombstone.

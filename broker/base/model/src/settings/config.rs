@@ -33,10 +33,8 @@ pub enum ConfigError {
         /// All names.
         known: String,
     },
-    /// The value is invalid.
     #[error("invalid value {value} for {name}: expected {rule}")]
     Invalid {
-        /// The setting.
         name: &'static str,
         /// The allowed values, in words.
         rule: String,
@@ -46,7 +44,6 @@ pub enum ConfigError {
     /// A value that is too long to quote is invalid.
     #[error("invalid value for {name}: {reason}")]
     Document {
-        /// The setting.
         name: &'static str,
         /// What is wrong, and the remedy.
         reason: String,
@@ -98,7 +95,6 @@ pub enum TimestampType {
 /// How the broker compresses the batches that it builds itself. Batches from clients are stored as they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Compression {
-    /// No compression.
     #[default]
     None,
     /// RFC 1952.
@@ -107,7 +103,6 @@ pub enum Compression {
     Snappy,
     /// LZ4 frames.
     Lz4,
-    /// Zstandard.
     Zstd,
 }
 

@@ -105,8 +105,10 @@ impl TableSchema {
     /// The columns that nodes below feature level 14 find: only the schema's own properties, with their own types. None if it has
     /// no such properties, or they reject it.
     pub fn parse_plain(schema: &Value) -> Option<Self> {
-        let properties =
-            schema["properties"].as_object().filter(|_| schema.to_string().len() <= TABLE_SCHEMA_BYTES_MAX)?;
+        let properties = schema["properties"].as_object()?;
+        if schema.to_string().len() > TABLE_SCHEMA_BYTES_MAX {
+            return None;
+        }
         let columns = properties.iter().map(|(name, property)| {
             Some(TableColumn { name: name.clone(), kind: ColumnType::of_plain(property).ok()? })
         });
@@ -137,7 +139,10 @@ impl TableSchema {
     #[must_use]
     pub fn without_dates(&self) -> Self {
         let mut columns = self.columns.clone();
-        columns.iter_mut().filter(|it| it.kind == ColumnType::Date).for_each(|it| it.kind = ColumnType::String);
+        columns
+            .iter_mut()
+            .filter(|column| column.kind == ColumnType::Date)
+            .for_each(|column| column.kind = ColumnType::String);
         Self { columns }
     }
 

@@ -46,9 +46,7 @@ pub enum CellKind {
     Text,
     /// Whole numbers.
     Integer,
-    /// Other numbers.
     Number,
-    /// True or false.
     Boolean,
     /// Arrays or objects, as JSON text.
     Nested,

@@ -29,9 +29,7 @@ pub trait Clock: Send + Sync + 'static {
 /// is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRange {
-    /// The earliest possible time.
     pub earliest: Timestamp,
-    /// The latest possible time.
     pub latest: Timestamp,
 }
 
@@ -128,7 +126,6 @@ pub struct ManualClock {
 }
 
 impl ManualClock {
-    /// A clock at `now`.
     pub fn at(now: Timestamp) -> Self {
         Self { now: AtomicI64::new(now.0), tick: AtomicU64::new(0) }
     }

@@ -54,7 +54,6 @@ impl RateMeter {
         self.moves.push((now, offset));
     }
 
-    /// Forgets all moves.
     pub fn clear(&mut self) {
         self.moves.clear();
     }

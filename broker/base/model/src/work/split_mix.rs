@@ -18,7 +18,6 @@ impl SplitMix {
         Self(self.0.wrapping_add(count.wrapping_mul(Self::STEP)))
     }
 
-    /// Returns the next number.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(Self::STEP);
         Self::mix(self.0)

@@ -23,7 +23,9 @@ impl Vital {
 
 impl Drop for Vital {
     fn drop(&mut self) {
-        if let Some(stop) = STOP.get().filter(|_| thread::panicking()) {
+        if let Some(stop) = STOP.get()
+            && thread::panicking()
+        {
             stop();
         }
     }

@@ -96,7 +96,8 @@ fn a_stage_makes_no_record_late_and_releases_all_times_without_polling() {
         let mut now = ms(0);
         let mut last_read_at = now;
         let mut round_count = 0;
-        while let Some(next) = arrivals.0.iter().map(|it| it.readable_at).chain(clock.release_due_at()).min() {
+        while let Some(next) = arrivals.0.iter().map(|arrival| arrival.readable_at).chain(clock.release_due_at()).min()
+        {
             round_count += 1;
             assert!(round_count <= 2 * record_count, "seed {seed}: a round has neither read nor released");
             now = now.max(next);

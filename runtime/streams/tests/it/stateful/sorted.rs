@@ -14,7 +14,7 @@ proptest! {
         model in model(), inputs in inputs(), schedule in schedule(), evictions in evictions(), evicts: bool,
         events_max in select(&[1, 3, 100_000][..]),
     ) {
-        let events = Vec::from_iter(inputs.iter().map(|(event, ..)| event.clone()));
+        let events: Vec<_> = inputs.iter().map(|(event, ..)| event.clone()).collect();
         let mut records = keyed(&events);
         for (record, (_, is_held, is_other)) in records.iter_mut().zip(&inputs) {
             record.is_held = *is_held;
@@ -43,8 +43,8 @@ fn records_and_timers_wait_until_the_grace_has_passed_and_a_late_record_comes_at
     assert_eq!(task.operator.pending_from(), Some(Timestamp(1)));
     assert_eq!(task.lines(&module(1), &keyed(&events("b@9=x"))), ["a 1::", "a timer 3::", "a 3::"]);
     let outcome = task.process(&module(1), &keyed(&events("a@4=x a@3=x")));
-    assert_eq!(Vec::from_iter(show_outcome(&outcome)), ["a 3::"]);
-    assert_eq!(Vec::from_iter(outcome.late.iter().map(|late| late.index)), [1]);
+    assert_eq!(show_outcome(&outcome).collect::<Vec<_>>(), ["a 3::"]);
+    assert_eq!(outcome.late.iter().map(|late| late.index).collect::<Vec<_>>(), [1]);
 }
 
 #[test]
@@ -56,22 +56,22 @@ fn equal_times_have_the_order_of_source_partition_and_offset_and_each_record_kee
     let record = Record { key: Some(Bytes::new()), value: None, headers };
     let stored = Record { value: Some("bytes".into()), ..Record::default() };
     let all = events("a@1 a@1 a@1 a@1 a@1");
-    let records = keyed(&all).into_iter().zip(places).map(|(it, (topic, partition, offset))| KeyedRecord {
+    let records = keyed(&all).into_iter().zip(places).map(|(input, (topic, partition, offset))| KeyedRecord {
         origin: Some(place(topic, partition, Offset(offset))),
         stored_at: Timestamp(7),
         key: record.key.as_deref(),
         value: None,
         headers: &record.headers,
         stored: Some(&stored),
-        ..it
+        ..input
     });
     let mut task = sorted_task(0, None);
-    task.lines(&module, &Vec::from_iter(records));
+    task.lines(&module, &records.collect::<Vec<_>>());
     task.commit(b"");
     task.restart().expect("a valid log");
     task.operator.advance_to(Timestamp(2));
     let handled = task.operator.process(calls(&module), &[]).expect("an outcome").handled;
-    assert_eq!(Vec::from_iter(handled.iter().map(|it| it.place().offset.0)), [3, 5, 2, 1, 4]);
+    assert_eq!(handled.iter().map(|record| record.place().offset.0).collect::<Vec<_>>(), [3, 5, 2, 1, 4]);
     let first = &handled[0];
     assert_eq!((first.stored_at, &first.record, first.stored.as_deref()), (Timestamp(7), &record, Some(&stored)));
 }
@@ -95,11 +95,11 @@ fn a_migration_and_a_query_leave_waiting_records_alone_also_in_the_group_of_a_ke
 fn more_waiting_records_than_a_page_of_the_file_come_once_each_and_in_order() {
     let mut task = sorted_task(10_000, None);
     let arrivals = (0..3_000).map(|index| format!("a@{} ", index * 7 % 3_000));
-    task.lines(&module(1), &keyed(&events(&String::from_iter(arrivals))));
+    task.lines(&module(1), &keyed(&events(&arrivals.collect::<String>())));
     task.commit(b"");
     task.evict(usize::MAX);
     task.operator.advance_to(Timestamp(20_000));
-    assert_eq!(task.lines(&module(1), &[]), Vec::from_iter((0..3_000).map(|time| format!("a {time}::"))));
+    assert_eq!(task.lines(&module(1), &[]), (0..3_000).map(|time| format!("a {time}::")).collect::<Vec<_>>());
 }
 
 /// Gives a model its records in order.
@@ -127,7 +127,7 @@ impl<'a> Sorter<'a> {
             return self.handle(record);
         }
         self.waiting.push(record);
-        self.waiting.sort_by_key(|it| (it.time, it.origin.map(|place| place.partition)));
+        self.waiting.sort_by_key(|waiting| (waiting.time, waiting.origin.map(|place| place.partition)));
         if !record.is_held {
             self.due = self.due.max(record.time.0 - self.grace_ms - 1);
         }

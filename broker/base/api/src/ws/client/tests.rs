@@ -186,7 +186,7 @@ fn an_invalid_frame_is_reported_with_its_id_and_a_pointer() {
         let bad = read(text).expect_err(text);
         let pointers: Vec<_> = bad.problem.errors.iter().map(|error| error.pointer.as_str()).collect();
         assert_eq!((bad.id, bad.problem.code), (id, code), "{text}");
-        assert_eq!(pointers, Vec::from_iter(pointer), "{text}: {}", bad.problem.detail);
+        assert_eq!(pointers, pointer.as_slice(), "{text}: {}", bad.problem.detail);
     }
 }
 

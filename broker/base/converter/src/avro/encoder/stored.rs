@@ -100,7 +100,7 @@ impl<'a> Stored<'a> {
             let label = Some(value.label());
             labels
                 .entry(value.json)
-                .and_modify(|known| *known = known.filter(|it| Some(*it) == label))
+                .and_modify(|known| *known = known.filter(|earlier| Some(*earlier) == label))
                 .or_insert(label);
         }
         value.parts().into_iter().for_each(|(_, part)| part.add_labels(labels));
@@ -118,7 +118,7 @@ impl<'a> History<'a> {
             .root
             .iter()
             .flat_map(|root| root.types)
-            .any(|it| matches!(it, Type::Union(union) if union.candidates.iter().any(|all| all.len() > 1)));
+            .any(|kind| matches!(kind, Type::Union(union) if union.candidates.iter().any(|all| all.len() > 1)));
         has_choices
             && self.labels().iter().any(|(json, label)| label.is_none() && JsonKind::of(json) != JsonKind::Number)
     }
@@ -139,9 +139,9 @@ impl<'a> History<'a> {
     pub(super) fn past_of(&mut self, json: &str, stored: Option<Stored<'a>>) -> Past<'a> {
         let kind = JsonKind::of(json);
         let stored = stored.filter(|stored| JsonKind::of(stored.json) == kind);
-        if let Some(same) =
-            stored.filter(|it| it.json == json || (kind == JsonKind::String && json::text(it.json) == json::text(json)))
-        {
+        if let Some(same) = stored.filter(|stored| {
+            stored.json == json || (kind == JsonKind::String && json::text(stored.json) == json::text(json))
+        }) {
             return Past::Branch(same.label(), stored);
         }
         let moved = self.labels().get(json).copied();

@@ -43,7 +43,7 @@ impl<'a> Comparison<'a> {
             return Ok(vec![self.type_conflict(node.types, written.types)]);
         }
         self.spend(node.children.iter().map(|child| 1 + child.name.len() / 64).sum())?;
-        let mut conflicts = Vec::from_iter(self.compare_values(node, written));
+        let mut conflicts: Vec<_> = self.compare_values(node, written).into_iter().collect();
         for (keyword, rule) in &node.rules {
             if !self.is_implied(keyword, rule, written)? {
                 let rule = rule.to_string();
@@ -236,7 +236,7 @@ impl<'a> Comparison<'a> {
 
     /// The schemas that a node has for the property of this name.
     fn schemas_of(&mut self, node: &'a Node, name: &str) -> Result<Vec<NodeId>, TooComplex> {
-        let mut ids = Vec::from_iter(node.child("properties", name));
+        let mut ids: Vec<_> = node.child("properties", name).into_iter().collect();
         for Child { name: pattern, id, .. } in node.children("patternProperties") {
             self.spend(if self.matchers.contains_key(pattern.as_str()) { 1 + name.len() } else { PATTERN_STEPS })?;
             let matcher = self.matchers.entry(pattern).or_insert_with(|| Pattern::compile(pattern, PROGRAM_BYTES).ok());

@@ -408,7 +408,7 @@ impl Parser<'_> {
 impl Member {
     fn ranges(self) -> Vec<ClassUnicodeRange> {
         match self {
-            Self::Code(code) => Vec::from_iter(range(code, code)),
+            Self::Code(code) => range(code, code).into_iter().collect(),
             Self::Set(set) => set.ranges().to_vec(),
         }
     }

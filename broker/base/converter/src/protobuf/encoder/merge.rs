@@ -87,10 +87,12 @@ fn merge_field(
     [stored, base, new]: [&[Occurrence<'_>]; 3],
     out: &mut Vec<u8>,
 ) -> Result<(), Mismatch> {
-    let field = message.field(number).filter(|field| field.kind == Type::Message);
-    let Some(field) = field.filter(|_| stored.len() == base.len() && base.len() == new.len()) else {
-        write_all(new, out);
-        return Ok(());
+    let field = match message.field(number) {
+        Some(field) if field.kind == Type::Message && stored.len() == base.len() && base.len() == new.len() => field,
+        _ => {
+            write_all(new, out);
+            return Ok(());
+        }
     };
     for ((stored, base), new) in stored.iter().zip(base).zip(new) {
         let mut inner = Vec::new();

@@ -1,8 +1,6 @@
 //! Seeded random schemas and records, compared with the dynamic messages of `prost-reflect`; and mangled input.
 //! `LEVADA_SOAK=100` runs 100 times as many.
 
-use std::collections::HashMap;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_converter::Schema;
@@ -79,10 +77,11 @@ impl Random {
             }
             let value = match &kind {
                 Kind::Message(entry) if field.is_map() => {
-                    Value::Map(HashMap::from_iter((0..self.below(entries_max + 1)).map(|_| {
+                    let entries = (0..self.below(entries_max + 1)).map(|_| {
                         let key = self.value(&entry.map_entry_key_field().kind(), 0, 0).into_map_key().expect("a key");
                         (key, self.value(&entry.map_entry_value_field().kind(), depth, entries_max))
-                    })))
+                    });
+                    Value::Map(entries.collect())
                 }
                 _ if field.is_list() => {
                     Value::List((0..self.below(4)).map(|_| self.value(&kind, depth, entries_max)).collect())

@@ -75,7 +75,9 @@ impl<'a> Shares<'a> {
             let mut topics: Vec<Topic> = self.held[member].keys().copied().collect();
             topics.sort_by_key(|topic| Reverse(self.board.subscribers(*topic).len()));
             let mut topics = topics.into_iter().peekable();
-            while let Some(topic) = topics.peek().filter(|_| self.loads[member] > load) {
+            while let Some(topic) = topics.peek()
+                && self.loads[member] > load
+            {
                 match self.held[member].get(topic).and_then(|held| held.kept.last()) {
                     Some(place) => self.take(*place, member),
                     None => drop(topics.next()),

@@ -123,7 +123,10 @@ fn best(input: &AssignorInput) -> (usize, usize) {
     for topic in &input.topics {
         let members: Vec<usize> =
             (0..input.members.len()).filter(|i: &usize| input.members[*i].subscribed.contains(&topic.topic)).collect();
-        let partitions = topic.partitions.iter().map(|known| known.partition).filter(|_| !members.is_empty());
+        if members.is_empty() {
+            continue;
+        }
+        let partitions = topic.partitions.iter().map(|known| known.partition);
         choices.extend(partitions.map(|partition| {
             (members.clone(), claims.get(&TopicPartition { topic: topic.topic, partition }).copied())
         }));

@@ -91,7 +91,7 @@ fn a_value_must_be_json_even_if_it_is_not_declared_but_a_key_only_if_it_is() {
         }
         assert!(encode(&[of_record(EventRecord { value: None, ..RECORD })], fields).is_ok(), "a tombstone");
         let [marked, plain] =
-            ["\u{feff}1", "1"].map(|it| of_record(EventRecord { value: Some(it.as_bytes()), ..RECORD }));
+            ["\u{feff}1", "1"].map(|text| of_record(EventRecord { value: Some(text.as_bytes()), ..RECORD }));
         assert_eq!(encode(&[marked], fields), encode(&[plain], fields), "a byte order mark is ignored");
     }
     let binary_key = [of_record(EventRecord { key: Some(b"\xff"), ..RECORD })];

@@ -330,11 +330,11 @@ mod tests {
 
     #[test]
     fn texts_become_values_of_the_type_of_their_setting() {
-        assert_eq!(changed(DELIVERIES, " 3").map(|it| it.deliveries_max), Ok(3));
-        assert_eq!(changed("share.renew.acknowledge.enable", "FALSE").map(|it| it.allows_renew), Ok(false));
-        assert_eq!(changed("delay.header", "17").map(|it| it.delay_header), Ok(Some("17".to_owned())));
-        assert_eq!(changed("share.session.timeout.ms", "600").map(|it| it.heartbeat_interval_ms), Ok(200));
-        let reset = changed("share.auto.offset.reset", "by_duration:P1DT0.5S").map(|it| it.offset_reset);
+        assert_eq!(changed(DELIVERIES, " 3").map(|config| config.deliveries_max), Ok(3));
+        assert_eq!(changed("share.renew.acknowledge.enable", "FALSE").map(|config| config.allows_renew), Ok(false));
+        assert_eq!(changed("delay.header", "17").map(|config| config.delay_header), Ok(Some("17".to_owned())));
+        assert_eq!(changed("share.session.timeout.ms", "600").map(|config| config.heartbeat_interval_ms), Ok(200));
+        let reset = changed("share.auto.offset.reset", "by_duration:P1DT0.5S").map(|config| config.offset_reset);
         assert_eq!(reset, Ok(OffsetReset::ByDuration(86_400_500)));
     }
 

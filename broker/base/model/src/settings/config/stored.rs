@@ -323,10 +323,11 @@ mod tests {
             ),
             (&long, json!({"validator.config": deep}), Some("levels of nesting")),
         ] {
-            let error =
-                TopicConfig::check_change(Some(&map(old.clone())), &map(new.clone())).err().map(|it| it.to_string());
+            let error = TopicConfig::check_change(Some(&map(old.clone())), &map(new.clone()))
+                .err()
+                .map(|error| error.to_string());
             assert_eq!(
-                error.as_ref().map(|it| it.contains(expected.unwrap_or("?"))),
+                error.as_ref().map(|message| message.contains(expected.unwrap_or("?"))),
                 expected.map(|_| true),
                 "{new}: {error:?}"
             );

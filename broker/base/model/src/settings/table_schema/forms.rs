@@ -107,7 +107,9 @@ impl<'a> Resolver<'a> {
             return Ok(definitions.find(|definition| definition["$id"] == reference));
         };
         let target = self.root.pointer(&decode_percents(fragment));
-        let target = target.or_else(|| definitions.find(|it| it["$anchor"] == fragment || it["$id"] == reference));
+        let target = target.or_else(|| {
+            definitions.find(|definition| definition["$anchor"] == fragment || definition["$id"] == reference)
+        });
         let missing = format!("refers to {:?}, which the schema does not have: correct it", shorten(reference));
         target.map(Some).ok_or(missing)
     }

@@ -13,7 +13,6 @@ pub struct JsonPointer {
     tokens: Vec<Token>,
 }
 
-/// An invalid pointer.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "invalid JSON pointer {pointer:?}: expected one like /id or /user/id, or an empty text, with ~ only as ~0 and ~1 (RFC 6901)"
@@ -98,7 +97,7 @@ impl FromStr for JsonPointer {
             }
             let name = token.replace("~1", "/").replace("~0", "~");
             let canonical = name == "0" || !name.starts_with(['0', '+']);
-            let index = name.parse().ok().filter(|_| canonical);
+            let index = if canonical { name.parse().ok() } else { None };
             tokens.push(Token { name, index });
         }
         Ok(Self { tokens })

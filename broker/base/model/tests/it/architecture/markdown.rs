@@ -62,7 +62,8 @@ fn lines(page: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn headings_get_the_anchors_of_code_hosts() {
     let page = "# Kafka's `max.bytes`: a-b_c\n```sh\n# a comment\n```\n## Errors\n#hash\n### Errors\n";
-    assert_eq!(Vec::from_iter(anchors(page)), ["errors", "errors-1", "kafkas-maxbytes-a-b_c"]);
+    let found: Vec<_> = anchors(page).into_iter().collect();
+    assert_eq!(found, ["errors", "errors-1", "kafkas-maxbytes-a-b_c"]);
 }
 
 #[test]

@@ -250,7 +250,10 @@ fn check_link(page: &Path, link: &str) -> Option<String> {
     if !file.exists() {
         return Some(format!("{link} does not exist"));
     }
-    let anchor = anchor.filter(|_| is_page(&file))?;
+    let anchor = anchor?;
+    if !is_page(&file) {
+        return None;
+    }
     (!anchors(&read(&file)).contains(anchor)).then(|| format!("{link} names no heading"))
 }
 
