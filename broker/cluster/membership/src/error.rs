@@ -8,13 +8,11 @@ use thiserror::Error;
 /// Why the metadata could not be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The store cannot be used; nothing was changed.
     #[error("the metadata in {path}: {detail}")]
     Metadata {
-        /// The file.
         path: String,
         /// What is wrong and what to do.
         detail: String,

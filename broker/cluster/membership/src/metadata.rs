@@ -113,7 +113,6 @@ pub type Condition<'a> = &'a (dyn Fn(&Image) -> bool + Sync);
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// Its result.
     pub applied: Applied,
     /// An image that has the change. Later commands may be in it too.
     pub image: Arc<Image>,

@@ -75,9 +75,7 @@ pub enum Command {
     ForgetDeletion {
         id: TopicId,
     },
-    /// Reserves producer ids.
     TakeProducerIds {
-        /// The number of ids.
         count: u32,
     },
     /// Adds a version to a module; the first one creates the module. Bytes that the module already has only get new chunks.
@@ -113,7 +111,6 @@ pub enum Command {
         trial: TrialImage,
         /// The new end of the trial.
         at: Timestamp,
-        /// Why.
         cause: Rollback,
     },
     /// Sets the time limits of a module. A limit that is none stays as it is.
@@ -212,9 +209,7 @@ pub enum Command {
     },
     /// Takes a step of a rebuild of persistent queries.
     Rebuild {
-        /// See [`Rebuild::id`](crate::Rebuild::id).
         id: ProcessorName,
-        /// The step.
         change: RebuildChange,
     },
     /// Applies all of these commands in order, or none: those of one statement, or for all stages of a query.
@@ -268,7 +263,6 @@ pub enum Command {
     /// Lets a processor run with the permissions of another principal.
     SetProcessorOwner {
         name: ProcessorName,
-        /// Its new owner.
         owner: Principal,
     },
     /// Applies a command, and keeps its entries for the audit topic.
@@ -352,17 +346,11 @@ pub enum Applied {
     /// The image has the change.
     Done,
     /// The block of producer ids begins with this one.
-    ProducerIds {
-        first: ProducerId,
-    },
+    ProducerIds { first: ProducerId },
     /// The processor is stored.
-    Processor {
-        is_new: bool,
-    },
+    Processor { is_new: bool },
     /// The directory belongs to a node.
-    Node {
-        id: NodeId,
-    },
+    Node { id: NodeId },
     /// The registration came from an old copy of the node's directory. Its replicas have left all lists; the node must stop.
     OldCopy,
     /// The entries were applied that fitted their rows.
@@ -371,10 +359,7 @@ pub enum Applied {
         changed: usize,
     },
     /// The schema is a version of its subject.
-    Schema {
-        id: SchemaId,
-        version: u32,
-    },
+    Schema { id: SchemaId, version: u32 },
 }
 
 /// Why the state does not allow a command; nothing was changed.
@@ -389,10 +374,7 @@ pub enum Refusal {
     NotFound(TopicName),
     /// The topic has another version.
     #[error("topic {name} is at version {version}")]
-    VersionMismatch {
-        name: TopicName,
-        version: u64,
-    },
+    VersionMismatch { name: TopicName, version: u64 },
     /// Too few or too many partitions.
     #[error("a topic has 1 to {max} partitions, not {got}", max = limits::PARTITIONS_MAX)]
     PartitionCount {
@@ -414,10 +396,7 @@ pub enum Refusal {
     },
     /// A topic's setting names a module that does not exist.
     #[error("{setting} names module {module}, which does not exist")]
-    MissingModule {
-        setting: ModuleSetting,
-        module: ModuleRef,
-    },
+    MissingModule { setting: ModuleSetting, module: ModuleRef },
     /// A step of a processor or a webhook names a module that does not exist.
     #[error("a step names module {0}, which does not exist")]
     MissingStepModule(ModuleRef),

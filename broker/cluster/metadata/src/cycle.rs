@@ -66,12 +66,15 @@ impl Image {
     /// The warning for a webhook or a processor whose outputs come back to its sources through replies. Such a cycle is allowed,
     /// because a server can end it, as with the last page of a list. The text has no name, because it goes to every reader.
     pub fn reply_cycle_warning(&self, sources: &[&TopicName], outputs: BTreeSet<TopicName>) -> Option<String> {
-        let replies: Vec<_> =
-            self.webhooks.values().filter_map(|it| Some((&it.topic, &it.replies.as_ref()?.topic))).collect();
+        let replies: Vec<_> = self
+            .webhooks
+            .values()
+            .filter_map(|webhook| Some((&webhook.topic, &webhook.replies.as_ref()?.topic)))
+            .collect();
         if replies.is_empty() {
             return None;
         }
-        let mut open = Vec::from_iter(outputs.clone());
+        let mut open: Vec<_> = outputs.iter().cloned().collect();
         let mut reached = outputs;
         while let Some(topic) = open.pop() {
             if sources.contains(&&topic) {

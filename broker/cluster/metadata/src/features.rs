@@ -69,7 +69,7 @@ impl Command {
             Self::PutWebhook { webhook, .. } => used(&[
                 (Feature::Webhooks, true),
                 (Feature::WebhookReplies, webhook.replies.is_some()),
-                (Feature::ReplyStatuses, webhook.replies.as_ref().is_some_and(|it| !it.statuses.is_empty())),
+                (Feature::ReplyStatuses, webhook.replies.as_ref().is_some_and(|replies| !replies.statuses.is_empty())),
             ]),
             Self::ChangeProject { .. } => vec![Feature::ProjectNames],
             Self::DeleteWebhook { .. } => vec![Feature::Webhooks],
@@ -140,15 +140,21 @@ impl ProcessorSpec {
             (Feature::StatefulModules, stateful.is_some()),
             (
                 Feature::StatefulOptions,
-                stateful.is_some_and(|it| it.sorted || it.shared_time || it.state_bytes_max.is_some()),
+                stateful.is_some_and(|stateful| {
+                    stateful.sorted || stateful.shared_time || stateful.state_bytes_max.is_some()
+                }),
             ),
             (
                 Feature::SourceOptions,
-                self.sources.iter().any(|it| it.name.is_some() || it.group_by.is_some() || it.timestamp.is_some()),
+                self.sources
+                    .iter()
+                    .any(|source| source.name.is_some() || source.group_by.is_some() || source.timestamp.is_some()),
             ),
             (
                 Feature::OperatorOptions,
-                self.operator.as_ref().is_some_and(|it| it.shared_time || it.state_bytes_max.is_some()),
+                self.operator
+                    .as_ref()
+                    .is_some_and(|operator| operator.shared_time || operator.state_bytes_max.is_some()),
             ),
             (Feature::Schemas, self.sql.schema_field.is_some()),
             (Feature::TransformOutputs, self.all_steps().any(crate::ProcessorStep::has_output_settings)),
@@ -192,9 +198,9 @@ fn key_and_time_options(spec: &ProcessorSpec) -> impl Iterator<Item = String> {
         _ => None,
     });
     let operator = spec.operator.as_ref();
-    let group_by = operator.and_then(|it| Some(("/group_by".to_owned(), it.group_by.as_ref()?)));
+    let group_by = operator.and_then(|operator| Some(("/group_by".to_owned(), operator.group_by.as_ref()?)));
     let keys = rekeys.chain(group_by).filter(|(_, key)| key.is_of_key() || key.as_slice().is_empty());
-    let window = operator.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
+    let window = operator.and_then(|operator| operator.window).filter(|window| window.offset_ms > 0);
     let offset = window.map(|window| format!("/window/{}/offset_ms", window.shape.name()));
     unit.into_iter().chain(keys.map(|(pointer, _)| pointer)).chain(offset)
 }

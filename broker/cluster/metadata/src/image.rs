@@ -26,7 +26,6 @@ pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Image {
-    /// The cluster's identity.
     pub cluster_id: ClusterId,
     /// The first producer id that belongs to no block yet.
     pub next_producer_id: ProducerId,
@@ -75,7 +74,6 @@ pub struct Image {
     /// The last rebalance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Arc<Rebalance>>,
-    /// The schema registry.
     #[serde(default, skip_serializing_if = "RegistryImage::is_unused")]
     pub registry: Arc<RegistryImage>,
     /// Webhooks by the names of their queues.
@@ -94,7 +92,6 @@ pub struct Image {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicImage {
-    /// Its identity.
     pub id: TopicId,
     /// Counts its changes from 1, without those of leaders and replicas.
     pub version: u64,
@@ -147,7 +144,6 @@ pub struct ModuleVersionImage {
     pub worlds: Vec<ModuleWorld>,
     /// A JSON Schema of its config; none accepts every config.
     pub config_schema: Option<Value>,
-    /// When it was stored.
     pub created_at: Timestamp,
     /// The records of the [topic of modules](ModuleImage::topic_name) that have its bytes, in order. Empty while only the file of
     /// a single node has them.
@@ -282,7 +278,6 @@ impl TopicImage {
         CleanupPolicy::of(&self.config).compact
     }
 
-    /// Its `wire.format`.
     pub fn wire_format(&self) -> WireFormat {
         let set = self.config.get(WireFormat::SETTING).and_then(Value::as_str).and_then(WireFormat::named);
         set.unwrap_or(if self.follows_confluent { WireFormat::Confluent } else { WireFormat::Legacy })

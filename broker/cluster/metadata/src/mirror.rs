@@ -23,7 +23,6 @@ const FIXED_SETTINGS: [&str; 6] =
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorImage {
-    /// What users have set.
     pub spec: Arc<MirrorSpec>,
     /// Whether a user has paused it.
     pub paused: bool,

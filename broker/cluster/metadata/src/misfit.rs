@@ -117,7 +117,8 @@ impl Image {
         };
         let mut wrong: Vec<_> = names.filter(is_wrong).flat_map(|name| processors[name].spec.sinks()).collect();
         while let Some(sink) = wrong.pop() {
-            for (name, reader) in processors.iter().filter(|(_, it)| it.spec.sources.iter().any(|it| it.topic == *sink))
+            for (name, reader) in
+                processors.iter().filter(|(_, reader)| reader.spec.sources.iter().any(|source| source.topic == *sink))
             {
                 if sink.is_internal() || self.add_misfit(name, Misfit::WrongSource(sink.clone())) {
                     wrong.extend(reader.spec.sinks());
@@ -139,7 +140,8 @@ impl Image {
             && state.spec.operator.as_ref().is_some_and(|operator| appends_rows(&state.spec, operator))
             && let Some(last) = stages.last().and_then(|last| self.processors.get(last))
         {
-            let kept = last.spec.sinks().filter(|sink| self.topics.get(sink).is_some_and(|it| self.has_tier(it.id)));
+            let kept =
+                last.spec.sinks().filter(|sink| self.topics.get(sink).is_some_and(|topic| self.has_tier(topic.id)));
             misfits.extend(kept.cloned().map(Misfit::RepeatsAllRows));
         }
         misfits
@@ -149,10 +151,13 @@ impl Image {
     pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
         let misfits = self.misfits_of(name);
         let stages = self.stages(name);
-        let discarded = stages.iter().filter_map(|stage| self.states.get(stage)).find(|it| it.restored.is_some());
+        let discarded = stages.iter().filter_map(|stage| self.states.get(stage)).find(|state| state.restored.is_some());
         let cause = match discarded {
             Some(_) => "a restore has discarded its state",
-            None if misfits.iter().any(|it| matches!(it, Misfit::RestoredSink(_) | Misfit::RestoredSource(_))) => {
+            None if misfits
+                .iter()
+                .any(|misfit| matches!(misfit, Misfit::RestoredSink(_) | Misfit::RestoredSource(_))) =>
+            {
                 "a restore has replaced one of its topics"
             }
             None => "a restore has not brought back all that it needs",
@@ -164,7 +169,7 @@ impl Image {
         if self.is_view(name) {
             return Some(format!("{cause}: its rows may differ from those of its query, until you RESUME {name}"));
         }
-        let effects = Vec::from_iter(misfits.iter().map(Misfit::to_string)).join("; also, ");
+        let effects = misfits.iter().map(Misfit::to_string).collect::<Vec<_>>().join("; also, ");
         if misfits.iter().all(|misfit| matches!(misfit, Misfit::EmptyRules(_))) {
             return Some(format!("{cause}: {effects}"));
         }
@@ -173,9 +178,10 @@ impl Image {
 
     fn remedy(&self, name: &ProcessorName, misfits: &BTreeSet<Misfit>) -> Option<String> {
         let spec = &self.processors.get(name)?.spec;
-        let sinks = Vec::from_iter(spec.sinks().map(TopicName::as_str));
-        let truncate = Vec::from_iter(sinks.iter().map(|sink| format!("`levada topic truncate {sink}`"))).join(" and ");
-        let (emptied, has, it) =
+        let sinks: Vec<_> = spec.sinks().map(TopicName::as_str).collect();
+        let truncate =
+            sinks.iter().map(|sink| format!("`levada topic truncate {sink}`")).collect::<Vec<_>>().join(" and ");
+        let (emptied, has, pronoun) =
             if sinks.len() == 1 { ("the sink", "has", "it") } else { ("the sink and the outputs", "have", "them") };
         let sink = sinks.join(" and ");
         let recompute = match spec.sql.query {
@@ -190,7 +196,7 @@ impl Image {
             ),
         };
         let keep = match misfits.contains(&Misfit::ForgetsRecords) {
-            true => format!("Only {sink} {has} the complete results: copy {it} before you resume. "),
+            true => format!("Only {sink} {has} the complete results: copy {pronoun} before you resume. "),
             false => String::new(),
         };
         Some(format!("{keep}To compute the result again from the records that its sources have, {recompute}"))

@@ -15,7 +15,6 @@ pub struct OperatorSpec {
     pub group_by: Option<KeyPointers>,
     /// None: a running aggregate.
     pub window: Option<WindowSpec>,
-    /// What the operator computes.
     #[serde(rename = "aggregate")]
     pub kind: OperatorKind,
     /// When it writes rows. `Final` needs a window.
@@ -95,15 +94,12 @@ pub enum OperatorKind {
     /// The number of records.
     Count,
     Sum(String),
-    /// The smallest number.
     Min(String),
-    /// The largest number.
     Max(String),
     /// The mean.
     Avg(String),
     /// A module of the world `aggregator`.
     Module {
-        /// Which.
         module: ModuleRef,
         /// Its config as JSON text.
         config: String,
@@ -136,7 +132,6 @@ pub enum OperatorKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StatefulSpec {
-    /// Which.
     pub module: ModuleRef,
     /// Its config as JSON text.
     pub config: String,

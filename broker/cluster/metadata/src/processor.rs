@@ -118,16 +118,13 @@ pub enum ProcessorStep {
     },
     /// Built in: takes the key from the value, or from the key. A record without these fields is skipped.
     Rekey(KeyPointers),
-    /// A module.
     Transform {
-        /// Which.
         module: ModuleRef,
         /// Its config as JSON text.
         config: String,
     },
     /// A module with rules from a topic. It is no field of `Transform`, because older nodes ignore unknown fields there.
     TransformWithRules {
-        /// Which.
         module: ModuleRef,
         /// Its config as JSON text. It has the member `rules`, without any.
         config: String,
@@ -151,7 +148,6 @@ pub enum ProcessorStep {
     Select(String),
     /// Adds the result of a module to each row, as a column.
     Call {
-        /// Which.
         module: ModuleRef,
         /// Its config as JSON text.
         config: String,
@@ -239,7 +235,6 @@ impl ProcessorSpec {
         }
     }
 
-    /// Its stateful module.
     pub fn stateful(&self) -> Option<&StatefulSpec> {
         match &self.operator.as_ref()?.kind {
             OperatorKind::Stateful(stateful) => Some(stateful),

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Applied, Image, PartitionImage};
 
-/// The last rebalance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rebalance {
@@ -86,23 +85,18 @@ pub enum RebalanceChange {
         bytes_per_second: u64,
         /// The nodes for which it was planned.
         nodes: Vec<NodeId>,
-        /// The plan.
         moves: Arc<Vec<Move>>,
     },
     /// Sets the bytes per second of the running rebalance.
     Limit(u64),
     /// Begins the next moves.
     Continue {
-        /// The rebalance.
         number: u64,
         /// The place of the first move that still waits afterwards.
         until: usize,
     },
     /// Ends a rebalance whose moves are over, and elects the leaders that it has chosen.
-    End {
-        /// The rebalance.
-        number: u64,
-    },
+    End { number: u64 },
     /// Ends the running rebalance. Its partitions that still move keep their old replicas.
     Cancel,
 }
@@ -169,7 +163,8 @@ impl Image {
     pub fn next_rebalance_change(&self, full: &[NodeId]) -> Option<RebalanceChange> {
         let Rebalance { number, ref moves, begun, .. } = *self.running_rebalance()?;
         if begun == moves.len() {
-            let runs = moves.iter().any(|it| self.view_of(it).is_some_and(|view| it.is_running(view.row)));
+            let runs =
+                moves.iter().any(|planned| self.view_of(planned).is_some_and(|view| planned.is_running(view.row)));
             return (!runs).then_some(RebalanceChange::End { number });
         }
         // One entry for each copy, also for those of drains and repairs.
@@ -211,7 +206,8 @@ impl Image {
             }
             (&RebalanceChange::End { number }, Some(running)) if number == last_number => {
                 self.change_moved_rows(&running.moves, |planned, view| {
-                    view.preferred_candidate().filter(|_| planned.is_done(view.row)).map(ReplicaChange::Elect)
+                    let preferred = view.preferred_candidate()?;
+                    if planned.is_done(view.row) { Some(ReplicaChange::Elect(preferred)) } else { None }
                 });
                 let state = RebalanceState::Done(self.rebalance_progress(&|_| 0));
                 Rebalance { state, moves: Arc::default(), begun: 0, ..running }

@@ -51,7 +51,7 @@ impl Image {
         let best = balance(&self.nodes, full, &loads).into_iter().zip(&loads).zip(partitions);
         for ((to, load), partition) in best.filter(|((to, load), _)| *to != load.replicas) {
             let copies = to.iter().filter(|node| !load.replicas.contains(node)).count() as u64;
-            for (name, topic) in bundles[load.topic].iter().filter(|(_, it)| self.view(it, partition).is_some()) {
+            for (name, topic) in bundles[load.topic].iter().filter(|(_, topic)| self.view(topic, partition).is_some()) {
                 let from = load.replicas.clone();
                 let bytes = copies * sizes(topic.id, partition);
                 moves.push(Move { topic: TopicName::clone(name), partition, from, to: to.clone(), bytes });
@@ -96,7 +96,8 @@ impl Image {
 
     fn node_loads(&self, moves: &[Move], sizes: PartitionSizes<'_>) -> Vec<(NodeId, [NodeLoad; 2])> {
         let mut loads: Vec<_> = self.nodes.working().map(|node| (node, [NodeLoad::default(); 2])).collect();
-        let targets: BTreeMap<_, _> = moves.iter().map(|it| ((&it.topic, it.partition), &it.to)).collect();
+        let targets: BTreeMap<_, _> =
+            moves.iter().map(|planned| ((&planned.topic, planned.partition), &planned.to)).collect();
         for (name, topic) in self.topics.iter() {
             for (partition, row) in topic.rows() {
                 let before: Vec<_> = row.target().collect();
@@ -121,7 +122,8 @@ fn in_order(mut moves: Vec<Move>) -> Vec<Move> {
     let mut rounds = vec![Vec::new()];
     for planned in moves {
         // The first round has the moves that copy nothing.
-        let turn = planned.added().next().map_or(0, |node| *turns.entry(node).and_modify(|it| *it += 1).or_insert(1));
+        let turn =
+            planned.added().next().map_or(0, |node| *turns.entry(node).and_modify(|turn| *turn += 1).or_insert(1));
         rounds.resize_with(rounds.len().max(turn + 1), Vec::new);
         rounds[turn].push(planned);
     }

@@ -31,7 +31,6 @@ pub struct Rebuild {
     pub deleted: Vec<ProcessorName>,
     /// The commands that store its declarations at the end, and the updates of results that it does not compute.
     pub declarations: Vec<Command>,
-    /// Its step.
     pub phase: RebuildPhase,
     /// How much of the building is done.
     pub percent: u8,
@@ -53,7 +52,6 @@ pub struct RebuiltStage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RebuiltResult {
-    /// Its name in SQL.
     pub name: TopicName,
     pub topic: TopicName,
     /// The topic that the shadows use instead.
@@ -94,7 +92,6 @@ pub enum RebuildChange {
         /// One for each of its stages.
         shadows: Vec<NewShadow>,
     },
-    /// Notes its progress.
     Report {
         /// See [`Rebuild::percent`].
         percent: u8,
@@ -255,7 +252,9 @@ impl Image {
         for source in self.processors.get(reader).iter().flat_map(|reader| &reader.spec.sources) {
             match rebuild.filter(|rebuild| rebuild.hidden_topic(&source.topic).is_some()) {
                 Some(rebuild) => {
-                    writers.extend(rebuild.shadows().filter(|it| self.processors[*it].spec.has_sink(&source.topic)));
+                    writers.extend(
+                        rebuild.shadows().filter(|shadow| self.processors[*shadow].spec.has_sink(&source.topic)),
+                    );
                 }
                 None => writers.extend(self.writers_of(&source.topic)),
             }
@@ -298,7 +297,9 @@ impl Image {
 
     /// A failed rebuild is kept until one of its processors is deleted or rebuilt.
     pub(crate) fn forget_failed_rebuild(&mut self, name: &ProcessorName) {
-        if let Some(failed) = self.last_rebuild_of(name).filter(|it| it.phase == RebuildPhase::Failed).cloned() {
+        if let Some(failed) =
+            self.last_rebuild_of(name).filter(|rebuild| rebuild.phase == RebuildPhase::Failed).cloned()
+        {
             self.rebuilds.remove(&failed.id);
         }
     }

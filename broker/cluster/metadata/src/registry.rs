@@ -11,7 +11,6 @@ use levada_model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// All schemas and subjects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RegistryImage {

@@ -48,17 +48,13 @@ pub enum RegistryChange {
     /// Replaces all settings except the mode. None means the default.
     Configure {
         subject: Option<Subject>,
-        /// The level.
         compatibility: Option<Compatibility>,
         policy: Option<CompatibilityPolicy>,
-        /// See [`RegistrySettings::normalize`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         normalize: Option<bool>,
-        /// See [`RegistrySettings::validates`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         validates: Option<bool>,
     },
-    /// Replaces the mode.
     SetMode {
         subject: Option<Subject>,
         /// None means the default.
@@ -84,11 +80,7 @@ pub enum RegistryRefusal {
     NotDeleted(Subject, Option<u32>),
     /// This schema uses the version.
     #[error("schema {by} refers to version {version} of subject {subject}; first delete that schema in the same way")]
-    Referenced {
-        subject: Subject,
-        version: u32,
-        by: SchemaId,
-    },
+    Referenced { subject: Subject, version: u32, by: SchemaId },
     /// A reference names no version, or a deleted one.
     #[error("the reference {:?} names version {} of subject {}, which does not exist or is deleted; register it first", .0.name, .0.version, .0.subject)]
     NoReference(SchemaReference),
@@ -139,7 +131,10 @@ impl RegistryChange {
 impl SchemaImage {
     /// What it counts towards the limits of the registry and of a subject.
     pub fn size_bytes(&self) -> usize {
-        let references = self.references.iter().map(|it| ENTRY_BYTES + it.name.len() + it.subject.as_str().len());
+        let references = self
+            .references
+            .iter()
+            .map(|reference| ENTRY_BYTES + reference.name.len() + reference.subject.as_str().len());
         self.text.len() + references.sum::<usize>()
     }
 }
@@ -214,14 +209,14 @@ impl RegistryImage {
     }
 
     fn register(&mut self, subject: &Subject, schema: &Arc<SchemaImage>) -> Result<Applied, RegistryRefusal> {
-        let mut live = self.subjects.get(subject).into_iter().flat_map(|it| it.live_versions());
+        let mut live = self.subjects.get(subject).into_iter().flat_map(|row| row.live_versions());
         if let Some((version, id)) = live.rfind(|(_, id)| self.schemas[id].digest == schema.digest) {
             return Ok(Applied::Schema { id, version });
         }
         drop(live);
         let mut references = schema.references.iter();
-        if let Some(deleted) =
-            references.find(|it| self.version(&it.subject, it.version).is_none_or(|it| it.is_deleted))
+        if let Some(deleted) = references
+            .find(|reference| self.version(&reference.subject, reference.version).is_none_or(|used| used.is_deleted))
         {
             return Err(RegistryRefusal::NoReference(deleted.clone()));
         }
@@ -240,7 +235,8 @@ impl RegistryImage {
         if self.schemas.get(&id).is_some_and(|stored| stored.digest != schema.digest) {
             return Err(RegistryRefusal::IdInUse(id));
         }
-        let version = version.or_else(|| Some(self.subjects.get(subject)?.live_versions().rfind(|it| it.1 == id)?.0));
+        let version =
+            version.or_else(|| Some(self.subjects.get(subject)?.live_versions().rfind(|live| live.1 == id)?.0));
         match version.and_then(|version| Some((version, self.version(subject, version)?.id))) {
             Some((version, stored)) if stored == id => Ok(Applied::Schema { id, version }),
             Some((version, _)) => Err(RegistryRefusal::VersionInUse(subject.clone(), version)),
@@ -281,14 +277,16 @@ impl RegistryImage {
         }
         let numbers = version.map_or(1..=NUMBER_MAX, |version| version..=version);
         let named: Vec<_> = row.versions.range(numbers.clone()).map(|(_, version)| *version).collect();
-        if let Some(version) = version.filter(|_| named.is_empty()) {
+        if let Some(version) = version
+            && named.is_empty()
+        {
             return Err(RegistryRefusal::NoVersion(subject.clone(), version));
         }
         match (named.iter().all(|version| version.is_deleted), is_permanent) {
             (true, false) => return Err(RegistryRefusal::Deleted(subject.clone(), version)),
             (false, true) => return Err(RegistryRefusal::NotDeleted(subject.clone(), version)),
             (true, true) => row.versions.retain(|number, _| !numbers.contains(number)),
-            (false, false) => row.versions.range_mut(numbers.clone()).for_each(|(_, it)| it.is_deleted = true),
+            (false, false) => row.versions.range_mut(numbers.clone()).for_each(|(_, entry)| entry.is_deleted = true),
         }
         if version.is_none() {
             row.settings = RegistrySettings::default();
@@ -298,7 +296,9 @@ impl RegistryImage {
         let remaining = self.used_ids(is_permanent);
         for &by in &remaining {
             let mut references = self.schemas[&by].references.iter();
-            if let Some(used) = references.find(|it| it.subject == *subject && numbers.contains(&it.version)) {
+            if let Some(used) =
+                references.find(|reference| reference.subject == *subject && numbers.contains(&reference.version))
+            {
                 return Err(RegistryRefusal::Referenced { subject: subject.clone(), version: used.version, by });
             }
         }

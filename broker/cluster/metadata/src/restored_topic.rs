@@ -54,7 +54,8 @@ impl Image {
     pub(crate) fn restore_topic(&mut self, spec: &RestoredTopicSpec) -> Result<Applied, Refusal> {
         // While the reservation is there, no sweep has deleted an object of the topic.
         let is_reserved = self.store.iter().flat_map(|store| &store.deletions).any(|(id, _)| *id == spec.id);
-        let has_logs = spec.holder.is_none_or(|(node, it)| self.nodes.live_incarnation(node) == Some(it));
+        let has_logs =
+            spec.holder.is_none_or(|(node, incarnation)| self.nodes.live_incarnation(node) == Some(incarnation));
         if !is_reserved || !has_logs || !self.owns_store() {
             return Err(Refusal::StoreChanged);
         }
@@ -75,7 +76,9 @@ impl Image {
             row.stage = restored.stage;
             row.leader_epoch = restored.leader_epoch;
             row.start_at = restored.start_at;
-            if let Some((node, _)) = spec.holder.filter(|_| restored.stage != Stage::Dropped) {
+            if let Some((node, _)) = spec.holder
+                && restored.stage != Stage::Dropped
+            {
                 begin_at(row, node);
             }
         }

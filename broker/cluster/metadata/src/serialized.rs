@@ -57,7 +57,6 @@ struct FormatOnly {
 }
 
 impl Command {
-    /// The serialized form.
     pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(&CommandForm { format: self.format(), command: self }).expect("plain data has a JSON form")
     }

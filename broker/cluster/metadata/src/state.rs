@@ -149,15 +149,16 @@ impl StateImage {
             }
             (old, new) => old == new,
         };
-        let [old_kind, new_kind] = [&old.kind, &new.kind].map(|it| (it.name(), it.pointer()));
+        let [old_kind, new_kind] = [&old.kind, &new.kind].map(|kind| (kind.name(), kind.pointer()));
         if old_sources != new_sources {
             return Some("/sources".to_owned());
         }
         if let Some(field) = (0..next.sources.len()).find_map(|index| source_conflict(&self.spec, next, index)) {
             return Some(field);
         }
-        let [old_clock, new_clock] = [&*self.spec, next].map(|spec| spec.stateful().map(|it| it.clock));
-        let [was_sorted, is_sorted] = [&*self.spec, next].map(|spec| spec.stateful().is_some_and(|it| it.sorted));
+        let [old_clock, new_clock] = [&*self.spec, next].map(|spec| spec.stateful().map(|stateful| stateful.clock));
+        let [was_sorted, is_sorted] =
+            [&*self.spec, next].map(|spec| spec.stateful().is_some_and(|stateful| stateful.sorted));
         let module_field = if next.stateful().is_some() { "/stateful/module" } else { new.kind.field() };
         let fields = [
             (new.kind.field(), old_kind == new_kind),
@@ -192,7 +193,7 @@ impl Image {
             if backup.topics.by_id(state.layout.change_log).is_none() {
                 let has_lost_records = state.layout.positions.iter().filter(|at| at.next > Offset(0)).any(|at| {
                     let source = self.topics.by_id(at.topic);
-                    source.is_some_and(|(_, it)| CleanupPolicy::of(&it.config).delete || !self.has_tier(it.id))
+                    source.is_some_and(|(_, topic)| CleanupPolicy::of(&topic.config).delete || !self.has_tier(topic.id))
                 });
                 let restored = if has_lost_records { Restored::WithoutFirstRecords } else { Restored::WithAllRecords };
                 self.states
@@ -314,7 +315,7 @@ impl Image {
     ) -> Result<(), Refusal> {
         check_count(layout.task_count)?;
         let generation = self.remove_state(name).map_or(1, |old| old.generation + 1);
-        let source = spec.sources.first().filter(|_| layout.groups.is_none()).map(|source| &source.topic);
+        let source = if layout.groups.is_none() { spec.sources.first().map(|source| &source.topic) } else { None };
         self.create_internal(StateLayout::change_log_name(name), layout.change_log, layout.task_count, source);
         let others = [(StateLayout::groups_name(name), layout.groups), (StateLayout::rows_name(name), layout.rows)];
         for (topic, id) in others {

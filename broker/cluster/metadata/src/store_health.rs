@@ -27,7 +27,6 @@ pub struct StoreHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WholeCheck {
-    /// When it ended.
     pub time: Timestamp,
     /// The bad objects that it found beyond [`BAD_OBJECTS_MAX`].
     pub unlisted: u64,
@@ -39,7 +38,6 @@ pub struct WholeCheck {
 pub struct BadObject {
     /// Its name, after the URL of the store: it begins with the store's id.
     pub path: String,
-    /// What it has.
     pub kind: ObjectKind,
     /// The topic of records, a manifest or a table.
     pub topic: Option<TopicName>,
@@ -95,7 +93,6 @@ impl StoreHealth {
         self.bad.iter().any(|bad| bad.key() == key)
     }
 
-    /// Applies a change.
     pub fn apply(&mut self, change: &HealthChange) {
         match change {
             HealthChange::Checked { whole, judged, bad } => {

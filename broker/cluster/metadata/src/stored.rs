@@ -163,7 +163,7 @@ impl StoredTopic {
             let kept = if keeps_tier(index) { TierRow::clone(row) } else { TierRow::default() };
             *row = Arc::new(TierRow { version: row.version + 1, ..kept });
         }
-        let commit = self.table.commit.clone().filter(|_| keeps_table);
+        let commit = if keeps_table { self.table.commit.clone() } else { None };
         self.table = Arc::new(TableRow { version: self.table.version + 1, commit });
     }
 }
@@ -200,7 +200,7 @@ impl Image {
             version: row.version,
             leader_epoch: topic.partitions[index].leader_epoch,
             is_tiered,
-            stored: range.filter(|_| is_tiered),
+            stored: if is_tiered { range } else { None },
             is_taken_over: self.store.as_ref().is_some_and(|store| store.is_taken_over),
         }
     }
@@ -278,7 +278,9 @@ impl Image {
 
     pub(crate) fn commit_table(&mut self, topic: TopicId, version: u64, commit: &TableCommit) -> Applied {
         let fits = self.owns_store() && self.table(topic).is_some_and(|row| row.version == version);
-        if let Some(stored) = self.stored.get_mut(&topic).filter(|_| fits) {
+        if let Some(stored) = self.stored.get_mut(&topic)
+            && fits
+        {
             Arc::make_mut(stored).table = Arc::new(TableRow { version: version + 1, commit: Some(commit.clone()) });
         }
         Applied::Rows { changed: usize::from(fits) }

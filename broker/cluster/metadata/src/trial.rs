@@ -72,7 +72,9 @@ impl Image {
 
     pub(crate) fn try_module(&mut self, name: &ModuleName, trial: TrialImage) -> Result<Applied, Refusal> {
         let module = self.modules.get_mut(name).ok_or_else(|| Refusal::NoModule(name.clone()))?;
-        if let Some(version) = [trial.version, trial.previous].into_iter().find(|it| module.version(*it).is_none()) {
+        if let Some(version) =
+            [trial.version, trial.previous].into_iter().find(|version| module.version(*version).is_none())
+        {
             return Err(Refusal::NoModuleVersion { name: name.clone(), version });
         }
         let module = Arc::make_mut(module);

@@ -42,7 +42,6 @@ pub struct DirectoryOptions {
     pub storage: Arc<dyn Storage>,
     /// The data directory within the storage.
     pub data_dir: PathBuf,
-    /// The machine's clock.
     pub clock: Arc<dyn Clock>,
     /// How long a partition remembers a producer after its last append.
     pub producer_expiration: Duration,
@@ -343,7 +342,7 @@ impl LogDirectory {
     pub fn log_options(&self, config: &TopicConfig, retiring: bool) -> LogOptions {
         let local_ms = local_retention(config).and_then(|limits| limits.ms).unwrap_or(i64::MAX);
         // Retention removes only sealed segments, and a quiet topic fills none.
-        let retention_ms = config.retention_ms.filter(|_| config.cleanup.delete).unwrap_or(i64::MAX);
+        let retention_ms = if config.cleanup.delete { config.retention_ms.unwrap_or(i64::MAX) } else { i64::MAX };
         LogOptions {
             segment_bytes: config.segment_bytes.min(self.file_bytes_max),
             segment_ms: if retiring { 1 } else { config.segment_ms.min(local_ms).min(retention_ms) },

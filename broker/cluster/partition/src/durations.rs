@@ -10,10 +10,8 @@ use tokio::time::Instant;
 const BOUNDS: [f64; 16] =
     [0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 5.0, f64::INFINITY];
 
-/// A histogram of durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
-    /// Their sum.
     pub total: Duration,
     counts: [u64; BOUNDS.len()],
 }
@@ -45,7 +43,6 @@ pub(crate) struct PendingSync<'a> {
 }
 
 impl Durations {
-    /// Counts a duration.
     pub fn add(&mut self, duration: Duration) {
         let seconds = duration.as_secs_f64();
         self.total += duration;

@@ -55,7 +55,6 @@ pub enum PartitionError {
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("{reason}")]
 pub struct FenceError {
-    /// What happened.
     pub reason: Arc<str>,
     /// Whether the change may be stored all the same, and show after a restart.
     pub possible: bool,

@@ -24,13 +24,11 @@ impl Default for LatencyCounters {
 }
 
 impl LatencyCounters {
-    /// Counts a latency.
     pub fn add(&self, latency: Duration) {
         let micros = u32::try_from(latency.as_micros()).unwrap_or(u32::MAX);
         self.0[bucket_of(micros)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The counts now.
     pub fn snapshot(&self) -> Latencies {
         Latencies(self.0.iter().map(|count| count.load(Ordering::Relaxed)).collect())
     }

@@ -107,7 +107,6 @@ pub struct PartitionSpec<'a> {
     pub topic: TopicId,
     /// The number within the topic.
     pub index: PartitionIndex,
-    /// The topic's settings.
     pub config: &'a TopicConfig,
     /// Its row in the metadata.
     pub assignment: Assignment<'a>,
@@ -180,7 +179,6 @@ impl Partition {
         Ok(Arc::new(partition))
     }
 
-    /// Its topic and number.
     pub fn key(&self) -> PartitionKey {
         (self.topic, self.index)
     }

@@ -181,7 +181,9 @@ impl Timers<'_> {
         let silent_at = self.member.contacts.lock().leader.map(|at| at + options.election_timeout);
         if let Some(silent_at) = silent_at.filter(|at| now < *at) {
             self.member.set_leader(metrics.current_leader);
-            if let Some(leader) = metrics.current_leader.filter(|_| self.heartbeat_at <= now) {
+            if let Some(leader) = metrics.current_leader
+                && self.heartbeat_at <= now
+            {
                 self.heartbeat_at = now + options.election_timeout / 2;
                 let member = self.member.clone();
                 let check_in = Request::CheckIn(self.node);

@@ -6,7 +6,6 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{reason}")]
 pub struct WriteError {
-    /// What happened.
     pub reason: String,
     /// Whether the only cause is a full disk. No write is tried after any other failure.
     pub is_full: bool,
@@ -24,7 +23,6 @@ pub enum QuorumError {
     /// This node cannot write its log, or it has stopped.
     #[error("{error}")]
     Unavailable {
-        /// What happened.
         error: WriteError,
         /// Whether the command may still be applied.
         possible: bool,

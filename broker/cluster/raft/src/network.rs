@@ -144,7 +144,7 @@ impl Member {
             (entry.log_id, kind)
         });
         let is_applied_voter = is_voter(machine.members(), node);
-        let unapplied = &Vec::from_iter(unapplied);
+        let unapplied = &unapplied.collect::<Vec<_>>();
         VoterLog { applied, is_applied_voter, unapplied }.credited_last(last)
     }
 

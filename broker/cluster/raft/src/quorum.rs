@@ -230,7 +230,9 @@ impl Quorum {
         Box::pin(async move {
             let deadline = Instant::now() + member.options.election_timeout;
             let Ok(Response::Accepted) = member.call(node, Request::Ping, None).await else { return false };
-            while let Some(raft) = member.raft().filter(|_| Instant::now() < deadline) {
+            while let Some(raft) = member.raft()
+                && Instant::now() < deadline
+            {
                 let stored = raft.metrics().borrow().replication.as_ref().and_then(|stored| *stored.get(&node)?);
                 if stored >= needed {
                     return true;
@@ -278,7 +280,10 @@ impl Quorum {
     fn change_members(&self, change: ChangeMembers<u32, EmptyNode>) -> Call<()> {
         // A new leader first commits an entry of its own term. Otherwise two leaders could continue one change differently.
         let leads = self.member.status.read(Status::leads);
-        let raft = self.member.raft().filter(|_| leads).ok_or(QuorumError::NoQuorum { possible: false });
+        let raft = match self.member.raft() {
+            Some(raft) if leads => Ok(raft),
+            _ => Err(QuorumError::NoQuorum { possible: false }),
+        };
         Box::pin(async move {
             raft?.change_membership(change, true).await.map(drop).map_err(|_| QuorumError::NoQuorum { possible: true })
         })

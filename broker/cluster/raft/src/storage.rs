@@ -114,7 +114,7 @@ impl RaftStateMachine<Types> for StateStorage {
         I::IntoIter: Send,
     {
         let machine = self.member.machine();
-        let entries = Vec::from_iter(entries);
+        let entries: Vec<_> = entries.into_iter().collect();
         // On a thread of requests, a large command would delay them, and leave its rows scattered over the memory that they use.
         // It takes no turns, because every later change of the metadata waits for it.
         let (applied, machine) = if entries.iter().map(command_bytes).sum::<usize>() <= IN_PLACE_BYTES_MAX {

@@ -198,7 +198,9 @@ async fn store(replies: FetchReplies, parts: Vec<Bytes>, unanswered: &mut Unansw
     let storing: Vec<_> = storing.collect();
     let mut keys = Vec::with_capacity(storing.len());
     for (key, is_stored) in storing {
-        keys.extend(is_stored.await.then_some(key));
+        if is_stored.await {
+            keys.push(key);
+        }
     }
     keys
 }

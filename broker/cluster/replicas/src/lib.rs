@@ -163,7 +163,7 @@ impl Replicas {
         let state = self.state.lock();
         let mut copying = state.replicas.values().map(|replica| &replica.row).filter(|row| !row.isr.contains(&node));
         copying
-            .all(|row| row.replicas.iter().all(|it| row.isr.contains(it) || row.adding.contains(it)))
+            .all(|row| row.replicas.iter().all(|node| row.isr.contains(node) || row.adding.contains(node)))
             .then_some(limit)
     }
 }

@@ -62,8 +62,12 @@ fn collect(replicas: &Replicas, applied: &Versions) -> (Vec<Command>, Versions) 
         if replica.resign_if_damaged() {
             versions.insert((key, row.version));
             let resignation = RowChange { topic, partition, version: row.version, change: replicas.metadata.node() };
-            resignations.extend((!applied.contains(&(key, row.version))).then_some(resignation));
-        } else if let Some((version, change)) = replica.isr_proposal().filter(|(_, it)| it.epoch == row.leader_epoch) {
+            if !applied.contains(&(key, row.version)) {
+                resignations.push(resignation);
+            }
+        } else if let Some((version, change)) =
+            replica.isr_proposal().filter(|(_, change)| change.epoch == row.leader_epoch)
+        {
             versions.insert((key, version));
             if applied.contains(&(key, version)) {
                 continue;

@@ -88,7 +88,8 @@ pub fn balance(nodes: &Nodes, full: &[NodeId], partitions: &[PartitionLoad]) -> 
 
 impl Search {
     fn new(nodes: &Nodes, ids: &[NodeId], full: &[NodeId], partitions: &[PartitionLoad]) -> Self {
-        let mut parts: Vec<_> = partitions.iter().enumerate().filter_map(|(at, it)| Part::new(at, it, ids)).collect();
+        let mut parts: Vec<_> =
+            partitions.iter().enumerate().filter_map(|(at, partition)| Part::new(at, partition, ids)).collect();
         parts.sort_by_key(|part| part.bytes);
         let topic_count = parts.iter().map(|part| part.topic + 1).max().unwrap_or(0);
         let racks = ids.iter().enumerate().map(|(node, id)| {

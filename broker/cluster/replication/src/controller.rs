@@ -78,7 +78,8 @@ impl Controller {
                 let has_room = changes.len() < limits::CONTROLLER_CHANGES_MAX;
                 let mut change =
                     if has_room { view.needed_change(&leaving, &self.links, &mut placement) } else { None };
-                if let Some(preferred) = view.preferred_candidate().filter(|it| !self.links.is_worse_leader(view, *it))
+                if let Some(preferred) =
+                    view.preferred_candidate().filter(|node| !self.links.is_worse_leader(view, *node))
                 {
                     let since = known_since.get(&(topic.id, partition)).copied().unwrap_or(now);
                     self.preferred_since.insert((topic.id, partition), since);
@@ -130,11 +131,13 @@ impl RowView<'_> {
     /// and only if a reassignment replaces all old replicas. So an operator can give up a partition whose disks are all lost.
     pub fn unclean_candidate(&self) -> Option<NodeId> {
         let Self { row, nodes, .. } = *self;
+        if row.live_leader(nodes).is_some() {
+            return None;
+        }
         let replaces_all = row.replicas.iter().all(|node| row.adding.contains(node) || row.removing.contains(node));
         let live = row.replicas.iter().copied().filter(|node| nodes.is_live(*node));
         live.filter(|node| replaces_all || !row.adding.contains(node))
             .min_by_key(|node| (row.adding.contains(node), nodes.is_draining(*node)))
-            .filter(|_| row.live_leader(nodes).is_none())
     }
 
     fn needed_change(

@@ -41,7 +41,6 @@ pub struct Leader {
 /// A follower's request for one partition. It also acknowledges all records below `from`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Fetch {
-    /// The follower.
     pub node: NodeId,
     pub incarnation: Incarnation,
     /// Rises with each request of this incarnation.

@@ -24,7 +24,6 @@ impl Loads {
         self.0.get(&node).copied().unwrap_or_default()
     }
 
-    /// Counts a partition.
     pub fn add(&mut self, row: &PartitionImage) {
         self.change(row, |count| *count += 1);
     }
@@ -35,8 +34,10 @@ impl Loads {
     }
 
     fn change(&mut self, row: &PartitionImage, change: fn(&mut usize)) {
-        let staying = row.target().filter(|_| row.stage != Stage::Dropped);
-        for (place, node) in staying.enumerate() {
+        if row.stage == Stage::Dropped {
+            return;
+        }
+        for (place, node) in row.target().enumerate() {
             let load = self.0.entry(node).or_default();
             change(&mut load.replicas);
             if place == 0 {

@@ -57,7 +57,6 @@ impl Sessions {
         self.sessions = live(nodes).map(|key| (key, self.sessions.get(&key).copied().unwrap_or_default())).collect();
     }
 
-    /// Notes a heartbeat.
     pub fn on_heartbeat(&mut self, node: NodeId, incarnation: Incarnation, is_fenced: bool) {
         if let Some(session) = self.sessions.get_mut(&(node, incarnation)) {
             *session = Session { is_fenced, ..Session::default() };

@@ -181,7 +181,7 @@ impl RowView<'_> {
     pub fn recover(&self, node: NodeId) -> PartitionImage {
         let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
         // Webhooks may have sent ids. Keeping them unique is worth a result that only this version opens.
-        let has_ids = self.nodes.0.values().any(|it| it.details.feature_level.has(Feature::Webhooks));
+        let has_ids = self.nodes.0.values().any(|node| node.details.feature_level.has(Feature::Webhooks));
         PartitionImage {
             stage: self.row.stage,
             start_at: self.row.start_at,
@@ -219,7 +219,7 @@ impl RowView<'_> {
         }
         next.eligible.retain(|node| Some(*node) != lost);
         let has_no_candidate = next.isr.is_empty() && next.eligible.is_empty();
-        next.last = lost.filter(|node| old.has_committed(*node)).or(old.last).filter(|_| has_no_candidate);
+        next.last = if has_no_candidate { lost.filter(|node| old.has_committed(*node)).or(old.last) } else { None };
         // Else a replica that is added again soon could be in sync while its node still deletes the copy.
         let has_removed = old.replicas.iter().any(|node| !next.replicas.contains(node));
         if has_removed && !PlantedFault::RemovalKeepsEpoch.is_planted() {

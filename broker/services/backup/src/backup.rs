@@ -165,7 +165,10 @@ pub(crate) fn uses_store(engine: &EngineHandle, image: &Image) -> bool {
 
 async fn open_store(engine: &EngineHandle) -> Result<Store, BackupError> {
     engine.catch_up().await?;
-    let store = engine.store().filter(|_| uses_store(engine, &engine.image())).ok_or(BackupError::Unused)?;
+    let store = engine.store().ok_or(BackupError::Unused)?;
+    if !uses_store(engine, &engine.image()) {
+        return Err(BackupError::Unused);
+    }
     match engine.use_store().await {
         Ok(own) => Ok(store.root.store(own.id)),
         Err(reason) => Err(store.root.failure().map_or(BackupError::Unavailable(reason), BackupError::Store)),
@@ -192,7 +195,7 @@ fn upload_target(&SavedRange { topic, partition, log_start, high_watermark, .. }
 /// `unreached` is sorted as the saved ranges are. The row of a compacted topic can be among them although it ends beyond its saved range.
 fn is_behind(image: &Image, range: SavedRange, unreached: &[UploadTarget]) -> bool {
     let is_unreached =
-        unreached.binary_search_by_key(&(range.topic, range.partition), |it| (it.topic, it.partition)).is_ok();
+        unreached.binary_search_by_key(&(range.topic, range.partition), |other| (other.topic, other.partition)).is_ok();
     let row = image.tier(range.topic, range.partition);
     row.is_some_and(|row| !range.is_confirmed || is_unreached || row.end.max(range.log_start) < range.high_watermark)
 }
@@ -236,7 +239,7 @@ async fn put_modules(
     for (name, module) in &image.modules {
         for version in &module.versions {
             let key = names::module(version.digest);
-            let found = listed.binary_search_by(|it| it.key.cmp(&key));
+            let found = listed.binary_search_by(|object| object.key.cmp(&key));
             if found.is_ok_and(|at| listed[at].bytes == version.size_bytes) && !known.is_bad(&key) {
                 continue;
             }

@@ -37,7 +37,6 @@ pub struct StoreDescription {
     pub health: StoreHealth,
     /// The partitions whose last upload has failed.
     pub failed_uploads: Vec<FailedUpload>,
-    /// The newest backup.
     pub last_backup: Option<FinishedBackup>,
     /// The topics of users whose records no backup has.
     pub topics_without_tier: Vec<TopicName>,
@@ -58,8 +57,9 @@ impl BackupService {
         let own = image.store.as_deref();
         let id = image.store.as_ref().map(|own| own.id);
         let error = async {
-            match root.filter(|_| uses_store(&self.engine, &image)) {
+            match root {
                 None => None,
+                Some(_) if !uses_store(&self.engine, &image) => None,
                 Some(_) if own.is_some_and(|own| own.is_taken_over) => Some(BackupError::TakenOver.to_string()),
                 Some(root) => probe(root, id).await,
             }

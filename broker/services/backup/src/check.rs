@@ -141,7 +141,8 @@ impl<'a> Check<'a> {
         let mut reached = row.reach(self.store).await?;
         // A manifest lists truncated objects until the next upload.
         if let Row::Tier(_, _, TierRow { start: Some(start), has_dead_entries: true, .. }) = row {
-            reached.retain(|_, it| !matches!(&it.content, Content::Records(_, _, object) if object.end <= *start));
+            reached
+                .retain(|_, needed| !matches!(&needed.content, Content::Records(_, _, object) if object.end <= *start));
         }
         Ok(reached)
     }
@@ -157,7 +158,7 @@ impl<'a> Check<'a> {
         let mut findings = Findings::default();
         let mut unread = Vec::new();
         for (key, Needed { content, bytes, error }) in reached {
-            let found = listed.binary_search_by(|it| it.key.cmp(&key)).ok().map(|index| listed[index].bytes);
+            let found = listed.binary_search_by(|object| object.key.cmp(&key)).ok().map(|index| listed[index].bytes);
             findings.objects += 1;
             findings.bytes += found.unwrap_or(0);
             let error = error.or_else(|| match (found, bytes) {

@@ -108,7 +108,8 @@ impl OpenCut {
         for topic in written_topics(image) {
             let earlier = self.held_image.topics.by_id(topic.id).map(|(_, earlier)| earlier);
             for (partition, row) in topic.rows() {
-                let Some((_, before)) = earlier.and_then(|it| it.rows().find(|(index, _)| *index == partition)) else {
+                let Some((_, before)) = earlier.and_then(|saved| saved.rows().find(|(index, _)| *index == partition))
+                else {
                     // It is new, so all its records are from after the cut.
                     let topic = topic.id;
                     let start = row.start_at;
@@ -141,7 +142,10 @@ impl OpenCut {
     /// if another backup has come between, because the sweep relies on later backups having later rows.
     fn keep_tables(&self, image: &mut Image) {
         let [before, now] = [&self.image, &*image].map(|image| image.store.as_ref().map_or(0, |own| own.last_number()));
-        for topic in written_topics(&self.image).filter(|_| before + 1 == now) {
+        if before + 1 != now {
+            return;
+        }
+        for topic in written_topics(&self.image) {
             if let Some(table) = self.image.table(topic.id)
                 && image.topics.by_id(topic.id).is_some_and(|(_, later)| later.version == topic.version)
                 && let Some(stored) = image.stored.get_mut(&topic.id)

@@ -101,7 +101,6 @@ pub enum RestoreError {
     /// The data directory is in use.
     #[error("{} already has files, such as {name:?}; a restore needs an empty directory", data_dir.display())]
     NotEmpty {
-        /// The directory.
         data_dir: PathBuf,
         /// One of its files.
         name: String,

@@ -61,7 +61,7 @@ impl Fit<'_> {
         let image = &self.backup.image;
         let has_state = image.states.contains_key(name)
             || (image.processors.contains_key(name)
-                && image.stages(name).iter().any(|it| image.states.contains_key(it)));
+                && image.stages(name).iter().any(|stage| image.states.contains_key(stage)));
         has_state && !self.has_state(name)
     }
 
@@ -114,10 +114,9 @@ impl Fit<'_> {
     pub(crate) fn behind_processors(self) -> Vec<ProcessorName> {
         let is_behind = |name: &&ProcessorName| {
             self.loses_state(name)
-                || self
-                    .misfits(name)
-                    .iter()
-                    .any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::EmptyRules(_) | Misfit::MissesRecords(_)))
+                || self.misfits(name).iter().any(|misfit| {
+                    !matches!(misfit, Misfit::EmptySink(_) | Misfit::EmptyRules(_) | Misfit::MissesRecords(_))
+                })
         };
         self.backup.image.processors.keys().filter(is_behind).cloned().collect()
     }
@@ -138,7 +137,8 @@ impl Fit<'_> {
         let name = image.topics.by_id(topic).map(|(name, _)| name);
         let mut bad = self.bad.iter().filter(|bad| bad.topic.as_ref() == name && bad.partition == Some(partition));
         let is_in_the_way = |bad: &BadObject| {
-            bad.kind == ObjectKind::Manifest || bad.offsets.as_ref().is_some_and(|it| it.start < end && end <= it.end)
+            bad.kind == ObjectKind::Manifest
+                || bad.offsets.as_ref().is_some_and(|offsets| offsets.start < end && end <= offsets.end)
         };
         positions.cut.as_ref().is_some_and(|cut| cut.ends.contains(&(topic, partition)))
             && (image.tier(topic, partition).is_none_or(|row| row.end <= end) || !bad.any(is_in_the_way))
@@ -148,7 +148,7 @@ impl Fit<'_> {
     fn position(self, name: &ProcessorName, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
         let Backup { positions, image, .. } = self.backup;
         let group = GroupName::of_processor(name);
-        let mut offsets = positions.groups.iter().filter(|it| it.name == group).flat_map(|it| &it.offsets);
+        let mut offsets = positions.groups.iter().filter(|saved| saved.name == group).flat_map(|saved| &saved.offsets);
         let committed = offsets.find(|(at, committed)| {
             (at.topic, at.partition) == (topic, partition) && split_reset_epoch(committed).1 == image.reset_epoch(name)
         });

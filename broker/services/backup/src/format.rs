@@ -158,7 +158,10 @@ impl Positions {
     }
 
     pub(crate) fn set_saved_range(&mut self, range: SavedRange) {
-        match self.saved_ranges.binary_search_by_key(&(range.topic, range.partition), |it| (it.topic, it.partition)) {
+        match self
+            .saved_ranges
+            .binary_search_by_key(&(range.topic, range.partition), |saved| (saved.topic, saved.partition))
+        {
             Ok(index) => self.saved_ranges[index] = range,
             Err(index) => self.saved_ranges.insert(index, range),
         }
@@ -201,7 +204,9 @@ impl BackupObject {
     /// Reads the time from the first bytes of a backup. None if they are damaged, or if a sweep has deleted it.
     pub(crate) async fn summary(&self, store: &Store) -> Result<Option<FinishedBackup>, StoreError> {
         let bytes = store.get_range(&self.key(), 0..HEADER_BYTES_MAX).await;
-        match bytes.and_then(|it| Ok(read_header(&it, self.id).map_err(|error| store.damaged(&self.key(), error))?.0)) {
+        match bytes
+            .and_then(|bytes| Ok(read_header(&bytes, self.id).map_err(|error| store.damaged(&self.key(), error))?.0))
+        {
             Ok(Header { id, time, .. }) => Ok(Some(FinishedBackup { id, time, size_bytes: self.size_bytes })),
             Err(StoreError::Missing { .. }) => Ok(None),
             Err(error) if error.is_damage() => {

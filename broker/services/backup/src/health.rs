@@ -119,7 +119,7 @@ impl Health {
         mut suspects: BTreeSet<String>,
         only: Option<&BTreeSet<TopicId>>,
     ) -> Result<Findings, BackupError> {
-        suspects.extend(store.root().sightings().read(|all| Vec::from_iter(all.keys().cloned())));
+        suspects.extend(store.root().sightings().read(|all| all.keys().cloned().collect::<Vec<_>>()));
         let mut findings = self.check_once(store, &Check::new(store, depth, &suspects), only, only.is_none()).await?;
         if findings.bad.is_empty() {
             return Ok(findings);
@@ -130,7 +130,10 @@ impl Health {
         findings.bad = self.check_once(store, &again, Some(&topics), only.is_none()).await?.bad;
         findings.bad.retain(|(bad, _)| found.contains(bad.key()));
         // Otherwise the check would cause the next one.
-        store.root().sightings().modify(|all| all.retain(|key, it| *it == Sighting::Repaired || !found.contains(key)));
+        store
+            .root()
+            .sightings()
+            .modify(|all| all.retain(|key, sighting| *sighting == Sighting::Repaired || !found.contains(key)));
         Ok(findings)
     }
 

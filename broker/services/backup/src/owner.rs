@@ -120,10 +120,10 @@ pub(crate) fn check_floors(objects: &[BackupObject], backup: BackupId) -> Result
 /// The backup with this id, or the one with this number that can still be restored.
 pub(crate) fn find_backup(objects: &[BackupObject], text: &str) -> Result<Option<BackupObject>, AmbiguousBackup> {
     let has_number = |id: BackupId| text.parse() == Ok(id.number) && check_floors(objects, id).is_ok();
-    let backups = objects.iter().filter(|it| it.kind == BackupKind::Backup);
-    let found: Vec<_> = backups.filter(|it| text.parse() == Ok(it.id) || has_number(it.id)).collect();
+    let backups = objects.iter().filter(|object| object.kind == BackupKind::Backup);
+    let found: Vec<_> = backups.filter(|backup| text.parse() == Ok(backup.id) || has_number(backup.id)).collect();
     if found.len() > 1 {
-        return Err(AmbiguousBackup(found.iter().map(|it| it.id.to_string()).collect()));
+        return Err(AmbiguousBackup(found.iter().map(|backup| backup.id.to_string()).collect()));
     }
     Ok(found.first().copied().copied())
 }

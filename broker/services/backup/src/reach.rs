@@ -72,8 +72,8 @@ impl<'a> Row<'a> {
             Self::Tier(topic, partition, _) => names::tier_directory(topic, partition) + "/",
             Self::Table(topic, _) => names::table_directory(topic) + "/",
         };
-        let rest = &listed[listed.partition_point(|it| it.key < directory)..];
-        &rest[..rest.partition_point(|it| it.key.starts_with(&directory))]
+        let rest = &listed[listed.partition_point(|object| object.key < directory)..];
+        &rest[..rest.partition_point(|object| object.key.starts_with(&directory))]
     }
 
     /// Reads what it reaches from the store itself, not from the cache. It fails only if the store is unavailable.

@@ -75,7 +75,7 @@ pub(crate) async fn verify(
         let failure = repairs.failures.remove(&object.path);
         bad.push((object, failure));
     }
-    let mut repaired = Vec::from_iter(tried.into_values());
+    let mut repaired: Vec<_> = tried.into_values().collect();
     if options.repairs {
         repaired.extend(repairs.write_missing_hints().await?);
     }
@@ -86,8 +86,11 @@ impl Repairs<'_> {
     /// A version hint is in no manifest, and no backup needs it. But only the next commit of its table would write it again.
     async fn write_missing_hints(&self) -> Result<Vec<BadObject>, BackupError> {
         let image = self.health.engine.image();
+        if !image.owns_store() {
+            return Ok(Vec::new());
+        }
         let mut written = Vec::new();
-        for (name, topic) in image.topics.iter().filter(|_| image.owns_store()) {
+        for (name, topic) in image.topics.iter() {
             let Some(commit) = image.table(topic.id).and_then(|row| row.commit.as_ref()) else { continue };
             let key = names::version_hint(topic.id);
             match self.store.get(&key).await {

@@ -49,7 +49,6 @@ pub struct RestoreOptions {
     pub store_id: Option<StoreId>,
     /// The id or the number of a backup. None: the newest backup.
     pub backup: Option<String>,
-    /// The file system.
     pub storage: Arc<dyn Storage>,
     /// An empty or missing directory within the storage.
     pub data_dir: PathBuf,
@@ -66,7 +65,6 @@ pub struct RestoreOptions {
 /// How far a restore is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoreProgress {
-    /// What it does.
     pub step: RestoreStep,
     /// The finished part of the step.
     pub done: u64,
@@ -178,7 +176,10 @@ impl Writer<'_> {
         }
         for downloads in self.plan.downloads.chunks(DOWNLOADS_MAX) {
             // All end before an error is returned, so that none writes to the directory after it is cleared.
-            join_all(downloads.iter().map(|it| self.download_log(it))).await.into_iter().collect::<Result<(), _>>()?;
+            join_all(downloads.iter().map(|download| self.download_log(download)))
+                .await
+                .into_iter()
+                .collect::<Result<(), _>>()?;
         }
         let plan = self.plan.clone();
         let directory = self.directory.clone();
@@ -287,7 +288,7 @@ async fn select_backup(store: &Store, requested: Option<String>) -> Result<Backu
     let objects = BackupObject::list(store).await?;
     let found = match &requested {
         Some(text) => find_backup(&objects, text)?,
-        None => objects.iter().rfind(|it| it.kind == BackupKind::Backup).copied(),
+        None => objects.iter().rfind(|object| object.kind == BackupKind::Backup).copied(),
     };
     let Some(object) = found else {
         return Err(requested.map_or_else(|| RestoreError::NoBackups(store.url_of("")), RestoreError::NoSuchBackup));
@@ -323,7 +324,10 @@ async fn read_plan(
 /// The newest backup that can be restored, and in which nothing is behind. Its objects are not checked.
 async fn find_complete(store: &Store) -> Result<Option<FinishedBackup>, StoreError> {
     let objects = BackupObject::list(store).await?;
-    let kept = objects.iter().rev().filter(|it| it.kind == BackupKind::Backup && check_floors(&objects, it.id).is_ok());
+    let kept = objects
+        .iter()
+        .rev()
+        .filter(|object| object.kind == BackupKind::Backup && check_floors(&objects, object.id).is_ok());
     for &BackupObject { id, size_bytes, .. } in kept.take(SEARCHED_BACKUPS_MAX).collect::<Vec<_>>() {
         match Backup::get(store, id).await {
             Ok(backup) if (Fit { backup: &backup, bad: &[] }).is_complete() => {

@@ -137,7 +137,8 @@ async fn prepare(
     store.check().await?;
 
     let report = report::describe(engine, request, &source, &topic, &copied, warnings);
-    let misfits = misfits::find(engine, request, &source, copied.iter().any(|it| !it.lost.is_empty())).await;
+    let misfits =
+        misfits::find(engine, request, &source, copied.iter().any(|partition| !partition.lost.is_empty())).await;
     let spec = RestoredTopicSpec {
         name: request.name.clone(),
         id,

@@ -82,7 +82,7 @@ impl Sweep<'_> {
             || has_topic(&image, topic)
             || own.deletions.iter().any(|(deleted, _)| *deleted == topic);
         let has_table = image.table(topic).is_some() || self.base.image.table(topic).is_some();
-        garbage.extend(listed.into_iter().map(|it| it.key).filter(|key| match names::parse(key) {
+        garbage.extend(listed.into_iter().map(|object| object.key).filter(|key| match names::parse(key) {
             Some(Name::VersionHint { .. }) => !has_table,
             Some(_) => !was_there_since_base,
             None => false,
@@ -94,11 +94,11 @@ impl Sweep<'_> {
     /// The objects that a row of the base does not reach, and that were written for an earlier version of it. No command can
     /// publish them any more. It fails if a file is bad that names others.
     async fn unreached(&self, row: Row<'_>, listed: &[Listed]) -> Result<Vec<String>, StoreError> {
-        let older = row.among(listed).iter().filter(|it| match names::parse(&it.key) {
+        let older = row.among(listed).iter().filter(|object| match names::parse(&object.key) {
             Some(Name::Tier { version, .. } | Name::Table { version, .. }) => version < row.version(),
             _ => false,
         });
-        let mut keys: Vec<_> = older.map(|it| it.key.clone()).collect();
+        let mut keys: Vec<_> = older.map(|object| object.key.clone()).collect();
         if keys.is_empty() {
             return Ok(keys);
         }
@@ -112,7 +112,8 @@ impl Sweep<'_> {
 
     async fn sweep_backups(&self) -> Result<usize, BackupError> {
         let objects = self.confirm().await?.objects;
-        let keys: Vec<_> = objects.iter().filter(|it| is_before(it.id, self.base.id)).map(|it| it.key()).collect();
+        let keys: Vec<_> =
+            objects.iter().filter(|object| is_before(object.id, self.base.id)).map(|object| object.key()).collect();
         self.store.delete(&keys).await?;
         Ok(keys.len())
     }

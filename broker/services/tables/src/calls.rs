@@ -47,7 +47,7 @@ impl TableService {
     /// The tables whose task runs on this node.
     pub fn local_tables(&self) -> Vec<(TopicName, IcebergTable)> {
         let image = self.engine.image();
-        let names = Vec::from_iter(self.running.lock().iter().flatten().map(|(_, running)| running.name.clone()));
+        let names: Vec<_> = self.running.lock().iter().flatten().map(|(_, running)| running.name.clone()).collect();
         let statuses = names.into_iter().filter_map(|name| {
             let topic = topic_with_table(&image, &name)?;
             let Shown { error, warning } = self.shown(topic.id);

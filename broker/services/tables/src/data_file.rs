@@ -61,7 +61,9 @@ impl DataFile {
     /// Adds records until the reads end or the file is full. The next read runs while the one before is written.
     pub(crate) async fn fill(mut self, who: &Principal, reads: &mut Reads<'_>) -> Result<Self, TableError> {
         let mut next = reads.next().await;
-        while let Some(fetched) = next.take().filter(|_| self.full_in.is_none()) {
+        while let Some(fetched) = next.take()
+            && self.full_in.is_none()
+        {
             let added;
             (added, next) = join(compute(who, move || self.add(&fetched).map(|()| self)), reads.next()).await;
             self = added?;

@@ -22,7 +22,6 @@ const GETS_MAX: usize = 16;
 /// How often a task makes a call before it gives up its commit, which costs all its work.
 const TRIES_MAX: u32 = 3;
 
-/// The folder `tables/TOPIC_ID`.
 pub(crate) struct Folder {
     pub(crate) store: Store,
     directory: String,
@@ -57,8 +56,8 @@ pub async fn reached(
     row: &TableRow,
 ) -> Result<BTreeMap<String, Result<Option<u64>, StoreError>>, StoreError> {
     let folder = Folder::new(store.clone(), topic);
-    let mut unread = Vec::from_iter(row.commit.as_ref().map(|commit| folder.key(&metadata_path(commit))));
-    let mut reached = BTreeMap::from_iter(unread.iter().map(|key| (key.clone(), Ok(None))));
+    let mut unread: Vec<_> = row.commit.as_ref().map(|commit| folder.key(&metadata_path(commit))).into_iter().collect();
+    let mut reached: BTreeMap<_, _> = unread.iter().map(|key| (key.clone(), Ok(None))).collect();
     while !unread.is_empty() {
         let keys = unread.split_off(unread.len().saturating_sub(GETS_MAX));
         let all_named = join_all(keys.iter().map(|key| check_file(store, key))).await;

@@ -45,7 +45,10 @@ impl Positions {
 
     /// The offsets that can be read, as far as this node knows.
     pub(crate) fn lag(&self, state: &TopicState) -> u64 {
-        state.partitions().filter_map(|it| Some(it.lag(self.of(it.index())?.next, Isolation::ReadCommitted))).sum()
+        state
+            .partitions()
+            .filter_map(|partition| Some(partition.lag(self.of(partition.index())?.next, Isolation::ReadCommitted)))
+            .sum()
     }
 
     /// Whether the table has read no record after these ends of a rebuild's old rows.
@@ -57,7 +60,9 @@ impl Positions {
     /// Whether [`check`](Self::check) may move a position.
     pub(crate) fn may_be_invalid(&self, topic: &TopicImage, state: &TopicState) -> bool {
         self.all.iter().zip(&topic.partitions).any(|(at, row)| match state.partition(at.partition) {
-            Some(it) => at.next < it.log_start() || at.next > it.high_watermark() || is_unclean(it, *at),
+            Some(partition) => {
+                at.next < partition.log_start() || at.next > partition.high_watermark() || is_unclean(partition, *at)
+            }
             None => row.stage == Stage::Dropped && at.next < row.start_at,
         })
     }
@@ -121,7 +126,9 @@ async fn surviving(partition: &PartitionHandle, mut at: TablePosition) -> Result
     let epoch_now = partition.leader_epoch();
     partition.refresh().await?;
     partition.check_available()?;
-    if let Some(epoch) = at.epoch.filter(|_| is_unclean(partition, at)) {
+    if let Some(epoch) = at.epoch
+        && is_unclean(partition, at)
+    {
         (at.next, at.epoch) = (partition.surviving_position(at.next, epoch).await?, Some(epoch_now));
     }
     at.next = at.next.min(partition.high_watermark());

@@ -160,8 +160,8 @@ impl Task {
         self.set_columns(&turn, &mut table).await;
         let interval = Duration::from_millis(turn.config.commit_ms.unsigned_abs());
         let is_due = self.caught_up_at.is_none_or(|at| at.elapsed() >= interval);
-        let expired_before = turn.config.retention_ms.filter(|_| is_due);
-        let expired_before = expired_before.map(|ms| Timestamp(self.engine.deletion_time().0.saturating_sub(ms)));
+        let retention_ms = if is_due { turn.config.retention_ms } else { None };
+        let expired_before = retention_ms.map(|ms| Timestamp(self.engine.deletion_time().0.saturating_sub(ms)));
         let positions = Positions::new(&turn.image, turn.row.commit.as_ref());
         let state = turn.topic.state_full();
         let lag = positions.lag(&state);
@@ -211,7 +211,11 @@ impl Task {
             (self.caught_up_at, self.merge_error) = (None, None);
             return Ok(Table::new(&folder.location(), random_id()));
         };
-        let opened = match self.opened.take().filter(|it| it.store == store && it.metadata == commit.metadata) {
+        let opened = match self
+            .opened
+            .take()
+            .filter(|opened| opened.store == store && opened.metadata == commit.metadata)
+        {
             Some(opened) => opened,
             None => {
                 Opened { store, metadata: commit.metadata.clone(), table: folder.open(commit).await?, has_hint: false }
@@ -287,7 +291,8 @@ impl Task {
             }
             self.set_columns(turn, &mut table).await;
         }
-        let decoder = self.engine.schemas().decoder(&self.name, self.decoded).and_then(|it| it.only([false, true]));
+        let decoder =
+            self.engine.schemas().decoder(&self.name, self.decoded).and_then(|decoder| decoder.only([false, true]));
         let wanted = Wanted::Fields(table.columns().map(|column| (column.name, wanted_by(column.kind))).collect());
         let decoder = decoder.map(|decoder| decoder.with_wanted(Some(Arc::new(wanted))));
         let file = DataFile::begin(&table, positions, decoder, &self.memory, reads.offsets()).await;
@@ -308,7 +313,7 @@ impl Task {
             self.opened = Some(opened);
             Some(TableCommit { metadata, rows, bad_rows, positions: positions.all, skipped: positions.skipped })
         } else {
-            let last = turn.row.commit.clone().filter(|_| positions != before);
+            let last = if positions == before { None } else { turn.row.commit.clone() };
             last.map(|last| TableCommit { positions: positions.all, skipped: positions.skipped, ..last })
         };
         let Some(commit) = commit else { return Ok(false) };

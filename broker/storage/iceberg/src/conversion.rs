@@ -37,12 +37,14 @@ pub(crate) fn push_member(field: &Field, member: &str, is_decoded: bool, column:
         // Half of a surrogate pair has become U+FFFD.
         FieldType::String | FieldType::Binary => Ok((Cell::Bytes(text.as_bytes()), !has_replacement(&text))),
         FieldType::Boolean => {
-            parse_boolean(trimmed).map(|it| (Cell::Boolean(it), true)).ok_or("expected true or false".into())
+            parse_boolean(trimmed).map(|boolean| (Cell::Boolean(boolean), true)).ok_or("expected true or false".into())
         }
-        FieldType::Int | FieldType::Long => integer(trimmed).map(|it| (Cell::Integer(it), !is_padded(trimmed))),
+        FieldType::Int | FieldType::Long => integer(trimmed).map(|number| (Cell::Integer(number), !is_padded(trimmed))),
         // Only a schema makes these words numbers.
         FieldType::Double if is_decoded && let Some(number) = non_finite(trimmed) => Ok((Cell::Double(number), true)),
-        FieldType::Double => double(trimmed).map(|(it, is_exact)| (Cell::Double(it), is_exact && !is_padded(trimmed))),
+        FieldType::Double => {
+            double(trimmed).map(|(number, is_exact)| (Cell::Double(number), is_exact && !is_padded(trimmed)))
+        }
         FieldType::Timestamptz => time(trimmed, &mut doubt).map(|(us, is_exact)| (Cell::Integer(us), is_exact)),
         FieldType::Date => date(trimmed, &mut doubt).map(|(days, is_exact)| (Cell::Integer(days), is_exact)),
     };

@@ -15,11 +15,7 @@ pub enum TableError {
         "the table's file {path} is damaged: {cause}; put back a copy of it, or turn iceberg.enable off and on to build the table \
          again"
     )]
-    Damaged {
-        path: String,
-        /// What is wrong.
-        cause: String,
-    },
+    Damaged { path: String, cause: String },
     /// The Parquet library has failed.
     #[error("cannot write a data file of the table: {0}")]
     Write(String),

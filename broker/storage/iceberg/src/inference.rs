@@ -39,7 +39,6 @@ struct Seen {
     has_long_number: bool,
 }
 
-/// A proposed schema.
 #[derive(Debug)]
 pub struct Inferred {
     /// Each object fits it.

@@ -82,7 +82,8 @@ impl Schema {
     pub(crate) fn extended(&self, columns: &[TableColumn], last_id: &mut i32) -> Option<Self> {
         let mut fields = self.fields.clone();
         let room = (RECORD_COLUMNS + TABLE_COLUMNS_MAX).saturating_sub(fields.len());
-        let new = columns.iter().filter(|new| !self.fields.iter().any(|it| differs_only_by_case(&it.name, &new.name)));
+        let new =
+            columns.iter().filter(|new| !self.fields.iter().any(|field| differs_only_by_case(&field.name, &new.name)));
         fields.extend(new.take(room).map(|column| Field::new(column, last_id)));
         self.with_fields(fields)
     }

@@ -27,7 +27,6 @@ pub struct RecordPlace {
     pub offset: Offset,
     /// The leader epoch of its batch.
     pub epoch: LeaderEpoch,
-    /// Its time.
     pub timestamp: Timestamp,
 }
 
@@ -99,7 +98,7 @@ impl DataWriter {
             Cell::Integer(timestamp),
             record.key.as_deref().map_or(Cell::Null, Cell::Bytes),
             write_headers(&record.headers, &mut self.headers),
-            record.value.as_deref().filter(|_| filled != Ok(true)).map_or(Cell::Null, Cell::Bytes),
+            if filled == Ok(true) { Cell::Null } else { record.value.as_deref().map_or(Cell::Null, Cell::Bytes) },
             filled.as_ref().err().map_or(Cell::Null, |error| Cell::Bytes(error.as_bytes())),
         ];
         own.iter_mut().zip(cells).for_each(|(column, cell)| column.push(cell));

@@ -566,7 +566,9 @@ impl Producer {
         }
         // A transaction has one epoch: that it ended must be written before a batch of the next is accepted.
         let is_other = !header.is_transactional() || header.producer_epoch > self.epoch;
-        if let Some(first_offset) = self.open_since.filter(|_| is_other) {
+        if let Some(first_offset) = self.open_since
+            && is_other
+        {
             return Err(AppendError::TransactionOpen { producer_id: id, first_offset });
         }
         let got = header.base_sequence;

@@ -26,7 +26,6 @@ pub use sim::{CrashPlan, Fate, Pending, SimStorage};
 #[derive(Debug, Error)]
 #[error("{operation} {path}: {source}")]
 pub struct StorageError {
-    /// What was attempted.
     pub operation: &'static str,
     pub path: String,
     /// The error of the operating system.

@@ -10,13 +10,10 @@ use futures_util::future::BoxFuture;
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its name.
     pub key: String,
-    /// Its size.
     pub bytes: u64,
 }
 
-/// Why a call failed.
 #[derive(Debug)]
 pub(crate) struct Failure {
     /// Whether the object, its directory or its bucket does not exist.

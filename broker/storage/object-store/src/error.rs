@@ -10,7 +10,6 @@ pub enum StoreError {
     Unavailable {
         /// What was called.
         url: String,
-        /// Why it failed.
         cause: String,
     },
     /// The store answers, and does not have the object.
@@ -18,14 +17,10 @@ pub enum StoreError {
         "the object {url} is missing: run `levada store verify --repair`, or restore it from a copy, and check that no rule of \
          the bucket expires objects"
     )]
-    Missing {
-        /// The object.
-        url: String,
-    },
+    Missing { url: String },
     /// The object is not what was written.
     #[error("the object {url} is damaged: {cause}; run `levada store verify --repair`, or restore it from a copy")]
     Damaged {
-        /// The object.
         url: String,
         /// What is wrong with it.
         cause: String,

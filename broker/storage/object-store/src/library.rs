@@ -129,7 +129,7 @@ impl Library {
 impl Backend for Library {
     fn put<'a>(&'a self, path: &'a str, pieces: Vec<Bytes>) -> Answer<'a, ()> {
         Box::pin(async move {
-            let payload = PutPayload::from_iter(pieces);
+            let payload: PutPayload = pieces.into_iter().collect();
             if !self.needs_checksum.load(Ordering::Relaxed) {
                 match self.put_with(self.uploads.clone(), path, payload.clone()).await {
                     // AWS and MinIO have different codes for this, and both name the header.
@@ -311,7 +311,9 @@ mod tests {
     }
 
     fn open(options: &StoreOptions, bundle: Option<PathBuf>) -> Result<Library, OptionsError> {
-        Library::open(options, &|name| Some(bundle.as_ref()?.display().to_string()).filter(|_| name == CA_BUNDLE))
+        Library::open(options, &|name| {
+            if name == CA_BUNDLE { Some(bundle.as_ref()?.display().to_string()) } else { None }
+        })
     }
 
     #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]

@@ -19,16 +19,13 @@ use crate::store::StoreRoot;
 #[derive(Clone, Debug)]
 pub struct SimStore(Arc<Mutex<State>>);
 
-/// A kind of call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Writes an object.
     Put,
     /// Reads an object or a part of it.
     Get,
     /// Lists objects or directories.
     List,
-    /// Deletes one object.
     Delete,
 }
 
@@ -96,7 +93,6 @@ impl SimStore {
         StoreRoot::new(Box::new(self.clone()), "s3://sim".to_owned(), None, cache_bytes)
     }
 
-    /// Replaces the faults.
     pub fn set_faults(&self, faults: Faults) {
         self.0.lock().faults = faults;
     }
@@ -150,7 +146,6 @@ impl SimStore {
         }
     }
 
-    /// Removes an object.
     pub fn remove(&self, path: &str) {
         self.0.lock().objects.remove(path);
     }

@@ -121,7 +121,6 @@ impl Store {
         self.id
     }
 
-    /// The client.
     pub fn root(&self) -> &StoreRoot {
         &self.root
     }

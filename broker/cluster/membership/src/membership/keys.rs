@@ -174,7 +174,8 @@ impl Membership {
                 None => Some((Duration::from_millis(INVITATION_LIFETIME_MS), *directory)),
             }
         });
-        spare.min().filter(|_| metadata.controller() == Some(metadata.node()))
+        let next = spare.min()?;
+        if metadata.controller() == Some(metadata.node()) { Some(next) } else { None }
     }
 
     async fn redeem(&self, invitation: &Invitation, tls: &dyn PeerTls) -> Result<(), String> {

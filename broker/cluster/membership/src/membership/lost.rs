@@ -18,7 +18,12 @@ pub fn resignation_of_lost(directory: &LogDirectory, image: &Image, node: NodeId
     for (name, topic) in &image.topics {
         // A directory that cannot be read is as good as lost.
         let present = LazyCell::new(|| {
-            BTreeSet::from_iter(directory.storage().list(&directory.topic_dir(topic.id)).unwrap_or_default())
+            directory
+                .storage()
+                .list(&directory.topic_dir(topic.id))
+                .unwrap_or_default()
+                .into_iter()
+                .collect::<BTreeSet<_>>()
         });
         // The registration has changed each older row in which the node was in sync, so one with version 0 is new.
         let complete = topic.rows().filter(|(_, row)| row.version > 0 && row.has_committed(node));

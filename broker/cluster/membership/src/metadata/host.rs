@@ -96,7 +96,9 @@ impl QuorumHost {
     /// Fails if another node knows a registration of this one that this directory has not made.
     pub(crate) fn check_own(&self, registered: &IncarnationId) {
         let identity = self.identity.lock();
-        if let Some((_, node)) = identity.member.filter(|_| identity.history.lacks(registered)) {
+        if let Some((_, node)) = identity.member
+            && identity.history.lacks(registered)
+        {
             self.set_failure(NodeFailure::OldCopy(node));
         }
     }
@@ -124,7 +126,9 @@ impl QuorumHost {
 
     fn check_own_write(&self, write: &WriteId) {
         let identity = self.identity.lock();
-        if let Some((_, node)) = identity.member.filter(|_| identity.writes.lacks(&identity.history, write)) {
+        if let Some((_, node)) = identity.member
+            && identity.writes.lacks(&identity.history, write)
+        {
             self.set_failure(NodeFailure::OldCopy(node));
         }
     }
@@ -156,7 +160,9 @@ impl Host for QuorumHost {
         if written.is_ok() {
             self.identity.lock().writes = identity.writes;
         }
-        if let (Err(error), false) = (&written, store.is_closed()) {
+        if let Err(error) = &written
+            && !store.is_closed()
+        {
             (self.on_write_error)(error);
         }
         written

@@ -78,7 +78,6 @@ struct FormatOnly {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterRow {
-    /// The cluster's identity.
     pub(crate) cluster_id: ClusterId,
     /// The first producer id that belongs to no block yet.
     pub(crate) next_producer_id: ProducerId,
@@ -157,7 +156,6 @@ impl ClusterRow {
         encode(format, Self { cluster_id, next_producer_id, nodes: image.nodes.clone() })
     }
 
-    /// Reads the stored value.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
         decode(MIRRORS_CLUSTER_FORMAT, value)
     }
@@ -224,7 +222,6 @@ pub(crate) fn encode_partition(
     (partition_key(topic, index), encode(format, partition))
 }
 
-/// Reads a partition's row.
 pub(crate) fn decode_partition(key: &[u8], value: &[u8]) -> Result<(TopicId, PartitionIndex, PartitionImage), String> {
     let (topic, index) = decode_partition_key(key)?;
     Ok((topic, index, decode(REUSED_PARTITION_FORMAT, value)?))
@@ -246,7 +243,6 @@ pub(crate) fn encode_deletion(id: TopicId, name: &TopicName) -> (Vec<u8>, Vec<u8
     (id.0.as_bytes().to_vec(), encode(FORMAT, name))
 }
 
-/// Reads a deletion's row.
 pub(crate) fn decode_deletion(key: &[u8], value: &[u8]) -> Result<(TopicId, TopicName), String> {
     Ok((decode_topic_id(key)?, decode(FORMAT, value)?))
 }
@@ -316,7 +312,6 @@ pub(crate) fn encode_processor(processor: &ProcessorImage) -> Vec<u8> {
     encode(FORMAT, ProcessorRow { owner: owner.as_str().to_owned(), version: *version, paused: *paused, spec: &**spec })
 }
 
-/// Reads a processor's row.
 pub(crate) fn decode_processor(value: &[u8]) -> Result<ProcessorImage, String> {
     let ProcessorRow { owner, version, paused, spec } = decode::<ProcessorRow<ProcessorSpec>>(FORMAT, value)?;
     Ok(ProcessorImage { owner: Principal::named(&owner), version, paused, spec: Arc::new(spec) })

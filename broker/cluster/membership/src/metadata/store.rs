@@ -36,7 +36,6 @@ const IDENTITY_KEY: &[u8] = b"identity";
 const HEAD_KEY: &[u8] = b"head";
 const APPLIED_KEY: &[u8] = b"applied";
 
-/// The open file.
 pub(super) struct Store {
     /// None after the close.
     file: Option<Arc<dyn File>>,
@@ -127,7 +126,7 @@ impl Store {
         if has_journal == self.has_journal {
             return Ok(true);
         }
-        let Some(row) = self.identity.as_ref().map(|it| rows::encode_identity(it, has_journal)) else {
+        let Some(row) = self.identity.as_ref().map(|identity| rows::encode_identity(identity, has_journal)) else {
             return Ok(false);
         };
         let (database, stored) = self.take_database()?;

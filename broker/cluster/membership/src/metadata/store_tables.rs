@@ -43,7 +43,9 @@ pub(super) fn load_topics(read: &ReadTransaction) -> Result<SharedMap<TopicId, A
 
 /// Writes what differs between two images.
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
-    if let Some(store) = new.store.as_ref().filter(|_| old.store != new.store) {
+    if let Some(store) = &new.store
+        && old.store != new.store
+    {
         write.open_table(STORE)?.insert(STORE_KEY, &*encode_plain(store))?;
     }
     if old.stored.is_empty() && new.stored.is_empty() {

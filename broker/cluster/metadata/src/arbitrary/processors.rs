@@ -146,7 +146,10 @@ impl Draw<'_> {
             url: Secret::new(self.text()),
             concurrency: 1,
             timeout_ms: 1,
-            steps: Vec::from_iter(module.map(|module| ProcessorStep::Transform { module, config: "{}".to_owned() })),
+            steps: module
+                .map(|module| ProcessorStep::Transform { module, config: "{}".to_owned() })
+                .into_iter()
+                .collect(),
             steps_text: self.text(),
             body: self.pick(&[WebhookBody::Value, WebhookBody::Record]),
             headers: self.list(0..2, |draw| (draw.text(), Secret::new(draw.text()))).into_iter().collect(),

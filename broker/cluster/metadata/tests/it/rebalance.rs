@@ -53,7 +53,7 @@ fn cluster(nodes: [u32; 2], topic: &str, partitions: u32, config: Value) -> Imag
 }
 
 fn replicas(image: &Image, topic: &str) -> Value {
-    json!(Vec::from_iter(image.topics[&name(topic)].partitions.iter().map(|row| &row.replicas)))
+    json!(image.topics[&name(topic)].partitions.iter().map(|row| &row.replicas).collect::<Vec<_>>())
 }
 
 fn change_row(image: &mut Image, topic: &str, partition: u32, change: ReplicaChange) {
@@ -129,7 +129,9 @@ fn a_cancellation_undoes_the_running_moves_and_late_commands_change_nothing() {
     }
     apply(&mut image, &begin);
     assert_eq!((replicas(&image, "t"), &image), (before, &cancelled));
-    assert!(matches!(image.rebalance.expect("it stays").state, RebalanceState::Cancelled(it) if it.moves == 10));
+    assert!(
+        matches!(image.rebalance.expect("it stays").state, RebalanceState::Cancelled(progress) if progress.moves == 10)
+    );
 }
 
 #[test]
@@ -140,7 +142,10 @@ fn a_rebalance_skips_what_has_changed_and_waits_for_a_dead_node() {
     change_row(&mut image, "t", first.partition.0, ReplicaChange::Reassign(vec![NodeId(5 - first.to[0].0)]));
     let mut with_dead = image.clone();
     end_node(&mut with_dead, 1);
-    assert!(!step(&mut with_dead) && with_dead.rebalance_obstacle().is_some_and(|it| it.contains("node 1 is dead")));
+    assert!(
+        !step(&mut with_dead)
+            && with_dead.rebalance_obstacle().is_some_and(|obstacle| obstacle.contains("node 1 is dead"))
+    );
     step(&mut image);
     finish_copies(&mut image, "t");
     step(&mut image);

@@ -179,7 +179,8 @@ fn only_the_newer_fields_of_a_processor_need_a_newer_format() {
 
 #[test]
 fn the_upload_of_a_stateful_module_needs_format_12() {
-    let (_, put) = commands().into_iter().find(|(it, _)| matches!(it, Command::PutModule { .. })).expect("an example");
+    let (_, put) =
+        commands().into_iter().find(|(command, _)| matches!(command, Command::PutModule { .. })).expect("an example");
     let bytes = format!(r#"{{"format":12,"command":{}}}"#, put.replace("transform", "stateful"));
     let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
     assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);

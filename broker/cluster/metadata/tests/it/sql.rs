@@ -120,7 +120,10 @@ fn each_part_of_sql_needs_the_newest_format_and_names_its_modules() {
         (&json!({ "table": "{}" }), json!({}), Some("/table"), 0),
     ] {
         let spec = spec("a", "b", aggregate, more);
-        assert_eq!(spec.features(), Vec::from_iter(field.map(|field| DocumentFeature::at(Feature::Sql, field))));
+        assert_eq!(
+            spec.features(),
+            field.map(|field| DocumentFeature::at(Feature::Sql, field)).into_iter().collect::<Vec<_>>()
+        );
         assert_eq!(spec.modules().count(), modules);
         let command = Command::Audited { entries: Vec::new(), command: Box::new(put("p", spec, layout(1, false))) };
         let stored: Value = serde_json::from_slice(&command.to_bytes()).expect("JSON");

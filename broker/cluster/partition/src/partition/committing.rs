@@ -179,7 +179,9 @@ impl Partition {
         let has_followers = !replica.watchers.is_empty();
         drop(replica);
         self.waiters.wake(high_watermark, last_stable);
-        if let Some(readers) = self.topic_readers.get().filter(|_| is_higher || is_stabler) {
+        if let Some(readers) = self.topic_readers.get()
+            && (is_higher || is_stabler)
+        {
             readers.wake_moved(is_higher, is_stabler);
         }
         self.committing.send_committed();

@@ -61,7 +61,6 @@ pub struct CompactionLimit {
 /// The failure of the last pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PassFailure {
-    /// The error.
     pub reason: Arc<str>,
     /// When the first of the failures in a row happened.
     pub since: Timestamp,

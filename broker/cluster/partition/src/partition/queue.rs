@@ -211,7 +211,6 @@ impl Queue {
             && self.size_bytes <= MemoryBudget::PartitionQueue.bytes() / 2
     }
 
-    /// How many appends wait.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
@@ -223,7 +222,7 @@ impl Queue {
 
     /// Whether it has appends, and all of them wait for another one.
     pub(crate) fn waits_for_next(&self) -> bool {
-        !self.waiting.is_empty() && self.waiting.iter().all(|it| it.append.waits_for_next)
+        !self.waiting.is_empty() && self.waiting.iter().all(|queued| queued.append.waits_for_next)
     }
 
     /// Whether a waiting append belongs to a transaction.

@@ -118,7 +118,9 @@ impl Partition {
         }
         let local_start = self.local_start();
         let retained = log.remove_below(tier.removable_end(false))?;
-        if let Some(limits) = limits.filter(|_| !tier.is_taken_over) {
+        if let Some(limits) = limits
+            && !tier.is_taken_over
+        {
             let stable = self.last_stable_offset();
             let uploaded = stable.min(tier.removable_end(true));
             for (mark, end) in [(&self.tier.wanted_end, stable), (&self.tier.uploaded_end, uploaded)] {

@@ -26,7 +26,6 @@ pub struct Assignment<'a> {
     pub incarnation: Incarnation,
     /// The name of the partition's topic.
     pub topic: &'a TopicName,
-    /// The partition.
     pub view: RowView<'a>,
     pub tier: TierFacts,
 }
@@ -94,8 +93,10 @@ impl Partition {
         }
         self.set_tier(assignment.tier);
         let begins_to_lead = assignment.is_leader() && led_in != Some(assignment.view.row.leader_epoch);
-        let continued =
-            log.as_mut().filter(|_| begins_to_lead).map_or(Ok(()), |log| self.continue_store(log, assignment));
+        let continued = match log.as_mut() {
+            Some(log) if begins_to_lead => self.continue_store(log, assignment),
+            _ => Ok(()),
+        };
         let changed = continued.and_then(|()| self.change_role(assignment, log.as_mut()));
         self.announce_role();
         changed?;
@@ -129,7 +130,10 @@ impl Partition {
     /// As [`leads_in`](Self::leads_in), if the leader may also say that nothing is committed above its high watermark.
     pub fn settled_in(&self) -> Option<LeaderEpoch> {
         let replica = self.replica.lock();
-        let leader = replica.leader().filter(|_| !(replica.can_resign && self.is_damaged()))?;
+        let leader = replica.leader()?;
+        if replica.can_resign && self.is_damaged() {
+            return None;
+        }
         (!replica.has_others || leader.is_settled(self.directory.tick(), self.timing())).then(|| leader.epoch())
     }
 

@@ -42,7 +42,9 @@ pub(crate) fn store_round(directory: &LogDirectory, jobs: Vec<(Arc<Partition>, J
             Err(job) => directory.run_queue().schedule_alone(partition.clone(), job),
         }
     }
-    if let Some(journal) = directory.journal().filter(|_| is_shared) {
+    if let Some(journal) = directory.journal()
+        && is_shared
+    {
         let logs = members.iter_mut().map(|Member { log, work, .. }| (&mut **log, work.batches()));
         if PartitionLog::sync_together(journal, logs.collect()) {
             directory.counters().syncs.add(1);
@@ -80,7 +82,10 @@ impl Partition {
     /// Takes the log and writes what the job has. Returns the job if it would delay the round.
     fn join_round(self: &Arc<Self>, job: Job) -> Result<Member<'_>, Job> {
         let log = self.log.try_lock().and_then(|log| MutexGuard::try_map(log, Option::as_mut).ok());
-        let Some(mut log) = log.filter(|_| self.may_use_journal()) else { return Err(job) };
+        let Some(mut log) = log else { return Err(job) };
+        if !self.may_use_journal() {
+            return Err(job);
+        }
         let work = match job {
             Job::Append => {
                 let mut queue = self.queue.lock();

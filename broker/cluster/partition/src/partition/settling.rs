@@ -75,7 +75,10 @@ impl Partition {
     /// Syncs the records that are written now. Appends continue meanwhile. Blocks.
     pub(super) fn sync_beside(&self) -> Result<(), Arc<StorageError>> {
         let mut held = self.log.lock();
-        let Some(log) = held.as_mut().filter(|_| self.is_dirty()) else { return Ok(()) };
+        let Some(log) = held.as_mut() else { return Ok(()) };
+        if !self.is_dirty() {
+            return Ok(());
+        }
         // The checkpoint after the sync has it.
         log.raise_high_watermark(self.high_watermark());
         let Some(syncs) = log.begin_sync()? else { return Ok(()) };

@@ -230,7 +230,6 @@ impl TailCache {
         kept.lowest_reads = [None, kept.lowest_reads[0]];
     }
 
-    /// Removes all entries.
     pub(crate) fn clear(&self) {
         self.kept.lock().clear();
     }

@@ -63,7 +63,6 @@ impl Clock for TestClock {
     }
 }
 
-/// A running replica.
 pub(crate) struct Node {
     id: NodeId,
     pub(crate) disk: SimStorage,

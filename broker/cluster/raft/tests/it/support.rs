@@ -171,14 +171,20 @@ impl Host for Process {
     fn send(self: Arc<Self>, to: NodeId, request: Vec<Bytes>, deadline: Instant) -> SendFuture {
         Box::pin(async move {
             let link = self.with(|machine| (machine.cut_to.contains(&to.0), machine.is_lossy));
-            if let (Some((false, is_lossy)), Some(world)) = (link, self.world.upgrade()) {
+            if let Some((is_cut, is_lossy)) = link
+                && !is_cut
+                && let Some(world) = self.world.upgrade()
+            {
                 let is_repeated = is_lossy && below(4) == 0;
                 if is_repeated {
                     tokio::spawn(world.clone().deliver(to.0, request.clone(), 3_000));
                 }
                 let response = timeout_at(deadline, world.deliver(to.0, request, 5)).await;
                 // HTTP never repeats a request that got a response, so a sender may rely on a rejection.
-                if let Some(response) = response.ok().filter(|_| !is_repeated && (!is_lossy || below(8) != 0)) {
+                if let Ok(response) = response
+                    && !is_repeated
+                    && (!is_lossy || below(8) != 0)
+                {
                     return Ok(response);
                 }
             }

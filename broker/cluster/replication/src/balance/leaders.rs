@@ -67,7 +67,10 @@ impl Leaders<'_> {
         let mut is_reached = vec![false; led.len()];
         let mut links = vec![None; led.len()];
         for &start in order.iter().rev().take_while(|node| led[**node].len() >= led[order[0]].len() + 2) {
-            let mut queue = VecDeque::from_iter((!is_reached[start]).then_some(start));
+            let mut queue = VecDeque::new();
+            if !is_reached[start] {
+                queue.push_back(start);
+            }
             is_reached[start] = true;
             while let Some(source) = queue.pop_front() {
                 for link in self.links_from(source, &led[source], keeps_topics) {

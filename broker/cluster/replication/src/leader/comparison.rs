@@ -142,14 +142,15 @@ impl Leader {
 
     /// Ends the comparison or proposes a successor, if enough followers have fetched.
     pub(super) fn decide_comparison(&mut self) {
-        if self.pending.is_some() || !self.comparison.is_some_and(|it| self.knows_enough(&it)) {
+        if self.pending.is_some() || !self.comparison.is_some_and(|comparison| self.knows_enough(&comparison)) {
             return;
         }
         // A resignation leaves the partition to a replica that has all. The longest live log may not.
-        if self.lacks_committed() && self.followers.iter().any(|it| it.is_in_sync || it.is_eligible) {
+        if self.lacks_committed() && self.followers.iter().any(|follower| follower.is_in_sync || follower.is_eligible) {
             return;
         }
-        let longer = self.followers.iter().filter(|it| it.log > ComparedLog::NoSuccessor && !it.is_draining);
+        let longer =
+            self.followers.iter().filter(|follower| follower.log > ComparedLog::NoSuccessor && !follower.is_draining);
         match longer.max_by_key(|follower| follower.log) {
             Some(&Progress { node, incarnation, .. }) => {
                 let members = vec![(node, incarnation)];

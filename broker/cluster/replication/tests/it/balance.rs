@@ -43,15 +43,19 @@ fn balanced(nodes: &Nodes, full: &[NodeId], before: &[PartitionLoad]) -> Vec<Par
 }
 
 fn lists(partitions: &[PartitionLoad], topic: Option<usize>) -> Vec<Vec<NodeId>> {
-    partitions.iter().filter(|it| topic.is_none_or(|topic| topic == it.topic)).map(|it| it.replicas.clone()).collect()
+    partitions
+        .iter()
+        .filter(|partition| topic.is_none_or(|topic| topic == partition.topic))
+        .map(|partition| partition.replicas.clone())
+        .collect()
 }
 
 /// By how much the nodes differ in their replicas, and in their leaders.
 fn differences(nodes: &Nodes, lists: &[Vec<NodeId>]) -> [usize; 2] {
     [usize::MAX, 1].map(|places| {
-        let counts = nodes
-            .working()
-            .map(|node| lists.iter().filter(|replicas| replicas.iter().take(places).any(|it| *it == node)).count());
+        let counts = nodes.working().map(|node| {
+            lists.iter().filter(|replicas| replicas.iter().take(places).any(|replica| *replica == node)).count()
+        });
         let counts: BTreeSet<_> = counts.collect();
         counts.last().expect("a node") - counts.first().expect("a node")
     })
@@ -66,7 +70,7 @@ fn copies(before: &[PartitionLoad], after: &[PartitionLoad]) -> Vec<(NodeId, u64
 }
 
 fn bytes_on(node: NodeId, partitions: &[PartitionLoad]) -> u64 {
-    partitions.iter().filter(|it| it.replicas.contains(&node)).map(|it| it.bytes).sum()
+    partitions.iter().filter(|partition| partition.replicas.contains(&node)).map(|partition| partition.bytes).sum()
 }
 
 #[test]
@@ -76,7 +80,10 @@ fn a_rebalance_spreads_each_topic_and_finds_nothing_in_its_own_result() {
         let nodes = nodes((used + random.below(3)) as u32);
         let after = balanced(&nodes, &[], &random_partitions(random, used, skewed_bytes));
         for topic in 0..6 {
-            assert!(differences(&nodes, &lists(&after, Some(topic))).iter().all(|it| *it <= 1), "seed {seed}");
+            assert!(
+                differences(&nodes, &lists(&after, Some(topic))).iter().all(|difference| *difference <= 1),
+                "seed {seed}"
+            );
         }
         assert_eq!(balance(&nodes, &[], &after), lists(&after, None), "seed {seed}");
     });
@@ -89,18 +96,19 @@ fn a_rebalance_uses_all_racks_and_keeps_fixed_partitions_and_full_nodes() {
         nodes.0.values_mut().for_each(|node| node.details.rack = Some(random.below(3).to_string()));
         let mut before = random_partitions(random, nodes.0.len(), skewed_bytes);
         before.iter_mut().for_each(|partition| partition.is_fixed = random.below(10) == 0);
-        let full = Vec::from_iter((random.below(3) == 0).then_some(NodeId(1)));
+        let full = if random.below(3) == 0 { vec![NodeId(1)] } else { Vec::new() };
         let after = balanced(&nodes, &full, &before);
-        let racks_of = BTreeSet::from_iter(nodes.working().filter(|it| !full.contains(it)).map(|it| nodes.rack(it)));
+        let racks_of: BTreeSet<_> =
+            nodes.working().filter(|node| !full.contains(node)).map(|node| nodes.rack(node)).collect();
         for (old, new) in before.iter().zip(&after) {
-            let racks = BTreeSet::from_iter(new.replicas.iter().map(|node| nodes.rack(*node))).len();
+            let racks = new.replicas.iter().map(|node| nodes.rack(*node)).collect::<BTreeSet<_>>().len();
             let is_right = if old.is_fixed {
                 new.replicas == old.replicas
             } else {
                 racks >= racks_of.len().min(old.replicas.len())
             };
             assert!(
-                is_right && BTreeSet::from_iter(&new.replicas).len() == old.replicas.len(),
+                is_right && new.replicas.iter().collect::<BTreeSet<_>>().len() == old.replicas.len(),
                 "seed {seed}: {old:?} {new:?}"
             );
         }
@@ -159,7 +167,7 @@ fn a_rebalance_copies_the_least_that_reaches_its_goals() {
         });
         let before: Vec<_> = before.collect();
         let copied = copies(&before, &balanced(&nodes(2), &[], &before));
-        assert_eq!(Vec::from_iter(copied.iter().map(|(_, bytes)| *bytes)), expected, "{partitions:?}");
+        assert_eq!(copied.iter().map(|(_, bytes)| *bytes).collect::<Vec<_>>(), expected, "{partitions:?}");
     }
 }
 
@@ -181,7 +189,8 @@ fn a_new_or_growing_topic_is_spread_also_in_an_uneven_cluster() {
         let used = 1 + random.below(6);
         let nodes = nodes((used + random.below(3)) as u32);
         let old = lists(&random_partitions(random, used, |_| 0), None);
-        let mut rows: Vec<_> = old.iter().map(|it| Arc::new(PartitionImage::new(it.clone(), &nodes))).collect();
+        let mut rows: Vec<_> =
+            old.iter().map(|replicas| Arc::new(PartitionImage::new(replicas.clone(), &nodes))).collect();
         let factor = 1 + random.below(3);
         let mut placed = Vec::new();
         for _ in 0..2 {
@@ -192,7 +201,7 @@ fn a_new_or_growing_topic_is_spread_also_in_an_uneven_cluster() {
                 rows.push(Arc::new(PartitionImage::new(replicas.clone(), &nodes)));
                 placed.push(replicas);
             }
-            assert!(differences(&nodes, &placed).iter().all(|it| *it <= 1), "seed {seed}: {placed:?}");
+            assert!(differences(&nodes, &placed).iter().all(|difference| *difference <= 1), "seed {seed}: {placed:?}");
         }
     });
 }
@@ -201,7 +210,7 @@ fn a_new_or_growing_topic_is_spread_also_in_an_uneven_cluster() {
 fn the_leaders_of_each_topic_are_spread_when_a_single_node_grows() {
     for_seeds(|random, seed| {
         let mut topics: Vec<_> = [50, 50, 1 + random.below(9), 1 + random.below(9)]
-            .map(|count| Vec::from_iter((0..count).map(|_| Arc::<PartitionImage>::default())))
+            .map(|count| (0..count).map(|_| Arc::<PartitionImage>::default()).collect::<Vec<_>>())
             .into();
         for nodes in (2 + random.below(2) as u32..=3).map(nodes) {
             let listed = (0..).zip(&topics).map(|(id, partitions)| TopicRows {
@@ -209,7 +218,7 @@ fn the_leaders_of_each_topic_are_spread_when_a_single_node_grows() {
                 rules: TopicRules::default(),
                 partitions,
             });
-            let listed = Vec::from_iter(listed);
+            let listed: Vec<_> = listed.collect();
             let loads = listed.iter().flat_map(|topic| topic.partitions).map(|row| &**row).collect();
             for entry in Controller::new(ClusterTiming::default()).react(&nodes, &loads, &listed, Tick(0)) {
                 let ReplicaChange::Reassign(target) = entry.change else { panic!("{entry:?}") };

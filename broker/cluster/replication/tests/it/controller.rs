@@ -40,7 +40,7 @@ fn leaders_replicas_and_successors_are_spread() {
         let successors: Vec<_> =
             placed.iter().filter(|replicas| replicas[0] == node).map(|replicas| replicas[1]).collect();
         assert_eq!(successors.len(), 20);
-        assert!(BTreeSet::from_iter(successors).len() > 1);
+        assert!(successors.into_iter().collect::<BTreeSet<_>>().len() > 1);
         assert!(placed.iter().filter(|replicas| replicas.contains(&node)).count().abs_diff(60) <= 1);
     }
 }

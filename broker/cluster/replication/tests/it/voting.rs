@@ -157,6 +157,6 @@ fn each_planted_fault_is_found_with_three_and_with_five_voters() {
             });
             found.unwrap_or_else(|| panic!("{fault:?} was not found with {size:?}"))
         });
-        println!("(PlantedFault::{fault:?}, Violation::{violation:?}, {:?}),", Vec::from_iter(seeds));
+        println!("(PlantedFault::{fault:?}, Violation::{violation:?}, {:?}),", seeds.collect::<Vec<_>>());
     }
 }

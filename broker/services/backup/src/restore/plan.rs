@@ -85,7 +85,9 @@ impl Plan {
     /// Gives each trial the time that it had left at the backup. No call could fail since then, so that time proves nothing.
     pub(super) fn continue_trials(&mut self, now: Timestamp) {
         for OpenTrial { module, remaining_ms, .. } in &self.report.trials {
-            if let Some(trial) = self.image.modules.get_mut(module).and_then(|it| Arc::make_mut(it).trial.as_mut()) {
+            if let Some(trial) =
+                self.image.modules.get_mut(module).and_then(|module| Arc::make_mut(module).trial.as_mut())
+            {
                 trial.ends_at = Timestamp(now.0.saturating_add_unsigned(*remaining_ms));
             }
         }
@@ -93,7 +95,7 @@ impl Plan {
 
     fn list_downloads(&mut self) {
         self.downloads = list_downloads(&self.image, &self.offsets);
-        let logs = self.downloads.iter().map(|it| it.row.bytes);
+        let logs = self.downloads.iter().map(|download| download.row.bytes);
         self.report.download_bytes = self.modules.iter().map(|(_, bytes)| *bytes).chain(logs).sum();
     }
 
@@ -136,7 +138,8 @@ fn list_downloads(image: &Image, offsets: &Offsets) -> Vec<Download> {
     let mut downloads = Vec::new();
     for (_, topic) in image.topics.iter().filter(|(name, topic)| topic.is_compacted() || name.is_internal()) {
         downloads.extend(topic.rows().filter_map(|(partition, _)| {
-            let range = offsets.get(&TopicPartition { topic: topic.id, partition }).filter(|it| !it.is_empty())?;
+            let range =
+                offsets.get(&TopicPartition { topic: topic.id, partition }).filter(|range| !range.is_empty())?;
             let row = image.tier(topic.id, partition).filter(|row| row.manifest.is_some())?.clone();
             Some(Download { topic: topic.clone(), partition, row, start: range.start })
         }));

@@ -55,7 +55,6 @@ pub struct RestoreReport {
     pub newest_complete_backup: Option<FinishedBackup>,
     /// The number of consumer groups.
     pub groups: usize,
-    /// The number of modules.
     pub modules: usize,
     /// The number of streams, tables and functions of SQL.
     pub declarations: usize,
@@ -202,9 +201,9 @@ impl RestoreReport {
         if self.unfit_processors.is_empty() {
             return writeln!(f, "- All fit the restored topics: no row will be missing, or written twice.");
         }
-        self.unfit_processors.iter().try_for_each(|it| {
-            let since = if it.is_since_earlier_restore { " since an earlier restore" } else { "" };
-            writeln!(f, "- {} does not fit{since}: {}.", it.name, it.warning)
+        self.unfit_processors.iter().try_for_each(|unfit| {
+            let since = if unfit.is_since_earlier_restore { " since an earlier restore" } else { "" };
+            writeln!(f, "- {} does not fit{since}: {}.", unfit.name, unfit.warning)
         })
     }
 

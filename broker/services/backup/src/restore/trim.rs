@@ -55,7 +55,11 @@ impl Trim {
             chunk.aborted.retain(|aborted| aborted.first_offset < end);
             let object = run_blocking(move || {
                 let mut object = ObjectBuilder::default();
-                chunk.batches.iter().filter(|it| it.header().base_offset < end).for_each(|batch| object.push(batch));
+                chunk
+                    .batches
+                    .iter()
+                    .filter(|batch| batch.header().base_offset < end)
+                    .for_each(|batch| object.push(batch));
                 object
             });
             let facts =
@@ -71,7 +75,10 @@ impl Trim {
 
     /// The object with the last restored offset; none if no offset is restored.
     async fn last_object(&self, tier: &Tier) -> Result<Option<Entry>, StoreError> {
-        let Some(manifest) = self.row.manifest.as_ref().filter(|_| !self.offsets.is_empty()) else { return Ok(None) };
+        let Some(manifest) = &self.row.manifest else { return Ok(None) };
+        if self.offsets.is_empty() {
+            return Ok(None);
+        }
         tier.find_object(manifest, Offset(self.offsets.end.0 - 1), &mut |_| true).await
     }
 }

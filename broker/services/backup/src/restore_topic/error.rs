@@ -107,7 +107,7 @@ fn lacking(backup: Option<&str>) -> String {
 
 fn list(all: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
     let mut all = all.into_iter();
-    let named: Vec<_> = all.by_ref().take(NAMES_MAX).map(|it| it.to_string()).collect();
+    let named: Vec<_> = all.by_ref().take(NAMES_MAX).map(|name| name.to_string()).collect();
     match all.count() {
         _ if named.is_empty() => "none".to_owned(),
         0 => named.join(separator),

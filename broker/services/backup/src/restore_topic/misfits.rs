@@ -25,7 +25,7 @@ pub(super) async fn find(
     let is_whole = !has_gaps && source.backup.positions.behind.iter().all(|(id, _)| *id != source.topic.id);
     for (name, processor) in &image.processors {
         let spec = &processor.spec;
-        if spec.sources.iter().any(|it| it.topic == *topic) && has_results(engine, &image, name, spec).await {
+        if spec.sources.iter().any(|source| source.topic == *topic) && has_results(engine, &image, name, spec).await {
             misfits.push((name.clone(), Misfit::RestoredSource(topic.clone())));
         }
         if spec.has_sink(topic) && !(is_whole && is_as_in_backup(engine, name, source, &request.source).await) {
@@ -46,7 +46,7 @@ async fn has_results(engine: &EngineHandle, image: &Image, name: &ProcessorName,
     let names = if spec.has_state() { StateLayout::topic_names(name).to_vec() } else { vec![spec.sink.clone()] };
     let topics: Vec<_> = names.iter().filter_map(|name| image.topics.get(name)).collect();
     for topic in &topics {
-        for partition in Vec::from_iter(topic.rows().map(|(partition, _)| partition)) {
+        for partition in topic.rows().map(|(partition, _)| partition).collect::<Vec<_>>() {
             let range = SavedRange::read(engine, topic.id, partition).await;
             if !range.is_confirmed || range.log_start < range.high_watermark {
                 return true;
@@ -60,9 +60,14 @@ async fn has_results(engine: &EngineHandle, image: &Image, name: &ProcessorName,
 async fn is_as_in_backup(engine: &EngineHandle, name: &ProcessorName, source: &Source, sink: &TopicName) -> bool {
     let backup = &source.backup;
     let group = GroupName::of_processor(name);
-    let saved = backup.positions.groups.iter().filter(|it| it.name == group).flat_map(|it| it.offsets.iter().cloned());
+    let saved = backup
+        .positions
+        .groups
+        .iter()
+        .filter(|saved| saved.name == group)
+        .flat_map(|saved| saved.offsets.iter().cloned());
     let saved: BTreeMap<_, _> = saved.collect();
-    backup.image.processors.get(name).is_some_and(|it| it.spec.has_sink(sink))
+    backup.image.processors.get(name).is_some_and(|processor| processor.spec.has_sink(sink))
         && backup.image.reset_epoch(name) == engine.image().reset_epoch(name)
         && engine.positions(&group).await.is_ok_and(|now| now == saved)
 }

@@ -27,7 +27,8 @@ pub(super) fn describe(
     }
     let config = TopicConfig::new(&topic.config).expect("the settings were checked");
     let expired_before = config.retention_ms.map(|ms| Timestamp(engine.earliest_time().0.saturating_sub(ms)));
-    if let Some(time) = expired_before.filter(|_| config.cleanup.delete)
+    if let Some(time) = expired_before
+        && config.cleanup.delete
         && copied.iter().any(|partition| partition.oldest.is_some_and(|oldest| oldest < time))
     {
         warnings.push(format!(
@@ -42,11 +43,12 @@ pub(super) fn describe(
     if request.name == request.source {
         warn_of_queues(source, &mut warnings);
     }
-    let partitions = copied.iter().filter(|it| it.row.stage != Stage::Dropped).map(|it| RestoredOffsets {
-        partition: it.index.0,
-        start_offset: it.offsets.start.0,
-        end_offset: it.offsets.end.0,
-    });
+    let partitions =
+        copied.iter().filter(|partition| partition.row.stage != Stage::Dropped).map(|partition| RestoredOffsets {
+            partition: partition.index.0,
+            start_offset: partition.offsets.start.0,
+            end_offset: partition.offsets.end.0,
+        });
     RestoredTopic {
         topic: request.name.to_string(),
         source: request.source.to_string(),

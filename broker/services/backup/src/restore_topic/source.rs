@@ -145,7 +145,7 @@ fn select_backups(ownership: &Ownership, requested: Option<&str>) -> Result<Vec<
     let kept: Vec<_> = backups.take_while(|id| check_floors(objects, *id).is_ok()).collect();
     let Some(text) = requested else { return Ok(kept) };
     let found = find_backup(objects, text).map_err(|error| BackupError::Conflict(error.to_string()))?;
-    match found.filter(|it| kept.contains(&it.id)) {
+    match found.filter(|backup| kept.contains(&backup.id)) {
         Some(backup) => Ok(vec![backup.id]),
         None => Err(RestoreTopicError::NoBackup { kept }),
     }

@@ -103,7 +103,7 @@ fn starts(site: &Site, node: u32) -> (u64, u64) {
 
 fn replica(site: &Site, node: u32) -> Arc<Partition> {
     let mut replicas = site.node(node).local_replicas().into_iter();
-    replicas.find(|(topic, it)| *topic == name("t") && it.index() == p(0)).expect("it has one").1
+    replicas.find(|(topic, replica)| *topic == name("t") && replica.index() == p(0)).expect("it has one").1
 }
 
 /// Keeps a node from copying until the next healing, and waits until it is not in sync.

@@ -392,7 +392,7 @@ fn a_table_that_has_moved_keeps_its_data_files_and_names_only_its_new_location()
         stored.commit(Change::default());
         (0..commits).for_each(|_| assert_eq!(stored.append(&["a"]), None));
         let data_files = stored.table.data_files();
-        let old_paths = Vec::from_iter(stored.files.keys().cloned());
+        let old_paths: Vec<_> = stored.files.keys().cloned().collect();
         stored.table = stored.open("file:///copy").expect("whole");
         assert!(stored.table.needs_commit(None));
         stored.commit(Change::default());
@@ -404,7 +404,7 @@ fn a_table_that_has_moved_keeps_its_data_files_and_names_only_its_new_location()
         assert!(!stored.table.needs_commit(None));
         stored.append(&["b"]);
         assert_eq!(stored.table.manifests.len(), 1);
-        assert_eq!(stored.column("record_offset"), Vec::from_iter(0..=commits));
+        assert_eq!(stored.column("record_offset"), (0..=commits).collect::<Vec<_>>());
     }
 }
 

@@ -65,7 +65,6 @@ impl BatchBuilder {
         }
     }
 
-    /// Adds one record.
     pub fn push(&mut self, timestamp: Timestamp, record: &Record) {
         self.push_parts(timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }

@@ -20,18 +20,10 @@ use thiserror::Error;
 pub enum CompressionError {
     /// The stream is damaged.
     #[error("{codec} stream is damaged: {detail}")]
-    Damaged {
-        codec: &'static str,
-        /// The codec's error.
-        detail: String,
-    },
+    Damaged { codec: &'static str, detail: String },
     /// It unpacks to more than the limit, or needs a larger window.
     #[error("{codec} stream needs more than {limit_bytes} bytes to unpack")]
-    TooLarge {
-        codec: &'static str,
-        /// The limit in force.
-        limit_bytes: usize,
-    },
+    TooLarge { codec: &'static str, limit_bytes: usize },
     /// A client has sent an LZ4 frame whose blocks refer to earlier ones.
     #[error("the lz4 frame has linked blocks, which Kafka's Java consumers cannot read; use independent blocks")]
     LinkedBlocks,

@@ -72,12 +72,7 @@ pub struct BatchHeader {
 pub enum BatchError {
     /// Fewer bytes than the header, or than it declares.
     #[error("cut off: {have} of {need} bytes")]
-    CutOff {
-        /// Available bytes.
-        have: usize,
-        /// Bytes needed.
-        need: usize,
-    },
+    CutOff { have: usize, need: usize },
     /// Not a v2 batch.
     #[error("magic is {0}, not 2")]
     Magic(i8),
@@ -86,10 +81,7 @@ pub enum BatchError {
     Length(i32),
     /// A field of the header contradicts another or is out of range.
     #[error("{field} is {value}")]
-    Field {
-        field: &'static str,
-        value: i64,
-    },
+    Field { field: &'static str, value: i64 },
     /// The CRC does not match.
     #[error("CRC-32C is {found:08x}, the header declares {declared:08x}")]
     Crc {
@@ -255,7 +247,6 @@ impl Batch {
         &self.header
     }
 
-    /// All bytes, as stored.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

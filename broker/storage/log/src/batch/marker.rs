@@ -40,7 +40,6 @@ pub enum TransactionEnd {
 /// The content of a control batch: its producer's transaction has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Marker {
-    /// How.
     pub end: TransactionEnd,
     /// The coordinator that wrote it.
     pub coordinator_epoch: CoordinatorEpoch,

@@ -28,7 +28,6 @@ pub enum RecordsError {
     Malformed {
         /// Index of the record in its batch.
         index: u32,
-        /// What is wrong.
         detail: String,
     },
 }

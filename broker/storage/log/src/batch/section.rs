@@ -14,7 +14,6 @@ use super::{Batch, BatchBuf, BatchHeader, HEADER_BYTES, RecordsError};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordSection {
     pub records: Bytes,
-    /// How many they are.
     pub record_count: u32,
     /// The first record that did not fit.
     pub rest: Option<Offset>,

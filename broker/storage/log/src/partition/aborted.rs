@@ -140,7 +140,6 @@ impl AbortedIndex {
         self.end = boundary;
     }
 
-    /// Forgets what was aborted.
     pub(super) fn forget(&mut self) {
         self.entries.clear();
         self.written = 0;
@@ -235,7 +234,9 @@ impl AbortedIndex {
 impl Found {
     pub(super) fn push(&mut self, aborted: AbortedTransaction, is_lost: bool) {
         self.aborted.push(aborted);
-        self.lost.extend(is_lost.then_some(aborted));
+        if is_lost {
+            self.lost.push(aborted);
+        }
     }
 }
 

@@ -349,7 +349,8 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
 
 /// Reads the next of the offsets; none if it is not known, or if an older program wrote so many epochs that they lie here.
 fn take_offset(offset_bytes: &mut &[u8], epoch_count: usize) -> Option<Offset> {
-    offset_bytes.get_u64().checked_sub(1).filter(|_| epoch_count <= EPOCHS_MAX).map(Offset)
+    let offset = offset_bytes.get_u64().checked_sub(1)?;
+    if epoch_count <= EPOCHS_MAX { Some(Offset(offset)) } else { None }
 }
 
 #[cfg(test)]

@@ -75,15 +75,10 @@ pub enum AppendError {
     },
     /// The partition has as many open transactions as it may have.
     #[error("{limit} transactions are open in this partition (PRODUCERS_MAX)")]
-    TooManyTransactions {
-        limit: usize,
-    },
+    TooManyTransactions { limit: usize },
     /// A batch larger than a segment can address.
     #[error("a batch of {size_bytes} bytes is larger than the limit of {limit_bytes}")]
-    TooLarge {
-        size_bytes: usize,
-        limit_bytes: usize,
-    },
+    TooLarge { size_bytes: usize, limit_bytes: usize },
     /// The log failed before, and accepts no more writes.
     #[error("the log accepts no writes since an error: {0}")]
     Poisoned(Arc<StorageError>),
@@ -92,13 +87,11 @@ pub enum AppendError {
 /// Why a log could not be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The files contradict each other, and an operator must decide; nothing was changed.
     #[error("{path}: {detail}")]
     Inconsistent {
-        /// Where.
         path: String,
         /// What is wrong, and what to do.
         detail: String,
@@ -129,7 +122,6 @@ impl From<Arc<StorageError>> for OpenError {
     }
 }
 
-/// Why a read failed.
 #[derive(Debug, Error, Serialize, Deserialize)]
 pub enum ReadError {
     /// Below the log start.
@@ -146,7 +138,6 @@ pub enum ReadError {
         /// The bound.
         end: Offset,
     },
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }

@@ -26,7 +26,6 @@ pub struct SegmentExtent {
     pub base: Offset,
     /// The offset after the last.
     pub end: Offset,
-    /// Its size.
     pub bytes: u64,
     /// Its age counts from this time.
     pub newest: Timestamp,
@@ -60,7 +59,10 @@ impl LogReader {
                     state.note_used(segment);
                 }
             }
-            let span = state.appends.lock().span.filter(|_| active.next_offset() > active.base_offset());
+            let span = match state.appends.lock().span {
+                Some(span) if active.next_offset() > active.base_offset() => Some(span),
+                _ => None,
+            };
             extents.push(extent(state, active, span.map_or(now, |span| span.last))?);
             Ok((extents, span.map_or(now, |span| span.first)))
         })

@@ -27,7 +27,6 @@ const ORIGIN_BYTES: usize = 4 + 2 + 2 + LogIdentity::BYTES + 8 + 4 + CRC_BYTES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogIdentity {
     pub topic: TopicId,
-    /// Its number.
     pub partition: PartitionIndex,
 }
 
@@ -124,7 +123,8 @@ pub(super) fn check(
     let mut unknown = Vec::new();
     for base in &listing.segments {
         // For the active segment the checkpoint is newer than the index, which may not exist yet.
-        let active = checkpoint.filter(|it| it.active_base == *base && listing.segments.last() == Some(base));
+        let active =
+            checkpoint.filter(|checkpoint| checkpoint.active_base == *base && listing.segments.last() == Some(base));
         let noted = active.and_then(|checkpoint| checkpoint.first_crc).map(|first_crc| Origin { identity, first_crc });
         let Some(origin) = noted.map_or_else(|| read_origin(state, *base), |noted| Ok(Some(noted)))? else {
             unknown.push(*base);

@@ -140,7 +140,9 @@ impl Index {
 
     /// The start of the last stretch that begins at or before both a position and an offset.
     pub(super) fn last_start(&self, position: u64, offset: Offset) -> Option<BatchBoundary> {
-        let after = self.stretches.partition_point(|it| it.start.position <= position && it.start.offset <= offset);
+        let after = self
+            .stretches
+            .partition_point(|stretch| stretch.start.position <= position && stretch.start.offset <= offset);
         after.checked_sub(1).map(|index| self.stretches[index].start)
     }
 
@@ -203,7 +205,10 @@ impl Index {
         if new.is_empty() {
             return None;
         }
-        let mut bytes = origin.filter(|_| !self.is_in_file()).map(|it| it.encode(base_offset)).unwrap_or_default();
+        let mut bytes = match origin {
+            Some(origin) if !self.is_in_file() => origin.encode(base_offset),
+            _ => Vec::new(),
+        };
         if let Some(transactions) = aborted.chunk(base_offset) {
             bytes.extend(transactions);
             aborted.wrote_chunk();

@@ -254,7 +254,7 @@ impl Opening<'_> {
     fn recover(&mut self, mut file: CheckpointFile) -> Result<Found, OpenError> {
         let log_start = self.log_start();
         let (producers_from, producers, snapshot) = self.newest_snapshot()?;
-        let recovery_point = self.recovery_point(producers_from.filter(|_| producers.is_some()));
+        let recovery_point = self.recovery_point(if producers.is_some() { producers_from } else { None });
         let replay_from = producers_from.unwrap_or(Offset(0));
         let mut replay =
             Replay { producers: producers.unwrap_or_default(), from: replay_from, now: self.now, rolls: Vec::new() };

@@ -20,7 +20,6 @@ use crate::{Batch, BatchHeader, DiskStorage, File, HEADER_BYTES, Storage};
 /// A segment file and the offsets that belong into it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentFile {
-    /// Where it is.
     pub path: PathBuf,
     /// Its first offset, by its name; none if the name has none.
     pub base_offset: Option<Offset>,

@@ -139,7 +139,6 @@ impl Segment {
         &self.index_path
     }
 
-    /// The log file.
     pub(super) fn file(&self, state: &State) -> Result<Arc<dyn File>, StorageError> {
         let mut open = self.file.lock();
         if let Some(file) = &*open {

@@ -34,7 +34,6 @@ pub(super) struct BatchBoundary {
     pub(super) offset: Offset,
 }
 
-/// What a walk returns.
 #[derive(Debug)]
 pub(super) enum Step {
     /// A batch and where it lies.

@@ -164,7 +164,6 @@ impl PartitionLog {
         self.may_roll_unsynced = is_allowed;
     }
 
-    /// The marks now.
     pub fn marks(&self) -> Marks {
         let log_end = self.state.log_end();
         Marks {

@@ -452,7 +452,9 @@ impl File for SimFile {
             let end = position + part.len();
             let missing = self.shared.take(end.saturating_sub(content.bytes().len()));
             let mut written = part[..part.len().saturating_sub(missing)].to_vec();
-            if let Some(last) = written.last_mut().filter(|_| is_garbled) {
+            if let Some(last) = written.last_mut()
+                && is_garbled
+            {
                 *last ^= 1;
             }
             content.write(position, &written, now);

@@ -66,7 +66,6 @@ pub(crate) fn open(dir: &Path, options: LogOptions) -> (PartitionLog, Recovery) 
     PartitionLog::open(Arc::new(DiskStorage), dir, crate::IDENTITY, options, Timestamp(0), false).expect("opens")
 }
 
-/// Stages one batch.
 pub(crate) fn stage(log: &mut PartitionLog, batch: BatchBuf, now: i64) -> Appended {
     let append = Append { batch, check: SequenceCheck::Producer, expected_offset: None };
     log.stage(append, LeaderEpoch(0), Timestamp(now)).expect("accepted")

@@ -81,11 +81,11 @@ impl Tier {
             {
                 return None;
             }
-            passed = match cache.peek(key).filter(|_| passed < AHEAD_BLOCKS) {
-                Some(footer) => {
+            passed = match cache.peek(key) {
+                Some(footer) if passed < AHEAD_BLOCKS => {
                     self.prefetch_blocks(&Object { entry: entry.clone(), footer: downcast(footer) }, 0, passed)?
                 }
-                None => passed + entry.bytes.div_ceil(BLOCK_BYTES) as usize,
+                _ => passed + entry.bytes.div_ceil(BLOCK_BYTES) as usize,
             };
         }
         Some(passed)

@@ -57,7 +57,7 @@ impl Tier {
         added: Vec<Entry>,
     ) -> Result<Option<Published>, StoreError> {
         let base = added.first().map(|first| first.base);
-        let previous = previous.filter(|_| base.is_none_or(|base| base > start));
+        let previous = if base.is_none_or(|base| base > start) { previous } else { None };
         let mut manifest = match previous {
             Some(name) => self.load_to_change(name, base).await?,
             None => Manifest::new(self.owner, Vec::new()),

@@ -62,7 +62,7 @@ async fn a_read_has_whole_batches_of_one_object_within_its_limits() {
         let cold = tier.load(&manifest, Offset(from)).await.expect("it works");
         let chunk = cold.read_committed(bytes, Offset(bound));
         let found: Vec<_> = chunk.batches.iter().map(|batch| batch.header().base_offset.0).collect();
-        let gaps = Vec::from_iter(gap.map(|(from, to)| Damage { from: Offset(from), to: Offset(to) }));
+        let gaps: Vec<_> = gap.map(|(from, to)| Damage { from: Offset(from), to: Offset(to) }).into_iter().collect();
         assert_eq!((&found[..], chunk.gaps, chunk.next_offset.0), (bases, gaps, next), "from {from}");
         assert_eq!(chunk.aborted, partition.aborted[..is_listed.into()], "from {from}");
         assert_eq!(cold.read(bytes, Offset(bound)).aborted, []);
@@ -143,7 +143,7 @@ async fn batches_are_sent_from_the_bytes_of_the_get() {
     let pieces = Batch::pieces(&cold.read(MIB, NO_BOUND).batches);
     let stored = double.object(&path_of(&object.name)).expect("it exists");
     assert_eq!(
-        Vec::from_iter(pieces.iter().map(|piece| piece.as_ptr_range())),
+        pieces.iter().map(|piece| piece.as_ptr_range()).collect::<Vec<_>>(),
         [stored[..object.bytes as usize].as_ptr_range()]
     );
 }

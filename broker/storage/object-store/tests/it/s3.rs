@@ -64,7 +64,10 @@ async fn a_bucket_with_object_lock_gets_a_checksum_with_each_put() {
         store.put("one", bytes::Bytes::new()).await.expect_err("the server rejects all");
     }
     let heads = server.join().expect("it ends");
-    assert_eq!(Vec::from_iter(heads.iter().map(|head| head.contains("x-amz-checksum-sha256: "))), [false, true, true]);
+    assert_eq!(
+        heads.iter().map(|head| head.contains("x-amz-checksum-sha256: ")).collect::<Vec<_>>(),
+        [false, true, true]
+    );
 }
 
 /// Starts a server that gives so many requests the same answer, and then returns their heads.

@@ -86,12 +86,14 @@ impl Naive {
                 if *active == version
                     || !has_version(versions, version)
                     || self.topics.values().any(|topic| topic.config.get("partitioner") == Some(&setting))
-                    || trial.is_some_and(|it| it.previous == version && it.rollback.is_none() && at < it.ends_at)
+                    || trial.is_some_and(|trial| {
+                        trial.previous == version && trial.rollback.is_none() && at < trial.ends_at
+                    })
                 {
                     return false;
                 }
                 versions[version as usize - 1] = None;
-                if trial.is_some_and(|it| it.previous == version || it.version == version) {
+                if trial.is_some_and(|trial| trial.previous == version || trial.version == version) {
                     self.trials.remove(name.as_str());
                 }
                 true
@@ -147,7 +149,8 @@ impl Naive {
                 self.processors.remove(name.as_str()).is_some() || had_state
             }
             Command::ResetProcessor { name, layout } => {
-                let Some(basis) = self.processors.get(name.as_str()).and_then(|it| basis_of(&it.spec)) else {
+                let Some(basis) = self.processors.get(name.as_str()).and_then(|processor| basis_of(&processor.spec))
+                else {
                     return false;
                 };
                 self.begin_state(name.as_str(), basis, layout);

@@ -54,22 +54,27 @@ impl NaiveRegistry {
     }
 
     fn register(&mut self, subject: Subject, schema: Arc<SchemaImage>) -> Option<Applied> {
-        if let Some(known) = self.of(&subject).rfind(|it| !it.is_deleted && it.schema == schema) {
+        if let Some(known) = self.of(&subject).rfind(|known| !known.is_deleted && known.schema == schema) {
             return Some(Applied::Schema { id: SchemaId(known.id), version: known.number });
         }
-        if schema.references.iter().any(|it| self.find(&it.subject, it.version).is_none_or(|it| it.is_deleted)) {
+        if schema
+            .references
+            .iter()
+            .any(|reference| self.find(&reference.subject, reference.version).is_none_or(|used| used.is_deleted))
+        {
             return None;
         }
-        let id = self.versions.iter().filter(|it| it.schema == schema).map(|it| it.id).min();
+        let id = self.versions.iter().filter(|stored| stored.schema == schema).map(|stored| stored.id).min();
         self.add(subject, schema, id.unwrap_or(self.last_id + 1), None)
     }
 
     fn import(&mut self, subject: Subject, schema: Arc<SchemaImage>, id: u32, number: Option<u32>) -> Option<Applied> {
-        if self.versions.iter().any(|it| it.id == id && it.schema != schema) {
+        if self.versions.iter().any(|stored| stored.id == id && stored.schema != schema) {
             return None;
         }
-        let known =
-            self.of(&subject).rfind(|it| number.map_or(it.id == id && !it.is_deleted, |number| it.number == number));
+        let known = self
+            .of(&subject)
+            .rfind(|stored| number.map_or(stored.id == id && !stored.is_deleted, |number| stored.number == number));
         match known.map(|known| (known.id, known.number)) {
             Some((known, version)) => (known == id).then_some(Applied::Schema { id: SchemaId(id), version }),
             None => self.add(subject, schema, id, number),
@@ -77,13 +82,16 @@ impl NaiveRegistry {
     }
 
     fn add(&mut self, subject: Subject, schema: Arc<SchemaImage>, id: u32, number: Option<u32>) -> Option<Applied> {
-        let number = number.unwrap_or(1 + self.of(&subject).map(|it| it.number).max().unwrap_or(0));
-        if id == 0 || number == 0 || schema.references.iter().any(|it| self.find(&it.subject, it.version).is_none()) {
+        let number = number.unwrap_or(1 + self.of(&subject).map(|stored| stored.number).max().unwrap_or(0));
+        if id == 0
+            || number == 0
+            || schema.references.iter().any(|reference| self.find(&reference.subject, reference.version).is_none())
+        {
             return None;
         }
         self.last_id = self.last_id.max(id);
         self.versions.push(Version { subject, number, id, schema, is_deleted: false });
-        self.versions.sort_by_key(|it| (it.subject.clone(), it.number));
+        self.versions.sort_by_key(|stored| (stored.subject.clone(), stored.number));
         Some(Applied::Schema { id: SchemaId(id), version: number })
     }
 
@@ -92,19 +100,26 @@ impl NaiveRegistry {
             .versions
             .iter()
             .cloned()
-            .partition(|it| it.subject == subject && number.is_none_or(|number| it.number == number));
-        let mut references =
-            others.iter().filter(|it| is_permanent || !it.is_deleted).flat_map(|it| &it.schema.references);
+            .partition(|stored| stored.subject == subject && number.is_none_or(|number| stored.number == number));
+        let mut references = others
+            .iter()
+            .filter(|stored| is_permanent || !stored.is_deleted)
+            .flat_map(|stored| &stored.schema.references);
         if named.is_empty()
-            || named.iter().all(|it| it.is_deleted) != is_permanent
-            || references.any(|used| named.iter().any(|it| (&it.subject, it.number) == (&used.subject, used.version)))
+            || named.iter().all(|stored| stored.is_deleted) != is_permanent
+            || references.any(|used| {
+                named.iter().any(|stored| (&stored.subject, stored.number) == (&used.subject, used.version))
+            })
         {
             return None;
         }
         if is_permanent {
             self.versions = others;
         } else {
-            self.versions.iter_mut().filter(|it| named.contains(it)).for_each(|it| it.is_deleted = true);
+            self.versions
+                .iter_mut()
+                .filter(|stored| named.contains(stored))
+                .for_each(|stored| stored.is_deleted = true);
         }
         if number.is_none() {
             self.settings.remove(&Some(subject));
@@ -113,29 +128,29 @@ impl NaiveRegistry {
     }
 
     fn of<'a>(&'a self, subject: &'a Subject) -> impl DoubleEndedIterator<Item = &'a Version> {
-        self.versions.iter().filter(move |it| it.subject == *subject)
+        self.versions.iter().filter(move |stored| stored.subject == *subject)
     }
 
     fn find<'a>(&'a self, subject: &'a Subject, number: u32) -> Option<&'a Version> {
-        self.of(subject).find(|it| it.number == number)
+        self.of(subject).find(|stored| stored.number == number)
     }
 
     pub(super) fn check(&self, image: &RegistryImage) {
         let versions = image.subjects.iter().flat_map(|(subject, row)| {
-            row.versions.iter().map(|(&number, it)| Version {
+            row.versions.iter().map(|(&number, entry)| Version {
                 subject: subject.clone(),
                 number,
-                id: it.id.0,
-                schema: image.schemas[&it.id].clone(),
-                is_deleted: it.is_deleted,
+                id: entry.id.0,
+                schema: image.schemas[&entry.id].clone(),
+                is_deleted: entry.is_deleted,
             })
         });
-        assert_eq!((image.last_id.0, &Vec::from_iter(versions)), (self.last_id, &self.versions));
+        assert_eq!((image.last_id.0, &versions.collect::<Vec<_>>()), (self.last_id, &self.versions));
         for subject in image.subjects.keys().cloned().map(Some).chain(self.settings.keys().cloned()) {
             assert_eq!(image.own_settings(subject.as_ref()), self.settings.get(&subject).copied().unwrap_or_default());
         }
         for (id, schema) in &image.schemas {
-            assert!(self.versions.iter().any(|it| it.id == id.0), "no version has schema {id}");
+            assert!(self.versions.iter().any(|stored| stored.id == id.0), "no version has schema {id}");
             assert!(image.references_of(&schema.references).is_ok(), "schema {id} has lost a reference");
         }
     }

@@ -67,7 +67,8 @@ fn check_entries<T>(entries: &[RowChange<T>], before: &Image, after: &Image, che
     for (name, topic) in &before.topics {
         for (partition, old) in topic.rows() {
             let new = &after.topics[name].partitions[partition.0 as usize];
-            let own: Vec<_> = entries.iter().filter(|it| (it.topic, it.partition) == (topic.id, partition)).collect();
+            let own: Vec<_> =
+                entries.iter().filter(|entry| (entry.topic, entry.partition) == (topic.id, partition)).collect();
             let is_taken = match own[..] {
                 [] => false,
                 [entry] => {

@@ -126,7 +126,8 @@ impl NaiveStore {
             own.deletions.extend(self.topics.iter().filter(|id| !topics.contains_key(id)).map(|id| (*id, number)));
         }
         self.topics.retain(|id| topics.contains_key(id));
-        self.topics.extend(topics.values().filter(|it| is_on(it, TIER) || is_on(it, TABLE)).map(|topic| topic.id));
+        self.topics
+            .extend(topics.values().filter(|topic| is_on(topic, TIER) || is_on(topic, TABLE)).map(|topic| topic.id));
     }
 
     pub(super) fn check(&self, image: &Image) {

@@ -273,7 +273,7 @@ impl World {
         let mut controller = Controller::new(timing);
         let mut links = BrokenLinks::default();
         for node in row.replicas.iter().filter(|node| is_leader_unreachable && Some(**node) != row.leader) {
-            links.report(*node, Vec::from_iter(row.leader));
+            links.report(*node, row.leader.into_iter().collect::<Vec<_>>());
         }
         controller.set_links(links);
         let entries = controller.react(nodes, &topic.partitions.iter().map(|row| &**row).collect(), &[topic], self.now);

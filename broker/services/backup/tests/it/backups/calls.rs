@@ -136,7 +136,7 @@ fn each_call_needs_alter_on_the_cluster_and_changes_are_audited() {
             ];
             let as_expected = errors
                 .iter()
-                .all(|it| if is_denied { matches!(it, Some(BackupError::Denied(_))) } else { it.is_none() });
+                .all(|error| if is_denied { matches!(error, Some(BackupError::Denied(_))) } else { error.is_none() });
             assert!(as_expected, "{errors:?}");
         }
         node.run_maintenance().await;
@@ -145,7 +145,7 @@ fn each_call_needs_alter_on_the_cluster_and_changes_are_audited() {
         let entries =
             values(&audit).into_iter().map(|(_, text)| serde_json::from_str::<AuditEntry>(&text).expect("an entry"));
         let of_admin: Vec<_> =
-            entries.filter(|it| it.principal.as_deref() == Some("admin")).map(|it| it.action).collect();
+            entries.filter(|entry| entry.principal.as_deref() == Some("admin")).map(|entry| entry.action).collect();
         assert_eq!(of_admin, ["make backup", "forget store"]);
     });
 }

@@ -34,7 +34,7 @@ fn a_backup_has_inlets_without_their_secrets_and_a_restore_names_them() {
         let (new, report) = site.restore().await;
         assert!(report.to_string().contains("secrets again (levada inlet set NAME --secret): shop."), "{report}");
         let image = new.node(1).handle().image();
-        let logins = Vec::from_iter(image.inlets.values().map(|inlet| inlet.login.clone()));
+        let logins: Vec<_> = image.inlets.values().map(|inlet| inlet.login.clone()).collect();
         assert_eq!(logins, [InletLogin::Token, InletLogin::MissingSecret]);
     });
 }

@@ -25,7 +25,13 @@ fn texts(records: Vec<(u64, String)>) -> Vec<String> {
 }
 
 async fn committed(engine: &Engine, of: &str) -> Vec<u64> {
-    engine.group_offsets(&me(), &group(of)).await.expect("a group").iter().map(|it| it.committed.0).collect()
+    engine
+        .group_offsets(&me(), &group(of))
+        .await
+        .expect("a group")
+        .iter()
+        .map(|position| position.committed.0)
+        .collect()
 }
 
 async fn begin(engine: &Engine, topic: &str, text: &str) -> TransactionHandle {
@@ -335,7 +341,8 @@ fn a_restore_shows_its_progress_and_a_dry_run_writes_nothing() {
         let report =
             restore(new.restore_options(), &|progress| shown.lock().push(progress)).await.expect("it is restored");
         assert!(report.download_bytes > 0 && dry == RestoreReport { cluster_id: None, ..report.clone() });
-        let shown: Vec<_> = shown.lock().iter().map(|it| (it.step, it.done, it.total)).collect();
+        let shown: Vec<_> =
+            shown.lock().iter().map(|progress| (progress.step, progress.done, progress.total)).collect();
         let check = RestoreStep::Check;
         let download = RestoreStep::Download;
         let bytes = report.download_bytes;
@@ -365,7 +372,8 @@ fn a_missing_or_damaged_object_fails_a_restore_which_leaves_no_claim_and_an_empt
             damaged.damage(path, 20);
             // The batches of a tier are not downloaded.
             let is_read = !(path.contains(&tier) && path.ends_with(".batches"));
-            for bucket in [missing].into_iter().chain(is_read.then_some(damaged)) {
+            let buckets = if is_read { vec![missing, damaged] } else { vec![missing] };
+            for bucket in buckets {
                 let error = restore(RestoreOptions { store: bucket.root(), ..new.restore_options() }, &|_| ())
                     .await
                     .expect_err(path);

@@ -29,7 +29,9 @@ async fn act(node: &Node, dice: &mut Dice) {
             _ = node.create_topic(&me(), new_topic(topic)).await;
         }
         1 => {
-            let end = node.describe_topic(&me(), &name(topic)).map_or(0, |it| it.partitions[0].high_watermark.0);
+            let end = node
+                .describe_topic(&me(), &name(topic))
+                .map_or(0, |described| described.partitions[0].high_watermark.0);
             _ = node.truncate_topic(&me(), &name(topic), vec![(p(0), Offset(end / 2))]).await;
         }
         2 | 3 => _ = node.backup_service.back_up(&me(), Some(SECOND)).await,

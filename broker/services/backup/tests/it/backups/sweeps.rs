@@ -41,7 +41,7 @@ fn a_sweep_deletes_exactly_what_the_base_does_not_need_and_no_writer_can_publish
         assert_eq!([&orphan, &under_way, &not_ours].map(|key| paths(&site, key).len()), [0, 1, 1]);
         assert_eq!(paths(&site, ".manifest").len(), 2);
         let listed = node.backup_service.list_backups(&me()).await.expect("a list");
-        assert_eq!(Vec::from_iter(listed.iter().map(|it| it.id)), [young, backups[2]]);
+        assert_eq!(listed.iter().map(|backup| backup.id).collect::<Vec<_>>(), [young, backups[2]]);
         assert_eq!(node.image().store.as_ref().expect("a store").backups, [backups[2], young]);
         assert_eq!(all(&site.restore_with(Some(backups[2])).await.0.node(1), "t", 0, 0).await, numbered(0..3));
     });

@@ -66,7 +66,7 @@ async fn delete(engine: &Engine, topic: &str) {
 }
 
 fn ranges(restored: &RestoredTopic) -> Vec<Range<u64>> {
-    restored.partitions.iter().map(|it| it.start_offset..it.end_offset).collect()
+    restored.partitions.iter().map(|partition| partition.start_offset..partition.end_offset).collect()
 }
 
 #[track_caller]
@@ -221,7 +221,7 @@ fn a_sink_comes_back_without_the_open_transaction_before_its_rows_and_a_source_n
             restore_as(&node, "out", "old-out").await;
             fill(&node, "old-out", 0, 2..3).await;
             let texts = all(&node, "old-out", 0, 0).await.into_iter().map(|(_, text)| text);
-            assert_eq!(Vec::from_iter(texts), ["0", "1", "2"], "{policy}");
+            assert_eq!(texts.collect::<Vec<_>>(), ["0", "1", "2"], "{policy}");
             delete(&node, "in").await;
             let source = restore_as(&node, "in", "in").await;
             assert_warns(&source, &["p does not fit: a restore has replaced one of its topics: it reads in from"]);
@@ -331,8 +331,10 @@ fn settings_that_no_longer_fit_are_changed_and_named() {
         assert_warns(&restored, &["replication.factor is 1", "has no validator", "table is built again"]);
         assert_eq!((ranges(&restored), node.image().topics[&name("t")].active_count()), (vec![0..3, 0..3], 1));
         assert_eq!(all(&node, "t", 1, 0).await, numbered(0..3));
-        eventually("the table has all rows", async || node.table_status("t").await.is_some_and(|it| it.rows == 6))
-            .await;
+        eventually("the table has all rows", async || {
+            node.table_status("t").await.is_some_and(|status| status.rows == 6)
+        })
+        .await;
     });
 }
 
@@ -394,7 +396,7 @@ fn a_bad_object_stops_the_restore_or_becomes_a_gap() {
             fill(&node, "t", 0, 30..31).await;
             assert_eq!(all(&node, "t", 0, 0).await, [numbered(0..20), numbered(30..31)].concat());
             let gaps = fetch(&node, "t", 0, StartPosition::Offset(Offset(20))).await.expect("a read").gaps;
-            assert_eq!(Vec::from_iter(gaps.iter().map(|gap| (gap.from.0, gap.to.0))), [(20, 30)]);
+            assert_eq!(gaps.iter().map(|gap| (gap.from.0, gap.to.0)).collect::<Vec<_>>(), [(20, 30)]);
             assert_eq!(site.back_up().await.bad, []);
         });
     }

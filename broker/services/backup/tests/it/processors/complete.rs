@@ -134,7 +134,7 @@ fn a_backup_uploads_only_the_new_part_of_a_change_log_and_a_repair_mends_it() {
         let page = |id: u32| record("", &json!({"id": id.to_string(), "text": "x".repeat(50_000)}).to_string());
         let objects = || {
             let directory = node.topic_id("__processor.sizes.state").to_string();
-            Vec::from_iter(paths(&site, &directory).into_iter().filter(|path| path.ends_with(".batches")))
+            paths(&site, &directory).into_iter().filter(|path| path.ends_with(".batches")).collect::<Vec<_>>()
         };
         for id in 0..30 {
             offsets(&produce(&node, "pages", vec![page(id)]).await);

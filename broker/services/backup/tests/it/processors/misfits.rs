@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::*;
 
 pub(super) fn unfit<'a>(report: &'a RestoreReport, processor: &str) -> &'a str {
-    report.unfit_processors.iter().find(|it| it.name.as_str() == processor).map_or("", |it| &it.warning)
+    report.unfit_processors.iter().find(|unfit| unfit.name.as_str() == processor).map_or("", |unfit| &unfit.warning)
 }
 
 /// Gives the newest backup the form that versions without the cut wrote.
@@ -58,7 +58,9 @@ fn a_backup_without_states_is_restored_and_the_report_and_resume_say_what_will_b
         assert_eq!(warning(&node, "named").await.as_deref(), Some(unfit(&report, "named")));
         assert_eq!(warning(&node, "right_sums").await, None);
         let lines = sql(&node, "SELECT * FROM cities;").await;
-        assert!(lines.iter().any(|line| line["detail"].as_str().is_some_and(|it| it.contains("since a restore"))));
+        assert!(
+            lines.iter().any(|line| line["detail"].as_str().is_some_and(|detail| detail.contains("since a restore")))
+        );
         new.back_up().await;
         let options = levada_backup::RestoreOptions { dry_run: true, ..new.restore_options() };
         let later = levada_backup::restore(options, &|_| ()).await.expect("it is whole").to_string();
@@ -118,7 +120,7 @@ fn a_query_whose_sink_or_source_is_restored_alone_says_what_is_wrong_until_a_res
                 pass(5 * SECOND).await;
             }
         }
-        assert!(warning(&node, "out").await.is_some_and(|it| it.contains("its source sizes may lack rows")));
+        assert!(warning(&node, "out").await.is_some_and(|warning| warning.contains("its source sizes may lack rows")));
 
         sql(&node, "PAUSE sizes;").await;
         let reset = ProcessorReset { start: StartPosition::Earliest, dry_run: false };

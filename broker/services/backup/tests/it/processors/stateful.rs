@@ -138,6 +138,9 @@ fn an_output_that_is_restored_alone_lacks_the_later_records() {
         site.back_up().await;
         write(&node, &[("a", 40)]).await;
         let warnings = replace_topic(&node, "alerts").await;
-        assert!(warnings.iter().any(|it| it.contains("alerts lacks the rows that were written after")), "{warnings:?}");
+        assert!(
+            warnings.iter().any(|warning| warning.contains("alerts lacks the rows that were written after")),
+            "{warnings:?}"
+        );
     });
 }

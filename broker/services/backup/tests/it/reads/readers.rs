@@ -194,7 +194,7 @@ fn a_fetch_of_500_cold_partitions_and_a_hot_one_advances_all_within_its_bytes() 
         while !positions.is_empty() {
             let results = kafka_fetch(&node, "t", &positions, BYTES_MAX).await;
             let fetched: Vec<_> = results.into_iter().map(|result| result.expect("a read")).collect();
-            let bytes: usize = fetched.iter().flat_map(|it| &it.batches).map(|batch| batch.bytes().len()).sum();
+            let bytes: usize = fetched.iter().flat_map(|part| &part.batches).map(|batch| batch.bytes().len()).sum();
             assert!((1..=BYTES_MAX).contains(&bytes), "{bytes}");
             let mut ends = fetched.iter().map(end_of);
             positions.retain(|_, _| ends.next().flatten().is_none());

@@ -43,7 +43,7 @@ fn of_two_tasks_that_have_read_the_same_records_one_commits() {
             write(&node, 0, [n]).await;
             pass(SECOND).await;
         }
-        assert_eq!(numbers(&site, &node).await, Vec::from_iter(1..10));
+        assert_eq!(numbers(&site, &node).await, (1..10).collect::<Vec<_>>());
         second.stop().await;
     });
 }
@@ -63,7 +63,7 @@ fn a_node_that_is_killed_after_any_step_of_a_commit_adds_each_record_once() {
             site.power_cut(1);
             site.restart(1).await;
             let node = site.node(1);
-            assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..=n), "{part}");
+            assert_eq!(numbers(&site, &node).await, (0..=n).collect::<Vec<_>>(), "{part}");
             pass(SECOND).await;
             let folder = open(&site, &node).await.1;
             let hint = site.bucket.object(&format!("{folder}/metadata/version-hint.text")).expect("a hint");
@@ -119,7 +119,7 @@ fn a_tombstone_stays_until_the_table_has_it() {
         site.bucket.set_faults(Faults::default());
         caught_up(&node).await;
         let rows = whole_rows(&site, &node).await;
-        assert_eq!(Vec::from_iter(rows.iter().map(|row| row["n"].as_u64())), [Some(1), None]);
+        assert_eq!(rows.iter().map(|row| row["n"].as_u64()).collect::<Vec<_>>(), [Some(1), None]);
         node.compact_topic(&me(), &name("t"), LONG, false).await.expect("it is compacted");
         assert_eq!(all(&node, "t", 0, 0).await, []);
     });
@@ -170,7 +170,7 @@ fn damaged_files_are_named_and_only_metadata_stop_the_table() {
 
         site.bucket.damage(metadata, 100);
         assert!(
-            matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(it)) if it.is_damage())
+            matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(error)) if error.is_damage())
         );
         site.kill(1);
         site.restart(1).await;
@@ -178,7 +178,7 @@ fn damaged_files_are_named_and_only_metadata_stop_the_table() {
         write(&node, 0, [12]).await;
         fails_with(&node, ".metadata.json").await;
         site.bucket.damage(metadata, 100);
-        assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..13));
+        assert_eq!(numbers(&site, &node).await, (0..13).collect::<Vec<_>>());
     });
 }
 
@@ -233,7 +233,7 @@ fn after_a_restore_a_table_continues_with_the_records_that_get_the_offsets_of_lo
             let expected = [(0, 0, 0), (0, 1, 1), (0, 2, 2), (0, 2, 3), (0, 3, 4)];
             assert_eq!(
                 rows(&site, &node).await,
-                Vec::from_iter(expected.into_iter().filter(|row| is_tiered || row.2 != 2))
+                expected.into_iter().filter(|row| is_tiered || row.2 != 2).collect::<Vec<_>>()
             );
         });
     }

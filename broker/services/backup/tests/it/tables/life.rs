@@ -93,7 +93,7 @@ fn tables_wait_for_memory_and_one_that_gets_no_more_commits_early() {
                 let padding = noise(0, 100_000);
                 let large = (0..60).map(|n| to(0, &json!({ "n": n, "more": padding }).to_string()));
                 offsets(&produce(&node, "t", large.chain(numbered(1, [60])).collect()).await);
-                assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..=60));
+                assert_eq!(numbers(&site, &node).await, (0..=60).collect::<Vec<_>>());
                 assert!(open(&site, &node).await.0.data_files().len() > 1);
             }
             create(&node, &format!("u{number}"), 1, &config).await;
@@ -149,7 +149,7 @@ fn new_manifests_and_forms_of_a_schema_wait_until_all_nodes_know_them() {
             let error = try_alter(&node, "t", &with_enum).await.err().map(|error| error.to_string());
             assert_eq!(error.map(|error| error.contains("upgrade all nodes")), (!is_upgraded).then_some(true));
             write(&node, 0, [n]).await;
-            assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..=n));
+            assert_eq!(numbers(&site, &node).await, (0..=n).collect::<Vec<_>>());
             let mut files = paths(&site, ".avro").into_iter().filter_map(|path| site.bucket.object(&path));
             assert_eq!(files.any(|file| String::from_utf8_lossy(&file).contains("column_sizes")), is_upgraded);
             drop(node);
@@ -170,7 +170,7 @@ fn small_files_are_merged_and_old_ones_expire() {
             produce(&node, "t", vec![ProduceRecord { timestamp, ..numbered(0, [n]).remove(0) }]).await;
             caught_up(&node).await;
         }
-        assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..12));
+        assert_eq!(numbers(&site, &node).await, (0..12).collect::<Vec<_>>());
         assert_eq!(open(&site, &node).await.0.data_files().len(), 3);
         alter(&node, None, &[("iceberg.retention.ms", json!(90_000))]).await;
         pass(3 * SECOND).await;
@@ -196,7 +196,7 @@ fn a_table_begins_with_cold_records() {
         .await;
         let schema = json!({ "properties": { "n": { "type": "integer" } } });
         alter(&node, None, &[("iceberg.enable", json!(true)), ("iceberg.schema", schema)]).await;
-        assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..300));
+        assert_eq!(numbers(&site, &node).await, (0..300).collect::<Vec<_>>());
     });
 }
 

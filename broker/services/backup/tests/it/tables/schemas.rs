@@ -14,7 +14,7 @@ async fn create_following(engine: &Engine, partitions: u32) {
 /// Registers an Avro record whose fields may be null, for the values of `t`.
 async fn register_fields(engine: &Engine, fields: &[(&str, Value)]) -> SchemaId {
     let fields = fields.iter().map(|(name, kind)| json!({"name": name, "type": ["null", kind], "default": null}));
-    let schema = json!({"type": "record", "name": "Order", "fields": Vec::from_iter(fields)});
+    let schema = json!({"type": "record", "name": "Order", "fields": fields.collect::<Vec<_>>()});
     register(engine, "t-value", SchemaType::Avro, &schema.to_string()).await
 }
 
@@ -47,13 +47,15 @@ fn columns_take_decoded_values_and_a_value_that_does_not_decode_is_a_bad_row_wit
             assert_eq!(caught_up(&node).await.bad_rows, 1);
             assert_eq!(columns(&node).await, ["n long"]);
             let rows = whole_rows(&site, &node).await;
-            assert_eq!(Vec::from_iter(rows.iter().map(|row| row["n"].as_u64())), [Some(7), None, Some(8)]);
+            assert_eq!(rows.iter().map(|row| row["n"].as_u64()).collect::<Vec<_>>(), [Some(7), None, Some(8)]);
             for (row, stored) in rows.iter().zip(&records[..2]) {
                 let stored = String::from_utf8_lossy(stored.record.value.as_deref().expect("a value"));
                 assert_eq!(row["record_value"], *stored);
             }
             assert!(
-                rows[1]["record_error"].as_str().is_some_and(|it| it.starts_with("the value does not fit schema 1"))
+                rows[1]["record_error"]
+                    .as_str()
+                    .is_some_and(|error| error.starts_with("the value does not fit schema 1"))
             );
 
             alter(&node, None, &[("schema.decode", json!("none"))]).await;
@@ -117,8 +119,8 @@ fn fields_that_get_no_column_are_named_and_their_values_stay() {
         let row = whole_rows(&site, &node).await.remove(0);
         assert!(row["id"] == 1 && row["record_value"].is_string(), "{row:?}");
 
-        let names = Vec::from_iter((0..TABLE_COLUMNS_MAX + 9).map(|index| format!("c{index}")));
-        register_fields(&node, &Vec::from_iter(names.iter().map(|name| (&**name, json!("int"))))).await;
+        let names: Vec<_> = (0..TABLE_COLUMNS_MAX + 9).map(|index| format!("c{index}")).collect();
+        register_fields(&node, &names.iter().map(|name| (&**name, json!("int"))).collect::<Vec<_>>()).await;
         assert_eq!(columns(&node).await.len(), TABLE_COLUMNS_MAX);
         let status = caught_up(&node).await;
         let causes = [

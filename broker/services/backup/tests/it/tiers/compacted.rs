@@ -34,8 +34,8 @@ async fn stored(site: &Site) -> Vec<String> {
     let mut texts = Vec::new();
     for object in objects(site).await {
         for batch in super::tier(site).download(&object).await.expect("it is whole").batches {
-            let values = batch.records().expect("records").map(|it| it.expect("a record").record.value);
-            texts.extend(values.map(|it| String::from_utf8_lossy(&it.unwrap_or_default()).trim().to_owned()));
+            let values = batch.records().expect("records").map(|read| read.expect("a record").record.value);
+            texts.extend(values.map(|value| String::from_utf8_lossy(&value.unwrap_or_default()).trim().to_owned()));
         }
     }
     texts

@@ -105,7 +105,10 @@ impl Observed {
     fn check_footers(&mut self, site: &Site, directory: &str) -> Result<(), String> {
         let Some(open) = self.open_since else { return Ok(()) };
         for path in paths(site, directory).into_iter().filter(|path| path.ends_with(".batches")) {
-            let Some(object) = site.bucket.object(&path).filter(|_| self.footers.insert(path)) else { continue };
+            let Some(object) = site.bucket.object(&path) else { continue };
+            if !self.footers.insert(path) {
+                continue;
+            }
             let start = object.windows(10).rposition(|bytes| bytes == br#"{"format":"#).expect("a footer");
             let footer: Value = serde_json::from_slice(&object[start..object.len() - 12]).expect("JSON and a trailer");
             // A truncation can pass the beginning of a transaction.

@@ -179,8 +179,9 @@ impl Run {
         pass(SECOND).await;
         self.invariants.lock().await.set_open(p(1), None);
         node.end_transaction(&me(), transaction, outcome).await.ok()?;
-        let committed = offsets.into_iter().filter(|_| outcome == TransactionOutcome::Commit);
-        self.acknowledged.borrow_mut().extend(committed.map(|offset| ((1, offset), value.to_owned())));
+        if outcome == TransactionOutcome::Commit {
+            self.acknowledged.borrow_mut().extend(offsets.into_iter().map(|offset| ((1, offset), value.to_owned())));
+        }
         Some(())
     }
 
@@ -234,7 +235,7 @@ impl Run {
             6 | 7 => self.move_to(partition, &[1, node]).await,
             8 | 9 => {
                 let mut known = self.acknowledged.borrow().keys().copied().collect::<Vec<_>>();
-                known.retain(|(it, _)| *it == partition);
+                known.retain(|(index, _)| *index == partition);
                 let before = known.get(dice.below(known.len() + 1)).map_or(0, |(_, offset)| *offset);
                 drop(site.node(1).truncate_topic(&me(), &name("t"), vec![(p(partition), Offset(before))]).await);
             }

@@ -148,7 +148,8 @@ fn a_leader_that_pauses_after_its_puts_publishes_nothing_and_its_objects_are_swe
 
         move_to_store(&site).await;
         assert_eq!(orphans.len(), 2);
-        eventually("the orphans are swept", async || orphans.iter().all(|it| site.bucket.object(it).is_none())).await;
+        eventually("the orphans are swept", async || orphans.iter().all(|path| site.bucket.object(path).is_none()))
+            .await;
         assert_eq!(Invariants::default().check(&site).await, Ok(()));
         assert_records(&site, 0..4).await;
     });
@@ -334,8 +335,8 @@ fn damage_in_a_log_is_uploaded_as_a_gap_only_if_no_other_replica_has_the_record(
             move_to_store(&site).await;
             site.in_sync().await;
             assert!(starts(&site, 1).1 >= 6);
-            let gaps = Vec::from_iter(lost.map(|at| Damage { from: Offset(at), to: Offset(at + 1) }));
-            let offsets = Vec::from_iter((0..7).filter(|offset| Some(*offset) != lost));
+            let gaps: Vec<_> = lost.map(|at| Damage { from: Offset(at), to: Offset(at + 1) }).into_iter().collect();
+            let offsets: Vec<_> = (0..7).filter(|offset| Some(*offset) != lost).collect();
             assert_eq!(read_with_gaps(&site.node(2)).await, (offsets, gaps));
         });
     }
@@ -361,6 +362,9 @@ fn after_a_recovery_from_old_metadata_readers_are_shown_the_gap_and_uploads_cont
         assert_eq!(read_with_gaps(&site.node(1)).await, (vec![0, 1, 2, 9], vec![gap]));
         write(&site, 10..13).await;
         move_to_store(&site).await;
-        assert_eq!(all(&site.node(1), "t", 0, 9).await, Vec::from_iter((9..13).map(|it| (it, value(it)))));
+        assert_eq!(
+            all(&site.node(1), "t", 0, 9).await,
+            (9..13).map(|offset| (offset, value(offset))).collect::<Vec<_>>()
+        );
     });
 }

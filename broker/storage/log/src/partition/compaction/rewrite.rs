@@ -53,9 +53,10 @@ pub(super) fn map_dirty(plan: &CompactionPlan, stop: &AtomicBool) -> Result<(Off
             }
             let read = UnpackedBatch::of(&batch).and_then(|records| {
                 records.each(|record| {
-                    let Some(key) = record.key.filter(|_| record.offset >= plan.first_dirty && !is_full) else {
+                    let Some(key) = record.key else { return };
+                    if record.offset < plan.first_dirty || is_full {
                         return;
-                    };
+                    }
                     if !map.note(key, record.offset) {
                         is_full = true;
                         covered = record.offset;
@@ -211,8 +212,8 @@ impl Rewrite<'_> {
     fn marker(&mut self, batch: &Batch, out: &mut Output) -> Result<(), CompactionError> {
         let header = batch.header();
         let now = self.plan.now.earliest;
-        let Some(id) = header.producer_id.filter(|_| batch.control().is_some()) else { return Ok(out.keep(batch)?) };
-        if self.remaining.end(id) {
+        let Some(id) = header.producer_id else { return Ok(out.keep(batch)?) };
+        if batch.control().is_none() || self.remaining.end(id) {
             return Ok(out.keep(batch)?);
         }
         match header.delete_horizon() {

@@ -45,7 +45,6 @@ pub struct JournalEntry {
     pub position: u64,
     /// The offset after the batches.
     pub next_offset: Offset,
-    /// The batches.
     pub bytes: Bytes,
     /// The whole entry, as it is in the file.
     stored: Bytes,
@@ -81,7 +80,7 @@ impl JournalContents {
                 path: path.display().to_string(),
                 detail: format!("journal version {version} is of a newer program; this one knows {VERSION}"),
             }),
-            None => Ok(Self { damage: Vec::from_iter((length > 0).then_some(0..length)), ..Self::default() }),
+            None => Ok(Self { damage: (length > 0).then_some(0..length).into_iter().collect(), ..Self::default() }),
         }
     }
 }

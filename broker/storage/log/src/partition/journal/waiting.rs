@@ -33,7 +33,7 @@ impl Journal {
             let detail = format!("the newest records of {log} are damaged; delete this file to continue without them");
             return Err(OpenError::Inconsistent { path: path.display().to_string(), detail });
         }
-        replay::restore(&state, &listing, &Vec::from_iter(&contents.entries))?;
+        replay::restore(&state, &listing, &contents.entries.iter().collect::<Vec<_>>())?;
         Ok(self.remove_waiting(log)?)
     }
 

@@ -157,8 +157,12 @@ impl PartitionLog {
             let open_since = self.producers.open_since(id);
             let times = AppendTimes { answered: header.max_timestamp, counted: now };
             self.producers.record(&header, marker, header.base_offset, times);
-            let ended = open_since.filter(|_| self.producers.open_since(id) != open_since);
-            let ended = ended.map(|first_offset| EndedTransaction { first_offset, marker_offset: header.base_offset });
+            let ended = match open_since {
+                Some(first_offset) if self.producers.open_since(id) != open_since => {
+                    Some(EndedTransaction { first_offset, marker_offset: header.base_offset })
+                }
+                _ => None,
+            };
             self.state.with_undecided(|undecided| undecided.note(ended, self.producers.first_open()));
             self.limit_producers();
         }

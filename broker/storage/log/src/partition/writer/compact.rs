@@ -31,7 +31,8 @@ impl PartitionLog {
     pub fn may_need_compaction(&self, now: TimeRange, bound: Offset) -> bool {
         let Some(options) = self.options.compaction else { return false };
         self.is_active_older(now, options.max_compaction_lag_ms)
-            || Cleanable::now(&self.state, &options, now.earliest, bound).map_or(true, |it| it.is_planned(false))
+            || Cleanable::now(&self.state, &options, now.earliest, bound)
+                .map_or(true, |cleanable| cleanable.is_planned(false))
     }
 
     /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if nothing

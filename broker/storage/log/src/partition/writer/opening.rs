@@ -26,7 +26,7 @@ impl PartitionLog {
         trust_clean_marker: bool,
         plants: PlantedFaults,
     ) -> Result<(Self, Recovery), OpenError> {
-        let identity = Some(identity).filter(|_| !plants.is_nameless);
+        let identity = if plants.is_nameless { None } else { Some(identity) };
         let state = State::new(storage, dir.to_owned(), identity, plants);
         state.set_segment_bytes(options.segment_bytes);
         state.with_compaction(|progress| progress.options = options.compaction);

@@ -137,16 +137,18 @@ impl PartitionLog {
 
     /// The ends of the rolls whose segment or new name may be unsynced, oldest first.
     pub(super) fn unsynced_rolls(&self) -> impl Iterator<Item = &WrittenEnd> {
-        let rolls = self.settlements.iter().filter(|it| it.cause == Cause::UnsyncedRoll);
-        let ends = rolls.filter(|it| matches!(it.stage, Stage::Waiting | Stage::Records)).map(|it| &it.end);
+        let rolls = self.settlements.iter().filter(|settlement| settlement.cause == Cause::UnsyncedRoll);
+        let ends = rolls
+            .filter(|settlement| matches!(settlement.stage, Stage::Waiting | Stage::Records))
+            .map(|settlement| &settlement.end);
         // A sync of later records has included both.
         ends.filter(|end| end.offset >= self.state.synced_end())
     }
 
     /// The base offsets of the sealed segments that are not settled, oldest first.
     pub(super) fn unsettled_segments(&self) -> impl Iterator<Item = Offset> {
-        let rolls = self.settlements.iter().filter(|it| it.cause == Cause::UnsyncedRoll);
-        rolls.map(|it| it.end.segment.base_offset())
+        let rolls = self.settlements.iter().filter(|settlement| settlement.cause == Cause::UnsyncedRoll);
+        rolls.map(|settlement| settlement.end.segment.base_offset())
     }
 
     /// Lowers a bound so that no sealed segment below it is unsettled. Only such segments may be removed or compacted.
@@ -357,7 +359,7 @@ impl PartitionLog {
             latest_horizon: compaction.latest_horizon,
             identity: self.state.identity,
             // An unsynced batch may be lost, so the segment cannot be recognised by it.
-            first_crc: self.active.first_crc.filter(|_| synced_end > self.active.segment.base_offset()),
+            first_crc: if synced_end > self.active.segment.base_offset() { self.active.first_crc } else { None },
             high_watermark: Some(self.state.high_watermark()),
             dropped_end: Some(compaction.dropped_end),
             damaged_from: self.state.damage().first().map(|damage| damage.from),

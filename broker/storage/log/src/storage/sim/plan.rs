@@ -13,13 +13,9 @@ pub enum Pending {
         path: String,
     },
     /// A file's length.
-    Length {
-        /// The file.
-        path: String,
-    },
+    Length { path: String },
     /// One written block of a file.
     Block {
-        /// The file.
         path: String,
         /// The block's index in the file.
         block: u64,
@@ -35,10 +31,7 @@ pub enum Fate {
     Kept,
     /// Of a block, so many new bytes were written and the rest is old. Of a length, so many bytes above the shortest that
     /// the file was since its last sync. A name is not torn: it is kept.
-    Torn {
-        /// How many bytes.
-        bytes: usize,
-    },
+    Torn { bytes: usize },
 }
 
 /// Decides the fate of every pending thing.

@@ -39,7 +39,7 @@ impl Trace {
             for n in 0..6 {
                 let value = format!("{round} {large}");
                 let key = format!("key-{}", (n * (round + 1)) % 5);
-                self.append(log, round, &key, Some(value.as_str()).filter(|_| n != 2 + round))?;
+                self.append(log, round, &key, (n != 2 + round).then_some(value.as_str()))?;
                 if n % 3 == 0 {
                     self.append(log, round, "by-producer", Some(&value))?;
                 }

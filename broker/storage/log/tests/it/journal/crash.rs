@@ -129,7 +129,9 @@ impl History {
 fn records(log: &PartitionLog) -> Records {
     let batches = read_all(log, log.marks().log_start.0, 1 << 20);
     let all = batches.iter().flat_map(|batch| batch.records().expect("they can be read"));
-    all.map(|found| found.expect("it can be read")).map(|it| (it.offset.0, it.record.value.expect("a value"))).collect()
+    all.map(|found| found.expect("it can be read"))
+        .map(|found| (found.offset.0, found.record.value.expect("a value")))
+        .collect()
 }
 
 /// The first offset of `part` that `all` lacks, or has with another value.

@@ -47,7 +47,9 @@ fn compare_reads(log: &PartitionLog) -> Vec<u64> {
             let expected = reader.read_committed(Offset(from), max_bytes, bound).expect("it is readable");
             if let Some(chunk) = reader.read_cached(Offset(from), max_bytes, bound) {
                 assert_eq!(chunk, expected, "{max_bytes} bytes from {from} below {bound}");
-                cached.extend((max_bytes == 1).then_some(from));
+                if max_bytes == 1 {
+                    cached.push(from);
+                }
             }
         }
     }

@@ -82,7 +82,7 @@ fn extents_have_the_times_of_the_active_segment_also_after_a_restart() {
     }
     for _ in 0..2 {
         let (extents, first_append) = log.reader().extents(Offset(2), Timestamp(4_000)).expect("reads");
-        let extents = Vec::from_iter(extents.iter().map(|it| (it.base.0, it.end.0, it.newest.0)));
+        let extents: Vec<_> = extents.iter().map(|extent| (extent.base.0, extent.end.0, extent.newest.0)).collect();
         assert_eq!((extents, first_append.0), (vec![(2, 6, 2_010), (6, 10, 3_010)], 3_000));
         log.close().expect("closes");
         let opened = PartitionLog::open(

@@ -197,7 +197,7 @@ impl Pair {
         const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
         let count = 1 + self.below(3);
         let records: Vec<(&str, Option<&str>)> =
-            (0..count).map(|_| (KEYS[self.below(5) as usize], Some("value").filter(|_| self.below(4) > 0))).collect();
+            (0..count).map(|_| (KEYS[self.below(5) as usize], (self.below(4) > 0).then_some("value"))).collect();
         let id = 1 + self.below(3) as i64;
         let (append, is_data) = match self.below(10) {
             0..=2 => (self.data(which, id, true, &records)?, true),
@@ -455,11 +455,16 @@ impl Pair {
             }
             // Compaction and retention remove the begin of transactions that were decided.
             let is_whole = !self.is_compacted && marks.log_start == Offset(0);
-            for bound in (0..=end.0).map(Offset).filter(|_| is_whole) {
-                let stable = reader.last_stable_at(bound)?;
-                let right = self.stable(bound, log);
-                let is_boundary = self.committed.0.iter().any(|entry| entry.header.next_offset() == bound);
-                ensure!(!is_boundary || stable == right, "{which} is stable up to {stable} of {bound}, not {right}");
+            if is_whole {
+                for bound in (0..=end.0).map(Offset) {
+                    let stable = reader.last_stable_at(bound)?;
+                    let right = self.stable(bound, log);
+                    let is_boundary = self.committed.0.iter().any(|entry| entry.header.next_offset() == bound);
+                    ensure!(
+                        !is_boundary || stable == right,
+                        "{which} is stable up to {stable} of {bound}, not {right}"
+                    );
+                }
             }
         }
         self.states_are_equal(end)

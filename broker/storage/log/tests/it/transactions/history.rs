@@ -82,19 +82,21 @@ impl History {
         let mut open = HashMap::new();
         let mut aborted = Vec::new();
         for Entry { header, marker, .. } in &self.0 {
-            let Some(producer_id) = header.producer_id.filter(|_| header.is_transactional()) else { continue };
+            let Some(producer_id) = header.producer_id else { continue };
+            if !header.is_transactional() {
+                continue;
+            }
             match marker {
                 None => {
                     open.entry(producer_id).or_insert(header.base_offset);
                 }
                 Some(marker) => {
-                    let first = open.remove(&producer_id).filter(|_| marker.end == TransactionEnd::Abort);
-                    let last_offset = header.base_offset;
-                    aborted.extend(first.map(|first_offset| AbortedTransaction {
-                        first_offset,
-                        last_offset,
-                        producer_id,
-                    }));
+                    if let Some(first_offset) = open.remove(&producer_id)
+                        && marker.end == TransactionEnd::Abort
+                    {
+                        let last_offset = header.base_offset;
+                        aborted.push(AbortedTransaction { first_offset, last_offset, producer_id });
+                    }
                 }
             }
         }
