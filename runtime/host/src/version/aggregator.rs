@@ -13,9 +13,10 @@ use levada_extension::{
 use levada_model::limits::MODULE_CALL_BYTES_MAX;
 use wasmtime::Store;
 
-use super::{Call, Extension, check_size};
+use super::extension::{Extension, check_size};
 use crate::contract::{AGGREGATOR_JSON, AggregatorExports, AggregatorJsonExports, Exports, GuestResult, exports};
 use crate::state::State;
+use crate::time_limits::Call;
 
 struct ModuleAggregator {
     extension: Extension,

@@ -9,8 +9,9 @@ use levada_extension::{
 use levada_model::limits::{MODULE_ASSIGN_RECORDS, MODULE_CALL_BYTES_MAX};
 use levada_model::{Timestamp, TopicId};
 
-use super::{Call, Extension};
+use super::extension::Extension;
 use crate::contract::{AssignInput, AssignMember, AssignPartition, AssignTopic, AssignedPartition};
+use crate::time_limits::Call;
 
 struct ModuleAssignor {
     extension: Extension,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use levada_extension::{KeyRecord, Keys, ModuleCallError, Moment, Murmur2, Partitioner, check_partitions};
 use levada_model::{PartitionIndex, Timestamp, TopicName};
 
-use super::{Call, Extension, check_size};
+use super::extension::{Extension, check_size};
+use crate::time_limits::Call;
 
 struct ModulePartitioner {
     extension: Extension,

@@ -9,9 +9,10 @@ use levada_extension::{
     encode_events, encode_states,
 };
 
-use super::{Call, Extension, check_size};
+use super::extension::{Extension, check_size};
 use crate::contract::{Exports, StatefulExports};
 use crate::records::CallRecords;
+use crate::time_limits::Call;
 
 struct StatefulModule {
     extension: Extension,

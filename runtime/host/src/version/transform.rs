@@ -10,9 +10,10 @@ use levada_extension::{
     decode_json_verdicts, decode_verdicts, encode_json,
 };
 
-use super::{Call, Extension, check_size};
+use super::extension::{Extension, check_size};
 use crate::contract;
 use crate::records::CallRecords;
+use crate::time_limits::Call;
 
 struct ModuleTransform {
     extension: Extension,
