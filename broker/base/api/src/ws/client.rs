@@ -1,13 +1,14 @@
-//! Reads the frames of clients: one pass finds the members of the object, then each one is read with its own rule.
+//! Reads the frames of clients: each member of a frame with its own rule. Not here: the pass that finds them (`members`).
 
 mod frame;
+mod members;
 
 use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
 use levada_model::limits::{JSON_INTEGER_MAX, WS_SUBSCRIPTION_TOPICS_MAX};
-use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Unexpected, Visitor};
+use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -16,11 +17,11 @@ pub use frame::{
     Subscribe,
 };
 
-use super::FrameId;
 use crate::problem::echo;
 use crate::record_query::IsolationWord;
-use crate::strict::{self, Object, Whole, pointer_token, without_place};
+use crate::strict::{self, Object, Whole};
 use crate::{Acknowledge, ErrorCode, GroupPlace, JoinGroup, NamedQuery, Problem, SqlRequest};
+use members::{find_members, lenient_id};
 
 /// Reads a frame.
 ///
@@ -39,48 +40,6 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
     read.map_err(|problem| BadFrame { id: lenient_id(text), problem })
 }
 
-/// The names of all members of all frames.
-const NAMES: [&str; 39] = [
-    "assignor",
-    "assignor_config",
-    "session_timeout_ms",
-    "rebalance_timeout_ms",
-    "max_poll_interval_ms",
-    "instance_id",
-    "type",
-    "id",
-    "topics",
-    "group",
-    "from",
-    "cursor",
-    "positions",
-    "isolation",
-    "format",
-    "filter",
-    "filter_config",
-    "progress",
-    "records",
-    "bytes",
-    "topic",
-    "acks",
-    "token",
-    "sql",
-    "name",
-    "params",
-    "idle_ms",
-    "wait_ms",
-    "interval_ms",
-    "versions",
-    "number",
-    "queue",
-    "lock_ms",
-    "accept",
-    "release",
-    "delay_ms",
-    "extend",
-    "reject",
-    "reason",
-];
 const TYPES: &str = "subscribe, credit, commit, acknowledge, unsubscribe, produce, ping, authenticate, sync";
 
 /// The names of the members that configure a group's member, except its topics.
@@ -102,13 +61,7 @@ struct Members<'f> {
 
 impl<'f> Members<'f> {
     fn read(text: &'f str) -> Result<Self, Problem> {
-        let mut unknown = None;
-        let mut reader = serde_json::Deserializer::from_str(text);
-        let read = MembersSeed { invalid: &mut unknown }.deserialize(&mut reader);
-        match read.and_then(|left| reader.end().map(|()| left)) {
-            Ok(left) => Ok(Self { left, kind: "" }),
-            Err(error) => Err(explain(text, unknown, &error)),
-        }
+        Ok(Self { left: find_members(text)?, kind: "" })
     }
 
     fn frame(&mut self, frame: &Bytes) -> Result<ClientFrame, Problem> {
@@ -354,102 +307,6 @@ fn whole(detail: &str) -> Problem {
 fn invalid_member(name: &str, detail: impl Into<String>) -> Problem {
     let detail = detail.into();
     Problem::new(ErrorCode::InvalidField, format!("/{name}: {detail}")).at(format!("/{name}"), detail)
-}
-
-/// Invalid JSON is reported first, even if it comes after another error.
-fn explain(text: &str, unknown: Option<String>, error: &serde_json::Error) -> Problem {
-    if let Err(syntax) = serde_json::from_str::<IgnoredAny>(text) {
-        return Problem::new(ErrorCode::InvalidJson, format!("the frame is not JSON: {syntax}"));
-    }
-    let detail = without_place(&error.to_string());
-    match unknown {
-        Some(name) => invalid_member(&pointer_token(&name), detail),
-        None => whole(&detail),
-    }
-}
-
-/// The `id` of an invalid frame, if it can be read.
-fn lenient_id(text: &str) -> Option<FrameId> {
-    struct IdSeed;
-    impl<'de> Visitor<'de> for IdSeed {
-        type Value = Option<FrameId>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("an object")
-        }
-        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-            let mut id = None;
-            while let Some(name) = map.next_key::<Cow<'_, str>>()? {
-                if name == "id" {
-                    id = serde_json::from_str(map.next_value::<&RawValue>()?.get()).ok();
-                } else {
-                    map.next_value::<IgnoredAny>()?;
-                }
-            }
-            Ok(id)
-        }
-    }
-    serde_json::Deserializer::from_str(text).deserialize_map(IdSeed).ok().flatten()
-}
-
-/// Finds the members of a frame, and stores the name of an invalid one.
-struct MembersSeed<'r> {
-    invalid: &'r mut Option<String>,
-}
-
-impl<'de> DeserializeSeed<'de> for MembersSeed<'_> {
-    type Value = Vec<(Cow<'de, str>, &'de RawValue)>;
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
-
-impl<'de> Visitor<'de> for MembersSeed<'_> {
-    type Value = Vec<(Cow<'de, str>, &'de RawValue)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with the field type")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut members: Self::Value = Vec::new();
-        while let Some(Name(name)) = map.next_key()? {
-            let error = if !NAMES.contains(&&*name) {
-                Some("unknown field")
-            } else if members.iter().any(|(other, _)| *other == name) {
-                Some("the field is repeated")
-            } else {
-                None
-            };
-            if let Some(error) = error {
-                *self.invalid = Some(echo(&name).into_owned());
-                return Err(A::Error::custom(error));
-            }
-            members.push((name, map.next_value()?));
-        }
-        Ok(members)
-    }
-}
-
-/// A name, borrowed from the frame unless it has escapes.
-struct Name<'a>(Cow<'a, str>);
-
-impl<'de> Deserialize<'de> for Name<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct NameVisitor;
-        impl<'de> Visitor<'de> for NameVisitor {
-            type Value = Name<'de>;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a string")
-            }
-            fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
-                Ok(Name(Cow::Borrowed(text)))
-            }
-            fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
-                Ok(Name(Cow::Owned(text.to_owned())))
-            }
-        }
-        deserializer.deserialize_str(NameVisitor)
-    }
 }
 
 /// The member `from`: an offset, a word or a cursor.

@@ -3,6 +3,7 @@
 use super::*;
 use crate::GroupStart;
 use crate::record_query::AcksWord;
+use crate::ws::FrameId;
 
 fn read(text: &str) -> Result<ClientFrame, BadFrame> {
     read_frame(&Bytes::copy_from_slice(text.as_bytes()))
