@@ -39,6 +39,13 @@ pub(crate) struct KeyedRun<'a> {
     pub(crate) outcome: Outcome,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaveEnd {
+    Complete,
+    /// A timer has failed, or too many timers were due.
+    AtTimer,
+}
+
 impl KeyedRun<'_> {
     /// Processes the backlog and the first records. The due timers of all keys come before the next wave of records.
     pub(crate) fn run(mut self) -> Result<Outcome, ProcessError> {
@@ -57,7 +64,7 @@ impl KeyedRun<'_> {
             let executed = wave.execute();
             let time = self.module.module.thread_cpu().saturating_sub(began);
             match executed {
-                Ok(()) => self.store_wave(&mut wave, true),
+                Ok(()) => self.store_wave(&mut wave, WaveEnd::Complete),
                 Err(stop) if wave.steps > 1 && !stop.is_unavailable() => {
                     self.steps.fail(wave.steps);
                     self.steps.fit(wave.steps, time);
@@ -95,9 +102,9 @@ impl KeyedRun<'_> {
             Stop::Timer(error) if !has_events && wave.events == 0 => {
                 let failed = wave.drop_timer();
                 self.outcome.failed.push((failed, error));
-                self.store_wave(wave, false);
+                self.store_wave(wave, WaveEnd::AtTimer);
             }
-            Stop::Timer(_) | Stop::ManyTimers => self.store_wave(wave, false),
+            Stop::Timer(_) | Stop::ManyTimers => self.store_wave(wave, WaveEnd::AtTimer),
         }
         Ok(self.outcome)
     }
@@ -198,8 +205,10 @@ impl KeyedRun<'_> {
     }
 
     /// Stores the keys and the emitted records of a wave. Only a complete wave has used its records.
-    fn store_wave(&mut self, wave: &mut Wave<'_>, is_complete: bool) {
-        if is_complete && let Some(last) = wave.last_timer {
+    fn store_wave(&mut self, wave: &mut Wave<'_>, end: WaveEnd) {
+        if end == WaveEnd::Complete
+            && let Some(last) = wave.last_timer
+        {
             self.progress.close_from(Bounds { start: last.start + 1, ..last });
         }
         wave.changed_keys().for_each(|key| self.store_key(key));
@@ -208,7 +217,7 @@ impl KeyedRun<'_> {
             .take_emitted()
             .map(|emission| Emission { input: emission.input.map(|index| first_input + index), ..emission });
         self.outcome.emitted.extend(emitted);
-        if is_complete {
+        if end == WaveEnd::Complete {
             for record in wave.records() {
                 self.progress.note_record(record, self.calls.moment.time, &self.options, self.store);
             }

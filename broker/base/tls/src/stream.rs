@@ -34,9 +34,9 @@ pub enum Protocol {
 
 /// A connection with or without TLS.
 pub enum Stream {
-    /// Without. Bytes that are [mapped](levada_sendfile::map) go straight from their file to the socket.
+    /// Bytes that are [mapped](levada_sendfile::map) go straight from their file to the socket.
     Plain(TcpStream),
-    /// With, after the handshake.
+    /// After the handshake.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
@@ -89,20 +89,21 @@ impl Stream {
 
     /// The identity in the client's certificate, if it has sent one.
     pub fn client_identity(&self) -> Option<Result<ExternalIdentity, LoginError>> {
-        self.other_end(false).map(identity)
+        self.other_end(Protocol::Tls).map(identity)
     }
 
     /// The key that the other end has proved to own, if it claims to be a node.
     pub fn node_key(&self) -> Option<Fingerprint> {
-        self.other_end(true).map(|key| Fingerprint::of(key))
+        self.other_end(Protocol::Peer).map(|key| Fingerprint::of(key))
     }
 
-    fn other_end(&self, is_node: bool) -> Option<&CertificateDer<'static>> {
+    /// The certificate of the other end, if that end speaks `protocol`.
+    fn other_end(&self, protocol: Protocol) -> Option<&CertificateDer<'static>> {
         let Self::Tls(stream) = self else { return None };
         let state = stream.get_ref().1;
         let certificate = state.peer_certificates()?.first()?;
-        let claims_node = state.alpn_protocol() == Some(PEER_PROTOCOL);
-        (is_node == claims_node).then_some(certificate)
+        let spoken = if state.alpn_protocol() == Some(PEER_PROTOCOL) { Protocol::Peer } else { Protocol::Tls };
+        (spoken == protocol).then_some(certificate)
     }
 }
 
