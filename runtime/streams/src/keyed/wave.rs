@@ -2,6 +2,8 @@
 //!
 //! *Due* is the time up to which the timers of a key fire before its next event. For a record, it is the stream time after that
 //! record, minus the grace. For a record that has waited, it is the time at which the record's part ends, whatever stream time is.
+//!
+//! The file is long because filling a wave, calling the module and reading the results share the copies of the keys.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Turns JSON text into Avro's binary encoding. The defaults of fields take the same way, so this also checks them.
+//!
+//! The file is long because each type of Avro has its own rules, and their encoders call each other.
 
 mod stored;
 mod unions;

@@ -1,5 +1,7 @@
 //! Compiles the JSON of a schema to its types. On the way it changes the JSON to the normal form: names become full names, and what
 //! has no meaning is removed.
+//!
+//! The file is long because it is one recursive parser with a rule for each kind of type.
 
 use std::collections::HashMap;
 use std::fmt::Display;

@@ -1,6 +1,8 @@
 //! Checks the text of a schema, and makes its graph. A `$ref` finds only the schema's own parts and the given references.
 //!
 //! A part of a document is a slice of its text, and the address of that slice identifies it.
+//!
+//! The file is long because it is one recursive parser for the keywords of all drafts.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};

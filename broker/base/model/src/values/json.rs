@@ -1,5 +1,7 @@
 //! The one reader of JSON in records. It reads in place and without recursion: one pass checks a value and finds its members.
 //! Produces, reads, filters, aggregates, SQL and tables all use it. UTF-8 and strings are checked with vector instructions.
+//!
+//! The file is long because it has the whole grammar of JSON, with the searches that make the reader fast.
 
 mod choice;
 mod pointer;
