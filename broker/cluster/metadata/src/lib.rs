@@ -22,6 +22,7 @@ mod project;
 mod rebalance;
 mod rebalance_plan;
 mod rebuild;
+mod refusal;
 mod registry;
 mod registry_change;
 mod replicas;
@@ -40,7 +41,7 @@ mod uses;
 mod versions;
 mod webhook;
 
-pub use command::{Applied, Command, Refusal};
+pub use command::{Applied, Command};
 pub use cycle::{Cycle, find_cycle};
 pub use features::DocumentFeature;
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
@@ -61,6 +62,7 @@ pub use processor::{
 pub use rebalance::{Move, Rebalance, RebalanceChange, RebalanceProgress, RebalanceState};
 pub use rebalance_plan::{NodeLoad, PartitionSizes, RebalancePlan};
 pub use rebuild::{NewShadow, PublishedRows, Rebuild, RebuildChange, RebuildPhase, RebuiltResult, RebuiltStage};
+pub use refusal::Refusal;
 pub use registry::{RegistryImage, RegistrySettings, SchemaImage, SubjectImage, VersionImage};
 pub use registry_change::{RegistryChange, RegistryRefusal};
 pub use restored_topic::{RestoredPartition, RestoredTopicSpec};
