@@ -6,6 +6,7 @@
 //! Base offset and leader epoch are outside the CRC, so the broker stamps both in place.
 
 mod builder;
+mod checked;
 mod compression;
 mod cursor;
 mod header;
@@ -16,8 +17,9 @@ mod section;
 mod window;
 
 pub use builder::{BatchBuilder, NewBatch};
+pub use checked::{Batch, BatchBuf};
 pub use compression::CompressionError;
-pub use header::{Batch, BatchBuf, BatchError, BatchHeader, HEADER_BYTES};
+pub use header::{BatchError, BatchHeader, HEADER_BYTES};
 pub use marker::{CoordinatorEpoch, Marker, TransactionEnd};
 pub use records::{RecordRef, RecordView, Records, RecordsError};
 pub(crate) use remnant::{UnpackedBatch, cover, emptied};

@@ -14,6 +14,7 @@
 //!
 //! The file is long because sequences, keys, transactions and expiry all change the same entries.
 
+mod ids;
 mod memory;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -24,6 +25,7 @@ use crate::{
     AppendError, AppendNumbers, BatchHeader, CoordinatorEpoch, Marker, OpenTransaction, ProducerState, TransactionEnd,
 };
 
+pub use ids::{derived_producer_id, is_derived, is_of_node, node_producer_id};
 pub(crate) use memory::LogMemory;
 pub use memory::{EvictionCause, ProducerMemory};
 
@@ -34,36 +36,10 @@ const KEY_BYTES: usize = 128;
 /// Memory that a log may always use.
 const LOG_BYTES_MIN: usize = 16 << 10;
 
-/// Set in ids that are derived from an idempotency key. Ids that the broker assigns are below 2^53.
-const DERIVED_BIT: i64 = 1 << 62;
-
 /// An idempotency key with this digest is the id of an inlet's delivery, and lasts at least for `INLET_ID_MS`.
 pub const LASTING_KEY: (ProducerEpoch, Sequence) = (ProducerEpoch(i16::MAX), Sequence(0));
-/// Set, without the bit above, in the ids with which nodes number the appends of clients that have no producer.
-const NODE_BIT: i64 = 1 << 61;
 /// So many producers of nodes count in no limit of a log. The others are removed before anything of a client.
 const NODE_PRODUCERS_KEPT: usize = 64;
-
-/// The id of a node's own producer with this random number.
-pub fn node_producer_id(number: u64) -> ProducerId {
-    ProducerId(number.cast_signed() & (NODE_BIT - 1) | NODE_BIT)
-}
-
-/// Whether the id belongs to a node's own producer.
-pub fn is_of_node(id: ProducerId) -> bool {
-    id.0 & (DERIVED_BIT | NODE_BIT) == NODE_BIT
-}
-
-/// The producer id for an idempotency key with this hash.
-pub fn derived_producer_id(hash: u64) -> ProducerId {
-    let low = hash & (DERIVED_BIT.cast_unsigned() - 1);
-    ProducerId(low.cast_signed() | DERIVED_BIT)
-}
-
-/// Whether the id belongs to an idempotency key.
-pub fn is_derived(id: ProducerId) -> bool {
-    id.0 & DERIVED_BIT != 0
-}
 
 /// What a batch is to the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

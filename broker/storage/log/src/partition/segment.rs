@@ -1,4 +1,6 @@
 //! One segment: a log file with its index, both opened when first needed and closed again when others are needed more.
+//!
+//! The file is long because its methods share the log file and the index, which each of them may have to open.
 
 mod transactions;
 

@@ -2,6 +2,8 @@
 //!
 //! Only for tests (feature `sim`). What pends is kept per block, per length and per name; [`SimStorage::crash`] decides
 //! what of it survives. Faults can be injected, and three can be planted that no honest disk has.
+//!
+//! The file is long because the operations on directories and on open files share one state and its faults.
 
 mod content;
 mod plan;
