@@ -94,7 +94,8 @@ impl Partition {
         self.check_available().map_err(CompactError::Unavailable)?;
         let Some(_running) = self.compaction.begin(forced)? else { return Ok(None) };
         let accepts_loss = forced && self.compaction.accepts_loss.swap(false, Ordering::AcqRel);
-        let cleaned = self.passes(forced, accepts_loss, kept_from);
+        let on_damage = if accepts_loss { OnDamage::DropRecords } else { OnDamage::Fail };
+        let cleaned = self.passes(forced, on_damage, kept_from);
         match &cleaned {
             Ok(_) => self.compaction.passes.lock().failure = None,
             Err(CompactError::Failed(reason)) => self.note_failure(reason),
@@ -185,12 +186,12 @@ impl Partition {
     fn passes(
         &self,
         forced: bool,
-        accepts_loss: bool,
+        on_damage: OnDamage,
         kept_from: Offset,
     ) -> Result<Option<CompactionPass>, CompactError> {
         let mut whole: Option<CompactionPass> = None;
         // What a pass leaves because of its memory is still dirty, so only the first pass has to be forced.
-        while let Some(pass) = self.pass(forced && whole.is_none(), accepts_loss, kept_from)? {
+        while let Some(pass) = self.pass(forced && whole.is_none(), on_damage, kept_from)? {
             let done = pass.is_done;
             whole = Some(match whole {
                 Some(before) => joined(before, pass),
@@ -206,7 +207,7 @@ impl Partition {
     fn pass(
         &self,
         forced: bool,
-        accepts_loss: bool,
+        on_damage: OnDamage,
         kept_from: Offset,
     ) -> Result<Option<CompactionPass>, CompactError> {
         loop {
@@ -226,7 +227,11 @@ impl Partition {
             let Some(plan) = plan else { return Ok(None) };
             let followers_need = self.replica.lock().leader().and_then(Leader::compaction_bound);
             let plan = plan.keep_deletions_from(followers_need.map_or(kept_from, |from| from.min(kept_from)));
-            let mut compacted = self.run(if accepts_loss { plan.accept_loss() } else { plan })?;
+            let plan = match on_damage {
+                OnDamage::Fail => plan,
+                OnDamage::DropRecords => plan.accept_loss(),
+            };
+            let mut compacted = self.run(plan)?;
             let Some(_dropping) = self.begin_dropping(compacted.dropped_end()) else { continue };
             // Each segment needs some syncs. Appends run between them.
             while self.holding(|log| log.install_next(&mut compacted))? {}
@@ -318,6 +323,14 @@ impl Drop for CompactionPause {
     fn drop(&mut self) {
         self.partition.compaction.passes.lock().pauses -= 1;
     }
+}
+
+/// What a pass does when it finds damaged records.
+#[derive(Clone, Copy)]
+enum OnDamage {
+    Fail,
+    /// Their offsets stay marked as a gap.
+    DropRecords,
 }
 
 /// A running pass. It ends when this is dropped, also by a panic.

@@ -39,6 +39,16 @@ pub(super) enum Violation {
     NoRecovery,
 }
 
+/// What the controller finds when it reacts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Routine,
+    /// The wait before it replaces the replicas of dead nodes is over.
+    DeadTooLong,
+    /// All followers report that they cannot reach the leader.
+    LeaderUnreachable,
+}
+
 /// What can happen. Its number is a node, a message, or a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -168,7 +178,11 @@ impl World {
             }
             Step::Repeat => self.deliver(self.network[number].clone()),
             Step::Lose => drop(self.network.remove(number)),
-            Step::Control => self.control(number == 0, self.reports_links && number == 1),
+            Step::Control => self.control(match number {
+                0 => Occasion::DeadTooLong,
+                1 if self.reports_links => Occasion::LeaderUnreachable,
+                _ => Occasion::Routine,
+            }),
             Step::PassTime => self.now.0 += ClusterTiming::default().replica_lag_ms,
             Step::SetMinimum => self.apply(|image| {
                 image.rules.min_insync_replicas = value;
@@ -265,15 +279,16 @@ impl World {
         }
     }
 
-    fn control(&mut self, replaces_dead: bool, is_leader_unreachable: bool) {
-        let replace_dead_ms = u64::from(!replaces_dead);
+    fn control(&mut self, occasion: Occasion) {
+        let replace_dead_ms = u64::from(occasion != Occasion::DeadTooLong);
+        let is_leader_unreachable = occasion == Occasion::LeaderUnreachable;
         let timing = ClusterTiming { preferred_leader_ms: 0, replace_dead_ms, ..ClusterTiming::default() };
         let Image { row, rules, nodes } = self.image();
         let topic = TopicRows { id: TopicId(Uuid::nil()), rules: *rules, partitions: std::slice::from_ref(row) };
         let mut controller = Controller::new(timing);
         let mut links = BrokenLinks::default();
         for node in row.replicas.iter().filter(|node| is_leader_unreachable && Some(**node) != row.leader) {
-            links.report(*node, row.leader.into_iter().collect::<Vec<_>>());
+            links.report(*node, row.leader.into_iter().collect());
         }
         controller.set_links(links);
         let entries = controller.react(nodes, &topic.partitions.iter().map(|row| &**row).collect(), &[topic], self.now);
@@ -338,7 +353,7 @@ impl World {
                 .filter(|number| Some(*number) != except)
                 .for_each(|number| self.step(step, number));
         }
-        self.control(false, false);
+        self.control(Occasion::Routine);
         self.deliver_from(earlier);
     }
 

@@ -8,6 +8,11 @@ use levada_model::{Feature, ModuleName};
 
 use super::*;
 
+const COMPARE: VerifyOptions = VerifyOptions { reads: false, repairs: false };
+const READ: VerifyOptions = VerifyOptions { reads: true, repairs: false };
+const REPAIR: VerifyOptions = VerifyOptions { reads: false, repairs: true };
+const READ_AND_REPAIR: VerifyOptions = VerifyOptions { reads: true, repairs: true };
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {
     Missing,
@@ -62,8 +67,8 @@ fn objects_of(site: &Site, topic: &str, ending: &str) -> Vec<String> {
     found
 }
 
-async fn verify(node: &Node, reads: bool, repairs: bool) -> Verified {
-    node.backup_service.verify_store(&operator(), VerifyOptions { reads, repairs }).await.expect("the store answers")
+async fn verify(node: &Node, options: VerifyOptions) -> Verified {
+    node.backup_service.verify_store(&operator(), options).await.expect("the store answers")
 }
 
 async fn describe(node: &Node) -> StoreDescription {
@@ -158,10 +163,10 @@ async fn pass_all_doors(site: &Site, object: Object, damage: Damage) {
 
     pass(KEEP / 2).await;
     assert_eq!(paths_of(&describe(&node).await.health.bad), by_any, "sweep: {case}");
-    assert_eq!(still_bad(verify(&node, false, false).await), by_any, "verify: {case}");
-    assert_eq!(still_bad(verify(&node, true, false).await), by_read, "verify that reads: {case}");
+    assert_eq!(still_bad(verify(&node, COMPARE).await), by_any, "verify: {case}");
+    assert_eq!(still_bad(verify(&node, READ).await), by_read, "verify that reads: {case}");
     // What only a read has found stays known.
-    assert_eq!(still_bad(verify(&node, false, false).await), by_read, "verify again: {case}");
+    assert_eq!(still_bad(verify(&node, COMPARE).await), by_read, "verify again: {case}");
     let described = describe(&node).await;
     let bad = &described.health.bad[0];
     let topic = object.topic.map(name);
@@ -171,7 +176,7 @@ async fn pass_all_doors(site: &Site, object: Object, damage: Damage) {
         assert_eq!(paths_of(&site.back_up().await.bad), by_read, "backup: {case}");
     }
 
-    let repaired = verify(&node, false, true).await;
+    let repaired = verify(&node, REPAIR).await;
     if object.kind == ObjectKind::Table {
         assert_eq!(repaired.bad[0].1.as_deref(), Some("no disk has the files of a table"), "{case}");
         return;
@@ -215,11 +220,11 @@ fn a_restore_names_all_bad_objects_and_the_rest_has_errors_and_gaps_in_their_pla
         assert_eq!(all(&node, "c", 0, 0).await, [numbered(0..3), numbered(6..9)].concat());
 
         // The compacted topic is uploaded with its gap. The other records are given up.
-        let verified = verify(&node, false, true).await;
+        let verified = verify(&node, REPAIR).await;
         assert_eq!(paths_of(&verified.repaired), [changed]);
         assert_eq!(verified.bad[0].1.as_deref(), Some("no disk has all these records"));
         node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(6))]).await.expect("it is truncated");
-        assert_eq!(verify(&node, false, true).await.bad, []);
+        assert_eq!(verify(&node, REPAIR).await.bad, []);
     });
 }
 
@@ -235,7 +240,7 @@ fn a_table_says_that_it_lacks_the_rows_of_a_lost_file_and_continues_without_it_a
         let hint = objects_of(&site, "rows", "version-hint.text").remove(0);
         let content = site.bucket.object(&hint);
         site.bucket.remove(&hint);
-        assert_eq!(paths_of(&verify(&node, false, true).await.repaired), [hint.as_str()]);
+        assert_eq!(paths_of(&verify(&node, REPAIR).await.repaired), [hint.as_str()]);
         assert_eq!(site.bucket.object(&hint), content);
 
         site.bucket.remove(&objects_of(&site, "rows", ".parquet")[0]);
@@ -333,12 +338,12 @@ fn a_repair_takes_the_disk_of_another_node_also_if_the_whole_directory_is_lost()
         let path = objects_of(&site, "t", ".batches").remove(0);
         let content = site.bucket.object(&path);
         site.bucket.remove(&path);
-        assert_eq!(paths_of(&verify(&node, false, true).await.repaired), [path.as_str()]);
+        assert_eq!(paths_of(&verify(&node, REPAIR).await.repaired), [path.as_str()]);
         assert_eq!(site.bucket.object(&path), content);
         dry_run(&site, Some(earlier)).await.expect("the earlier backup is whole again");
 
         objects_of(&site, "t", "").iter().for_each(|path| site.bucket.remove(path));
-        let verified = verify(&node, true, true).await;
+        let verified = verify(&node, READ_AND_REPAIR).await;
         assert_eq!((verified.repaired.len(), verified.bad), (1, vec![]));
         assert_eq!(all(&site.restore().await.0.node(1), "t", 0, 0).await, numbered(0..60));
     });
@@ -360,7 +365,7 @@ fn a_repair_does_not_replace_good_objects_of_a_compacted_topic_with_a_damaged_lo
         }
         let missing = objects_of(&site, "c", ".batches").remove(1);
         site.bucket.remove(&missing);
-        assert_eq!(still_bad(verify(&node, false, true).await), [missing]);
+        assert_eq!(still_bad(verify(&node, REPAIR).await), [missing]);
         assert_eq!(all(&restore_rest(&site).await.0.node(1), "c", 0, 0).await[..3], numbered(0..3));
     });
 }
@@ -379,10 +384,10 @@ fn beside_older_nodes_a_node_keeps_its_findings_to_itself_and_repairs_from_its_o
         site.back_up().await;
         let path = objects_of(&site, "t", ".batches").remove(0);
         site.bucket.remove(&path);
-        assert_eq!(still_bad(verify(&node, false, false).await), [path.as_str()]);
+        assert_eq!(still_bad(verify(&node, COMPARE).await), [path.as_str()]);
         assert_eq!(describe(&node).await.state, StoreState::Damaged);
         assert!(node.image().store.as_ref().expect("a store").health.is_empty());
-        assert_eq!(paths_of(&verify(&node, false, true).await.repaired), [path]);
+        assert_eq!(paths_of(&verify(&node, REPAIR).await.repaired), [path]);
         assert_eq!(describe(&node).await.state, StoreState::Ok);
     });
 }
@@ -410,7 +415,7 @@ fn a_lost_manifest_shows_as_a_failed_upload_and_is_written_again_from_the_cold_o
         assert_eq!((failed.topic.as_str(), failed.partition, failed.node), ("t", 0, leader));
         assert!(failed.error.contains(".manifest is missing"), "{}", failed.error);
 
-        assert_eq!(verify(&node, true, true).await.bad, []);
+        assert_eq!(verify(&node, READ_AND_REPAIR).await.bad, []);
         assert_eq!(describe(&node).await.state, StoreState::Ok);
         assert_eq!(all(&node, "t", 0, 0).await, numbered(0..14));
     });
@@ -430,7 +435,7 @@ fn local_retention_uploads_a_bad_object_again_before_it_removes_the_last_copy() 
                 Damage::Cut => site.bucket.cut(&path),
                 Damage::FlippedBit => {
                     site.bucket.damage(&path, 100);
-                    verify(&node, true, false).await;
+                    verify(&node, READ).await;
                 }
             }
             alter(&node, "t", &[("local.retention.bytes", json!(1))]).await;
@@ -488,6 +493,6 @@ fn a_check_that_a_sweep_overtakes_finds_no_damage() {
             assert_eq!(site.bucket.object(&manifest), None);
             drop(paused);
         };
-        assert_eq!(tokio::join!(verify(&node, false, false), sweeping).0.bad, []);
+        assert_eq!(tokio::join!(verify(&node, COMPARE), sweeping).0.bad, []);
     });
 }

@@ -139,27 +139,27 @@ fn the_written_out_marker_is_read_and_written() {
 
 #[test]
 fn a_control_batch_that_ends_no_transaction_is_no_marker() {
-    let control = |compression, transactional, control, key: &'static str, value: &'static str| {
-        let producer = Some((ProducerId(9), ProducerEpoch(3), Sequence(if control { -1 } else { 0 })));
+    let control = |new: NewBatch, key: &'static str, value: &'static str| {
+        let producer = Some((ProducerId(9), ProducerEpoch(3), Sequence(if new.control { -1 } else { 0 })));
         let record = Record { key: bytes(key), value: bytes(value), headers: Vec::new() };
-        let batch = build(NewBatch { compression, producer, transactional, control }, &[(BASE, record)]);
+        let batch = build(NewBatch { producer, ..new }, &[(BASE, record)]);
         batch.stamp(Offset(0), LeaderEpoch(0)).control().map(|marker| (marker.end, marker.coordinator_epoch.0))
     };
-    let none = Compression::None;
+    let marker = NewBatch { compression: Compression::None, producer: None, transactional: true, control: true };
     let abort = "\0\0\0\0";
     let epoch_5 = "\0\0\0\0\0\x05";
-    assert_eq!(control(none, true, true, abort, epoch_5), Some((TransactionEnd::Abort, 5)));
+    assert_eq!(control(marker, abort, epoch_5), Some((TransactionEnd::Abort, 5)));
     // A later version may have more, and begins as this one does.
-    assert_eq!(control(none, true, true, abort, "\0\x01\0\0\0\x05more"), Some((TransactionEnd::Abort, 5)));
+    assert_eq!(control(marker, abort, "\0\x01\0\0\0\x05more"), Some((TransactionEnd::Abort, 5)));
     for key in ["", "\0\0", "\0\0\0", "\0\0\0\x02", "\0\x01\0\x01"] {
-        assert_eq!(control(none, true, true, key, epoch_5), None, "{key:?}");
+        assert_eq!(control(marker, key, epoch_5), None, "{key:?}");
     }
     for value in ["", "\0\0", "\0\0\0\0\0"] {
-        assert_eq!(control(none, true, true, abort, value), None, "{value:?}");
+        assert_eq!(control(marker, abort, value), None, "{value:?}");
     }
-    assert_eq!(control(none, true, false, abort, epoch_5), None, "data");
-    assert_eq!(control(none, false, true, abort, epoch_5), None, "of no transaction");
-    assert_eq!(control(Compression::Lz4, true, true, abort, epoch_5), None, "packed");
+    assert_eq!(control(NewBatch { control: false, ..marker }, abort, epoch_5), None, "data");
+    assert_eq!(control(NewBatch { transactional: false, ..marker }, abort, epoch_5), None, "of no transaction");
+    assert_eq!(control(NewBatch { compression: Compression::Lz4, ..marker }, abort, epoch_5), None, "packed");
 }
 
 #[test]
