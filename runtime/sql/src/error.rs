@@ -39,9 +39,7 @@ pub enum SqlErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
 pub struct SqlError {
-    /// Why.
     pub kind: SqlErrorKind,
-    /// Where.
     pub span: Span,
     /// What is wrong, and after a colon what to do. It is one line without control characters.
     pub detail: String,

@@ -113,7 +113,9 @@ impl ValueLayout {
             Self::Object => {
                 out.push(b'{');
                 for (index, (name, _, value)) in columns.enumerate() {
-                    out.extend((index > 0).then_some(b','));
+                    if index > 0 {
+                        out.push(b',');
+                    }
                     json::write_string(name, out);
                     out.push(b':');
                     value.write_json(out);

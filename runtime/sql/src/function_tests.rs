@@ -77,7 +77,7 @@ fn the_example_of_each_table_function_has_its_rows() {
 fn each_function_has_its_own_name_in_its_signatures_and_its_example() {
     for function in functions() {
         let start = format!("{}(", function.name);
-        assert!(function.signatures.iter().all(|it| it.starts_with(&start)), "{}", function.name);
+        assert!(function.signatures.iter().all(|signature| signature.starts_with(&start)), "{}", function.name);
         assert!(function.example.contains(&start), "{}", function.name);
         assert_eq!(functions().filter(|other| other.name == function.name).count(), 1, "{}", function.name);
     }

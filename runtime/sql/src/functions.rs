@@ -146,7 +146,6 @@ const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"]
 /// The end of a range of arguments that has no limit of its own.
 const MANY: usize = usize::MAX;
 
-/// A built-in function.
 pub struct FunctionInfo {
     /// In capitals.
     pub name: &'static str,

@@ -153,7 +153,7 @@ impl TimeOperation {
 pub(crate) fn wants_intervals(expr: &Expr, is_wanted: bool) -> bool {
     match &expr.kind {
         ExprKind::Call { name, .. } => {
-            ["DATE_PART", "EPOCH", "DAY"].iter().any(|it| name.is(it)) || (is_wanted && name.is("ABS"))
+            ["DATE_PART", "EPOCH", "DAY"].iter().any(|function| name.is(function)) || (is_wanted && name.is("ABS"))
         }
         _ => is_comparison(expr) && expr.children().into_iter().any(is_written_interval),
     }

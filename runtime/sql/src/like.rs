@@ -32,7 +32,9 @@ impl LikePattern {
                 }
                 '%' => parts.push(mem::take(&mut part)),
                 _ => {
-                    part.wildcards.extend((char == '_').then_some(part.text.len()));
+                    if char == '_' {
+                        part.wildcards.push(part.text.len());
+                    }
                     part.text.push(char);
                 }
             }

@@ -127,8 +127,12 @@ impl OverPlan {
         let mut decoder = RowDecoder::of_used(input, calls.iter().map(|(_, call)| call));
         let window = &over_call(calls.first().map(|(_, call)| call))?.window;
         let mut plan = Self {
-            partition: window.partition_by.iter().map(|it| bind(it, &mut decoder)).collect::<Result<_, _>>()?,
-            partition_names: window.partition_by.iter().map(|it| column_name(it, input)).collect::<Result<_, _>>()?,
+            partition: window.partition_by.iter().map(|value| bind(value, &mut decoder)).collect::<Result<_, _>>()?,
+            partition_names: window
+                .partition_by
+                .iter()
+                .map(|value| column_name(value, input))
+                .collect::<Result<_, _>>()?,
             order: Vec::new(),
             added: Vec::new(),
             columns: input.to_vec(),

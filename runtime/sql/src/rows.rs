@@ -43,8 +43,14 @@ pub use routing::{Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm};
 pub fn source_rows<'a>(document: &'a ProcessorDocument, topic: &str) -> Vec<(&'a ProcessorRow, &'a [ProcessorStep])> {
     let sides: Vec<_> = document.join.iter().flat_map(|join| [&join.left, &join.right]).collect();
     let inputs = sides.iter().flat_map(|side| &side.inputs).chain(&document.inputs);
-    let mut rows: Vec<_> = inputs.filter(|it| it.topic == topic).map(|it| (&it.row, &it.steps[..])).collect();
-    rows.extend(sides.iter().filter(|it| it.inputs.is_empty() && it.topic == topic).map(|it| (&it.row, &it.steps[..])));
+    let mut rows: Vec<_> =
+        inputs.filter(|input| input.topic == topic).map(|input| (&input.row, &input.steps[..])).collect();
+    rows.extend(
+        sides
+            .iter()
+            .filter(|side| side.inputs.is_empty() && side.topic == topic)
+            .map(|side| (&side.row, &side.steps[..])),
+    );
     if sides.is_empty() && document.inputs.is_empty() && document.sources.iter().any(|source| source.topic == topic) {
         static OPEN: LazyLock<ProcessorRow> = LazyLock::new(ProcessorRow::default);
         rows.push((document.row.as_ref().unwrap_or(&OPEN), &document.steps));

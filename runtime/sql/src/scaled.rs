@@ -33,7 +33,9 @@ impl Scaled {
     pub(crate) fn of(number: &Value<'_>) -> Result<Self, Failure> {
         match number {
             Value::Int(int) => Ok(Self { mantissa: (*int).into(), exponent: 0 }),
-            Value::Decimal(it) => Ok(Self { mantissa: it.mantissa(), exponent: -it.scale().cast_signed() }),
+            Value::Decimal(decimal) => {
+                Ok(Self { mantissa: decimal.mantissa(), exponent: -decimal.scale().cast_signed() })
+            }
             Value::Double(double) => Ok(Self::of_double(*double)),
             Value::Null => Err(Failure::Null),
             _ => Err(Failure::Invalid("it is not a number")),
@@ -122,7 +124,7 @@ impl Scaled {
     pub(crate) fn short_quotient(self, divisor: u64) -> Option<f64> {
         let number = self.trimmed();
         let exponent = number.exponent.min(0);
-        let dividend = number.mantissa_at(exponent).filter(|it| it.unsigned_abs() <= EXACT_DOUBLE_MAX)?;
+        let dividend = number.mantissa_at(exponent).filter(|mantissa| mantissa.unsigned_abs() <= EXACT_DOUBLE_MAX)?;
         let divisor = 10_u64.checked_pow(exponent.unsigned_abs())?.checked_mul(divisor)?;
         (u128::from(divisor) <= EXACT_DOUBLE_MAX).then(|| dividend as i64 as f64 / divisor as f64)
     }

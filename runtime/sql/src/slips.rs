@@ -90,7 +90,7 @@ pub(crate) fn slip_in_constant(expr: &Expr) -> Option<&'static str> {
         _ => return None,
     };
     match (&arguments.get(1)?.kind, arguments.len()) {
-        (ExprKind::String(pattern), _) if WITH_TIME_PATTERN.iter().any(|it| name.is(it)) => {
+        (ExprKind::String(pattern), _) if WITH_TIME_PATTERN.iter().any(|function| name.is(function)) => {
             TimePattern::new(pattern).ok()?.slip()
         }
         (ExprKind::String(pattern), _) if name.is("TO_CHAR") => PostgresPattern::new(pattern).ok()?.slip(),
@@ -100,7 +100,7 @@ pub(crate) fn slip_in_constant(expr: &Expr) -> Option<&'static str> {
         (ExprKind::Number(start), 3) if name.is("SUBSTRING") && start == "0" => {
             Some("begins at the first character, and not before it as in PostgreSQL: write 1, or use SUBSTR")
         }
-        (ExprKind::Number(digits), _) if ["ROUND", "TRUNC", "TRUNCATE"].iter().any(|it| name.is(it)) => {
+        (ExprKind::Number(digits), _) if ["ROUND", "TRUNC", "TRUNCATE"].iter().any(|function| name.is(function)) => {
             (scale_of_cast(&arguments[0])? < digits.parse().ok()?).then_some(
                 "asks for more digits than its cast keeps, and NUMERIC alone keeps 3: leave the cast out, or write \
                  more digits, as in DECIMAL(28, 10)",
@@ -115,7 +115,9 @@ fn scale_of_cast(value: &Expr) -> Option<u8> {
     match &value.kind {
         ExprKind::Cast { to: Type::Decimal { scale, .. }, .. } => Some(*scale),
         ExprKind::Negate(value) => scale_of_cast(value),
-        ExprKind::Call { name, arguments, .. } if ["ABS", "MAX", "MIN", "SUM"].iter().any(|it| name.is(it)) => {
+        ExprKind::Call { name, arguments, .. }
+            if ["ABS", "MAX", "MIN", "SUM"].iter().any(|function| name.is(function)) =>
+        {
             scale_of_cast(arguments.first()?)
         }
         _ => None,

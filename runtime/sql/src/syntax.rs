@@ -138,10 +138,11 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
 pub fn have_same_body(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|text| {
         let definition = tokens(text).into_iter().skip_while(|token| !token.is("AS") && !token.is("("));
-        Vec::from_iter(definition.map(|token| match name::is_reserved(token.text) {
+        let words = definition.map(|token| match name::is_reserved(token.text) {
             true => token.text.to_ascii_uppercase(),
             false => token.text.to_owned(),
-        }))
+        });
+        words.collect::<Vec<_>>()
     });
     one == other && !one.iter().any(|token| token == "?")
 }

@@ -192,7 +192,8 @@ pub(crate) fn time_zone(name: &str) -> Result<TimeZone, String> {
         "" if offset.is_some() => Some(TimeZone::UTC),
         offset if offset.starts_with(['+', '-']) => {
             let mut reader = Reader { rest: offset, ..Reader::default() };
-            reader.offset().filter(|_| reader.rest.is_empty())
+            let zone = reader.offset();
+            if reader.rest.is_empty() { zone } else { None }
         }
         _ => TimeZone::get(name).ok().filter(|zone| !zone.is_unknown()),
     };
@@ -299,7 +300,7 @@ impl<'a> Reader<'a> {
                 Item::Field('X' | 'x' | 'Z', _) => self.fixed_zone = Some(self.offset()?),
                 Item::Field('V' | 'z', _) => self.zone_name = Some(self.zone_name()?),
                 Item::Field(letter, count) => {
-                    let reserved = following.iter().map_while(|item| item.digits()).map(|it| *it.start()).sum();
+                    let reserved = following.iter().map_while(|item| item.digits()).map(|digits| *digits.start()).sum();
                     let mut digits = item.digits()?;
                     // Without a separator, only the number of its digits ends a field.
                     if self.is_day && reserved == 0 && !follows_number && !matches!(letter, 'y' | 'u') {
@@ -464,7 +465,9 @@ fn write_offset(out: &mut String, offset: i32, letter: char, count: usize) {
     write_number(out, offset.abs() / 3_600, 2);
     for (part, is_written) in [(minutes, count > 1 || minutes > 0), (seconds, count > 3 && seconds > 0)] {
         if is_written {
-            out.extend(matches!(count, 3 | 5).then_some(':'));
+            if matches!(count, 3 | 5) {
+                out.push(':');
+            }
             write_number(out, part, 2);
         }
     }

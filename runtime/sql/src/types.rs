@@ -12,7 +12,6 @@ pub(crate) const DECIMAL_DIGITS_MAX: u8 = 28;
 pub enum Type {
     /// The type of the literal `NULL`. It fits wherever a value is expected.
     Null,
-    /// True or false.
     Boolean,
     /// An integer of 32 bits.
     Int,

@@ -17,17 +17,13 @@ pub enum Value<'a> {
     /// No value.
     #[default]
     Null,
-    /// A `BOOLEAN`.
     Boolean(bool),
     /// An `INT` or a `BIGINT`.
     Int(i64),
     /// A `DOUBLE`. It is finite, because JSON has no other numbers.
     Double(f64),
-    /// A `DECIMAL`.
     Decimal(Decimal),
-    /// A `STRING`.
     String(Cow<'a, str>),
-    /// `BYTES`.
     Bytes(Cow<'a, [u8]>),
     /// Days since 1970.
     Date(i32, KnownUnit),
@@ -37,7 +33,6 @@ pub enum Value<'a> {
     Timestamp(i64, KnownUnit),
     /// Valid JSON text, without space around it. JSON's `null` is [`Value::Null`].
     Json(Cow<'a, str>),
-    /// An `ARRAY`.
     Array(Arc<[Value<'a>]>),
     /// A `MAP`, sorted by its unique keys.
     Map(Members<'a>),
@@ -309,7 +304,9 @@ impl<'a> Value<'a> {
             Self::Map(members) | Self::Struct(members) => {
                 out.push(b'{');
                 for (index, (name, value)) in members.iter().enumerate() {
-                    out.extend((index > 0).then_some(b','));
+                    if index > 0 {
+                        out.push(b',');
+                    }
                     json::write_string(name, out);
                     out.push(b':');
                     value.write(is_key, out);
@@ -383,7 +380,9 @@ fn write_int(number: i64, out: &mut Vec<u8>) {
 
 /// The library's `Display` divides all 96 bits for each digit.
 fn write_decimal(number: Decimal, out: &mut Vec<u8>) {
-    out.extend((number.mantissa() < 0).then_some(b'-'));
+    if number.mantissa() < 0 {
+        out.push(b'-');
+    }
     let start = out.len();
     let scale = number.scale() as usize;
     serde_json::to_writer(&mut *out, &number.mantissa().unsigned_abs()).expect("a number has a JSON form");

@@ -100,7 +100,7 @@ impl Catalog for Examples {
     }
 
     fn declared_like(&self, name: &str) -> Vec<String> {
-        self.sources.iter().map(|source| source.name.clone()).filter(|it| it.eq_ignore_ascii_case(name)).collect()
+        self.sources.iter().map(|source| source.name.clone()).filter(|known| known.eq_ignore_ascii_case(name)).collect()
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {

@@ -359,7 +359,7 @@ impl RangeFold for SqlAggregator {
         let layout = &self.plan.input.layout;
         let mut states = vec![self.new_state(); accumulators.len()];
         for (state, accumulator) in states.iter_mut().zip(accumulators) {
-            let read = accumulator.map_or(Ok(()), |it| state.read(it, layout));
+            let read = accumulator.map_or(Ok(()), |bytes| state.read(bytes, layout));
             read.and_then(|()| check_no_set(state)).map_err(|error| error.of("a window"))?;
         }
         let mut faults = Faults::new(batch.moment.time);

@@ -48,9 +48,8 @@ impl ModuleCall {
                 value.clear();
                 match &self.arguments[..] {
                     [only] => only.evaluate(&row, faults).write_json(&mut value),
-                    all => {
-                        Value::Array(all.iter().map(|it| it.evaluate(&row, faults)).collect()).write_json(&mut value)
-                    }
+                    all => Value::Array(all.iter().map(|argument| argument.evaluate(&row, faults)).collect())
+                        .write_json(&mut value),
                 }
                 bytes += value.len();
                 check_size(faults, bytes > SQL_AGGREGATE_CALL_BYTES_MAX)?;

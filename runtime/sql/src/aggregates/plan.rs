@@ -162,7 +162,7 @@ impl AggregatePlan {
     /// # Panics
     /// Unless it gets a module for each call of one.
     pub fn aggregator(&self, modules: impl IntoIterator<Item = Arc<dyn Aggregator>>) -> Arc<SqlAggregator> {
-        let modules = Vec::from_iter(modules);
+        let modules: Vec<_> = modules.into_iter().collect();
         assert_eq!(
             modules.len(),
             self.0.input.module_calls.len(),
@@ -272,8 +272,10 @@ impl<'a> GroupScope<'a> {
                 format!("wrong number of arguments for {name}: expected {}", module.parameters.len())
             }
             None => {
-                let arguments =
-                    arguments.iter().zip(&module.parameters).map(|(it, ty)| self.module_argument(it, Some(ty)));
+                let arguments = arguments
+                    .iter()
+                    .zip(&module.parameters)
+                    .map(|(argument, ty)| self.module_argument(argument, Some(ty)));
                 let arguments = arguments.collect::<Result<_, _>>()?;
                 let returns = module.returns.clone();
                 return self.add_module_call(ModuleCall { text, arguments, returns }, call.span).map(Some);

@@ -120,7 +120,10 @@ impl ExactSum {
             Self::Short(Scaled { mantissa, exponent }) => {
                 let sign = mantissa.signum() as i32;
                 let text = mantissa.unsigned_abs().to_string();
-                Cow::Owned(Digits::new(text.bytes().rev().map(|it| sign * i32::from(it - b'0')).collect(), *exponent))
+                Cow::Owned(Digits::new(
+                    text.bytes().rev().map(|digit| sign * i32::from(digit - b'0')).collect(),
+                    *exponent,
+                ))
             }
         }
     }

@@ -344,7 +344,7 @@ fn each_call_of_a_module_has_its_own_arguments_and_accumulator() {
     let further = json!([{"arguments": "x * 2", "returns": "INT", "as": "total"}]);
     let plan = plan(json!({"input": "x INT", "module": module, "further_calls": further}));
     let both = plan.aggregator(
-        [NativeAggregator::Min, NativeAggregator::Sum].map(|it| it("".parse().expect("a pointer")).build()),
+        [NativeAggregator::Min, NativeAggregator::Sum].map(|native| native("".parse().expect("a pointer")).build()),
     );
     let changes = both.fold(&group(&[], 2), &batch(0, &[5, 1]), true).expect("it folds");
     let merged = both.merge(&group(&changes, 0)).expect("it merges").remove(0);
@@ -389,7 +389,8 @@ fn naive_row(rows: &[Option<i64>]) -> Json {
     let sum = sorted.iter().sum::<i64>();
     let spread = count * sorted.iter().map(|x| x * x).sum::<i64>() - sum * sum;
     let histogram = sorted.chunk_by(i64::eq).map(|equal| (equal[0].to_string(), json!(equal.len())));
-    let values = different.iter().map(Some).chain(rows.contains(&None).then_some(None));
+    let null = if rows.contains(&None) { Some(None) } else { None };
+    let values = different.iter().map(Some).chain(null);
     json!({
         "n": rows.len(), "count": count, "different": different.len(), "sum": (count > 0).then_some(sum),
         "mean": sum as f64 / count as f64, "spread": (spread as f64 / count as f64 / (count - 1) as f64).sqrt(),

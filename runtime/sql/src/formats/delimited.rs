@@ -63,7 +63,9 @@ pub(crate) fn read<'a>(cell: &Cell<'a>, ty: &Type, doubts: &mut Doubts<'_>) -> R
 
 pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, part: Part, delimiter: u8, out: &mut Vec<u8>) {
     for (index, value) in values.enumerate() {
-        out.extend((index > 0).then_some(delimiter));
+        if index > 0 {
+            out.push(delimiter);
+        }
         if value.is_null() {
             continue;
         }
@@ -78,7 +80,9 @@ pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, part: Part, de
             let cell = out.split_off(start);
             out.push(b'"');
             for byte in cell {
-                out.extend((byte == b'"').then_some(byte));
+                if byte == b'"' {
+                    out.push(byte);
+                }
                 out.push(byte);
             }
             out.push(b'"');

@@ -48,7 +48,9 @@ impl KeyLayout {
             KeyFormatWord::Kafka if is_declared => kafka::check(&columns, "key")?,
             _ => (),
         }
-        columns.extend((!is_declared).then(|| ("ROWKEY".to_owned(), Type::String)));
+        if !is_declared {
+            columns.push(("ROWKEY".to_owned(), Type::String));
+        }
         let is_record = is_declared && format.key.schema_type().is_some() && (format.wrapped_key || columns.len() > 1);
         Ok(Self {
             format: format.key,
@@ -297,7 +299,9 @@ pub(crate) fn write_text_key(values: &[Value<'_>], out: &mut Vec<u8>) {
     }
     out.push(b'[');
     for (index, value) in values.iter().enumerate() {
-        out.extend((index > 0).then_some(b','));
+        if index > 0 {
+            out.push(b',');
+        }
         write_key_json(value, out);
     }
     out.push(b']');

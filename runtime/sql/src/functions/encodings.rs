@@ -150,7 +150,7 @@ fn encode(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(Type::String, move |args| {
         let text = args.text(0)?;
         let from = *from.get(args)?;
-        let digits = text.strip_prefix("0x").filter(|_| matches!(from, Encoding::Hex));
+        let digits = if matches!(from, Encoding::Hex) { text.strip_prefix("0x") } else { None };
         let bytes = from.decode(digits.unwrap_or(&text).into())?;
         Ok(Value::String(to.get(args)?.encode(&bytes)?.into()))
     }))

@@ -142,7 +142,7 @@ fn generate(call: &mut Call<'_>) -> Result<Function, SqlError> {
         }
         _ => None,
     };
-    if written_step.is_some() || call.operands.iter().any(|it| it.ty().is_time() || it.is_interval()) {
+    if written_step.is_some() || call.operands.iter().any(|operand| operand.ty().is_time() || operand.is_interval()) {
         return generate_times(call, written_step);
     }
     for operand in &mut call.operands {

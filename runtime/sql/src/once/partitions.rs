@@ -43,7 +43,8 @@ impl Partitions {
 
 impl Operator for Partitions {
     fn add(&mut self, _: usize, rows: &mut VecDeque<OnceRow>, step: &mut Step<'_>) -> Result<(), SqlError> {
-        let (Some(row), plan) = (rows.pop_front(), &self.plan) else { return Ok(()) };
+        let Some(row) = rows.pop_front() else { return Ok(()) };
+        let plan = &self.plan;
         step.begin();
         let values = plan.decode(&row.value, step.faults);
         let mut group = Vec::new();
@@ -73,11 +74,17 @@ impl Operator for Partitions {
 
     fn proceed(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
         while step.has_room() {
-            let Some((partition, cursors, given)) = self.current.as_mut().filter(|it| it.2 < it.0.rows.len()) else {
+            let Some((partition, cursors, given)) =
+                self.current.as_mut().filter(|(partition, _, given)| *given < partition.rows.len())
+            else {
                 let Some(mut next) = self.waiting.pop_front() else { return Ok(true) };
                 self.bytes -= next.sort(&self.plan);
                 let done = self.current.replace((next, Cursors::new(&self.plan), 0));
-                self.bytes -= done.iter().flat_map(|it| &it.0.rows).map(OrderedRow::memory_bytes).sum::<usize>();
+                self.bytes -= done
+                    .iter()
+                    .flat_map(|(partition, ..)| &partition.rows)
+                    .map(OrderedRow::memory_bytes)
+                    .sum::<usize>();
                 continue;
             };
             let offset = step.begin();

@@ -93,7 +93,7 @@ impl OverColumn {
             _ if self.frame.is_some_and(|frame| frame.end > 0.0) => {
                 "FOLLOWING needs later rows, so only a query that ends has it: end the frame at CURRENT ROW"
             }
-            Function::Aggregate { subtracts: false, .. } if self.frame.is_some_and(|it| it.start.is_finite()) => {
+            Function::Aggregate { subtracts: false, .. } if self.frame.is_some_and(|frame| frame.start.is_finite()) => {
                 "a row cannot leave this aggregate: begin the frame at UNBOUNDED PRECEDING, or use FIRST_VALUE or LAST_VALUE"
             }
             _ => return Ok(()),
@@ -113,7 +113,9 @@ impl OverColumn {
 
     /// Adds it to a row that has no closing brace yet.
     pub(super) fn write(&self, value: &Value<'_>, out: &mut Vec<u8>) {
-        out.extend((out.last() != Some(&b'{')).then_some(b','));
+        if out.last() != Some(&b'{') {
+            out.push(b',');
+        }
         out.extend_from_slice(&self.member);
         value.write_json(out);
     }

@@ -104,7 +104,9 @@ impl Cursors {
             match (&column.function, &cursor.state) {
                 (Function::Aggregate { aggregator, .. }, Some(state)) => {
                     let object = aggregator.finish(state, "[]", None, faults)?.unwrap_or_default();
-                    out.extend((out.last() != Some(&b'{')).then_some(b','));
+                    if out.last() != Some(&b'{') {
+                        out.push(b',');
+                    }
                     out.extend_from_slice(object.get(1..object.len().saturating_sub(1)).unwrap_or_default());
                 }
                 (function, _) => {
@@ -221,10 +223,10 @@ fn value_of(
         Function::Neighbour { distance, value, default } => index
             .checked_add_signed(*distance)
             .filter(|other| *other < count)
-            .map_or((index, default), |it| (it, value)),
+            .map_or((index, default), |other| (other, value)),
         Function::InFrame { place, value } => {
             let source = place.map_or(cursor.end.checked_sub(1), |place| Some(cursor.start + place));
-            let Some(source) = source.filter(|it| (cursor.start..cursor.end).contains(it)) else {
+            let Some(source) = source.filter(|at| (cursor.start..cursor.end).contains(at)) else {
                 return Ok(Value::Null);
             };
             (source, value)

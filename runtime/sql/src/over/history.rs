@@ -42,7 +42,11 @@ pub(super) fn apply(plan: &OverPlan, call: OrderedCall<'_>, faults: &mut Faults)
     sorted.sort_by(|one, other| one.0.cmp(&other.0));
     let mut rows = Vec::new();
     for equal in sorted.chunk_by(|one, other| one.0 == other.0) {
-        rows.extend(equal.iter().map(|(_, position, it)| PlacedRow { row: it.row.into(), peers, position: *position }));
+        rows.extend(equal.iter().map(|(_, position, kept)| PlacedRow {
+            row: kept.row.into(),
+            peers,
+            position: *position,
+        }));
         peers += 1;
     }
     let mut history =

@@ -85,7 +85,7 @@ pub(super) fn apply(
             let row = after.map(|(entry, rank)| plan.ranked_row(entry.row(), rank));
             (call.give)(&key, after.map_or(now, |(entry, _)| entry.time), row);
         }
-        summary.cutoff = new.entries.last().filter(|_| new.is_full).map(|last| last.order().to_vec());
+        summary.cutoff = if new.is_full { new.entries.last().map(|last| last.order().to_vec()) } else { None };
         if !top.subtracts {
             summary.rows = new.drop_others(call.entries, set);
         }
@@ -155,7 +155,9 @@ impl Entry {
             entries.delete(set, &self.key);
         } else {
             let mut value = Vec::new();
-            [self.order_bytes as u64, count, time.0.cast_unsigned()].into_iter().for_each(|it| put(&mut value, it));
+            [self.order_bytes as u64, count, time.0.cast_unsigned()]
+                .into_iter()
+                .for_each(|number| put(&mut value, number));
             entries.put(set, &self.key, &value);
         }
         Ok(count.cast_signed() - before.cast_signed())
@@ -209,7 +211,9 @@ impl Leaders {
     /// Deletes the entries after these, and returns the number of rows that stay.
     fn drop_others(&self, entries: &mut dyn Entries, set: EntrySet) -> u64 {
         let mut others = Vec::new();
-        if let Some(last) = self.entries.last().filter(|_| self.is_full) {
+        if self.is_full
+            && let Some(last) = self.entries.last()
+        {
             entries.scan(set, &[&last.key[..], &[0]].concat(), &mut |key, _| {
                 others.push(key.to_vec());
                 ControlFlow::Continue(())

@@ -16,7 +16,7 @@ pub(super) const OR_LIVE: &str =
 /// Whether printed expressions, such as those in documents, may read the clock. A string with such a call counts too.
 pub fn reads_clock(printed: &str) -> bool {
     printed.match_indices("()").any(|(end, _)| {
-        let before = printed[..end].trim_end_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
+        let before = printed[..end].trim_end_matches(|char: char| char.is_ascii_alphanumeric() || char == '_');
         listed_name(&Name::exact(&printed[before.len()..end])).is_some_and(|name| CLOCKS.contains(&name))
     })
 }

@@ -13,7 +13,6 @@ use crate::types::Type;
 
 /// What exists. Each name is exact: the planner matches case and makes suggestions, from the lists.
 pub trait Catalog {
-    /// The stream or table.
     fn declaration(&self, name: &str) -> Option<Declaration>;
     /// What the columns of a declaration mean that has no [`Declaration::selected`]. [`review`](super::review) finds that out.
     fn earlier_meanings(&self, _name: &str) -> ColumnMeanings {
@@ -256,7 +255,8 @@ impl Column {
 
     /// Lets it also stand for a column of another operand of a set operation.
     pub(super) fn add_meaning_of(&mut self, other: &Self) {
-        self.meaning = Meaning::of_choices([&*self, other].map(|it| (it.meaning.clone(), it.sql_type == Type::Null)));
+        self.meaning =
+            Meaning::of_choices([&*self, other].map(|column| (column.meaning.clone(), column.sql_type == Type::Null)));
     }
 }
 
@@ -270,7 +270,10 @@ impl Selected {
 
 /// None unless the query of this name exists, and is or continues one from before level 15.
 pub(super) fn older_query(name: &str, catalog: &dyn Catalog) -> Option<OlderQuery> {
-    let old = catalog.declaration(name).filter(|_| catalog.has_processor(name))?;
+    let old = catalog.declaration(name)?;
+    if !catalog.has_processor(name) {
+        return None;
+    }
     match old.selected {
         Some(selected) => selected.older,
         None => Some(OlderQuery { has_wrong_rows: catalog.has_wrong_rows(name) }),

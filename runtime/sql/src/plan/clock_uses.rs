@@ -95,7 +95,7 @@ impl LivePlan {
         let grouped = aggregate.as_ref().map(|(rows, _)| rows.inputs_first()).unwrap_or_default();
         let mut clock_uses = Vec::new();
         for rows in result.inputs_first() {
-            let is_grouped = grouped.iter().any(|it| ptr::eq(*it, rows));
+            let is_grouped = grouped.iter().any(|relation| ptr::eq(*relation, rows));
             for mut clock_use in uses_of(rows) {
                 if !is_grouped {
                     clock_use.effect = GroupEffect::None;
@@ -105,8 +105,9 @@ impl LivePlan {
                 clock_uses.push(clock_use);
             }
         }
-        let moving = clock_uses.iter().filter(|it| it.effect != GroupEffect::None && it.changes_each_second(now));
-        let moving: Vec<_> = moving.map(|it| it.effect).collect();
+        let moving =
+            clock_uses.iter().filter(|usage| usage.effect != GroupEffect::None && usage.changes_each_second(now));
+        let moving: Vec<_> = moving.map(|usage| usage.effect).collect();
         let keeps_groups = aggregate.is_some_and(|(_, calls)| match moving[..] {
             [] => calls.ignores_order(),
             [GroupEffect::Expires { .. }] => calls.can_subtract_states(),
@@ -125,7 +126,9 @@ fn aggregate_of_stream(result: &Relation) -> Option<(&Relation, AggregatePlan)> 
         return None;
     }
     // A relation with one input directly follows that input.
-    let rows = all[at + 1..].iter().find(|it| !matches!(it.operation, Operation::Filter(_) | Operation::Project(_)))?;
+    let rows = all[at + 1..]
+        .iter()
+        .find(|relation| !matches!(relation.operation, Operation::Filter(_) | Operation::Project(_)))?;
     match &rows.operation {
         Operation::Aggregate(aggregate) if aggregate.window.is_none() && aggregate.calls.module.is_none() => {
             Some((*rows, AggregatePlan::of_document(&aggregate.calls, false).ok()?))
@@ -142,7 +145,7 @@ fn uses_of(rows: &Relation) -> Vec<ClockUse> {
     expressions.into_iter().for_each(|expr| add_uses(expr, &rows.inputs, is_filter, &mut uses));
     for text in texts.into_iter().filter(|text| reads_clock(text)) {
         // The names in `HAVING` are those of results.
-        let is_of_rows = matches!(&rows.operation, Operation::Aggregate(it) if it.calls.calls == *text);
+        let is_of_rows = matches!(&rows.operation, Operation::Aggregate(aggregate) if aggregate.calls.calls == *text);
         let inputs = if is_of_rows { &rows.inputs[..] } else { &[] };
         match parse_select_list(text) {
             Ok(items) => items.iter().filter_map(value_of).for_each(|expr| add_uses(expr, inputs, false, &mut uses)),
@@ -237,7 +240,7 @@ fn stored_column<'a>(column: &'a Expr, inputs: &'a [Relation]) -> Option<(&'a Sc
 
 fn input_with<'a>(column: &Expr, inputs: &'a [Relation]) -> Option<&'a Relation> {
     let name = column.as_column()?;
-    inputs.iter().find(|rows| rows.columns.iter().any(|it| it.name == name.text))
+    inputs.iter().find(|rows| rows.columns.iter().any(|column| column.name == name.text))
 }
 
 fn has_clock(expr: &Expr) -> bool {

@@ -56,7 +56,8 @@ pub(super) fn compares_key(condition: &Expr, source: usize, names: &Names<'_>) -
     if !keys.is_empty() {
         return own.any(|origin| keys.iter().any(|key| key.name == origin.name.text));
     }
-    let has_json = operands.iter().any(|it| matches!(&it.kind, ExprKind::String(text) if text.starts_with(['{', '"'])));
+    let has_json =
+        operands.iter().any(|operand| matches!(&operand.kind, ExprKind::String(text) if text.starts_with(['{', '"'])));
     let is_alone = origins.iter().filter(|origin| origin.name.is("ROWKEY")).count() == 1;
     own.any(|origin| origin.name.is("ROWKEY")) && is_alone && !has_json
 }
@@ -113,7 +114,7 @@ impl PathFinder<'_> {
             };
             // A single variable is an element of the first argument.
             let outer = self.variables.len();
-            let element = path.as_ref().filter(|_| parameters.len() == 1);
+            let element = if parameters.len() == 1 { path.as_ref() } else { None };
             self.variables.extend(parameters.iter().map(|variable| (variable.clone(), element.cloned())));
             self.add(body);
             self.variables.truncate(outer);
@@ -127,7 +128,10 @@ impl PathFinder<'_> {
         if let Some((_, path)) = variables.find(|(variable, _)| name.find([variable.text.as_str()]) == Ok(Some(0))) {
             return path.clone();
         }
-        let origin = self.names.origin(name).filter(|it| it.source == Some(self.source) && has_json(&it.sql_type))?;
+        let origin = self
+            .names
+            .origin(name)
+            .filter(|origin| origin.source == Some(self.source) && has_json(&origin.sql_type))?;
         let source = &self.names.sources[self.source];
         let format = source.stored.as_ref()?.declaration.row.format;
         let is_key = source.columns.iter().any(|column| column.is_key && column.name == origin.name.text);

@@ -14,7 +14,8 @@ const LINE_CHARS_MAX: usize = 200;
 /// A relation, and below it the lines of its inputs.
 pub(super) fn lines(relation: &Relation, inputs: Vec<String>) -> Vec<String> {
     let text = describe(relation);
-    let mut line: String = text.chars().take(LINE_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
+    let mut line: String =
+        text.chars().take(LINE_CHARS_MAX).map(|char| if char.is_control() { ' ' } else { char }).collect();
     if text.chars().nth(LINE_CHARS_MAX).is_some() {
         line.push('…');
     }
@@ -109,7 +110,7 @@ fn describe_once_join(join: &OnceJoin) -> String {
         JoinResult::Pairs(rules) => (kind_text(rules.kind).to_owned(), &[][..]),
         JoinResult::Exists { column, values, .. } => (format!("for {}", Name::exact(column)), &values[..]),
         JoinResult::Aggregates { calls, .. } => {
-            (format!("for {}", List(&calls.iter().map(|it| &it.1).collect::<Vec<_>>())), &[][..])
+            (format!("for {}", List(&calls.iter().map(|call| &call.1).collect::<Vec<_>>())), &[][..])
         }
     };
     let equalities = join.keys.iter().chain(values).map(|[left, right]| format!("{left} = {right}"));

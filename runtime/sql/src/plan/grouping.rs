@@ -175,12 +175,13 @@ impl Clauses {
 impl Lifter<'_> {
     /// Processors skip a row whose key is NULL. To keep such rows, the key is an array, which never is.
     fn add_keys(&mut self, groups: &[Expr], keeps_null: bool) -> Result<(), SqlError> {
-        let (Some(first), true) = (groups.first(), keeps_null) else {
+        if !keeps_null {
             for group in groups {
                 self.keys.push((group.to_string(), self.input.carry(group)?));
             }
             return Ok(());
-        };
+        }
+        let Some(first) = groups.first() else { return Ok(()) };
         let types = groups.iter().map(|group| self.names.type_of(group)).collect::<Result<Vec<_>, _>>()?;
         let is_mixed = types.iter().any(|other| *other != types[0]);
         let elements =
@@ -241,9 +242,10 @@ impl Lifter<'_> {
         let filter =
             filter.filter(|filter| argument.as_column().is_none() && filter.to_string() != argument.to_string());
         if !trees::is_constant(argument) {
-            *argument = self
-                .input
-                .carry(&filter.map_or_else(|| argument.clone(), |it| trees::only_if(it.clone(), argument.clone())))?;
+            *argument = self.input.carry(
+                &filter
+                    .map_or_else(|| argument.clone(), |condition| trees::only_if(condition.clone(), argument.clone())),
+            )?;
         }
         Ok(())
     }

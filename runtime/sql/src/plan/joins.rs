@@ -44,13 +44,14 @@ pub(super) struct Reader {
 impl JoinClause {
     /// `next` is the index of the source that it adds.
     pub(super) fn new(clause: &syntax::Join, next: usize, names: &mut Names<'_>) -> Result<Self, SqlError> {
-        let elements =
-            lateral::function(&clause.source).map(|it| lateral::elements(it, clause, next, names)).transpose()?;
+        let elements = lateral::function(&clause.source)
+            .map(|function| lateral::elements(function, clause, next, names))
+            .transpose()?;
         names.visible = next + 1;
         let conditions = match &clause.condition {
             JoinCondition::On(condition) => names.condition(condition)?,
             JoinCondition::Using(columns) => {
-                columns.iter().map(|it| merge(it, clause.kind, names)).collect::<Result<_, _>>()?
+                columns.iter().map(|column| merge(column, clause.kind, names)).collect::<Result<_, _>>()?
             }
             JoinCondition::None => Vec::new(),
         };
@@ -127,15 +128,16 @@ fn take_filter(chain: &mut Chain, place: usize, conditions: &mut Vec<Expr>, name
     }
     let mut filter = Vec::new();
     if links[0].is_once() && !links[0].keeps(side) {
-        filter
-            .extend(links[0].conditions.extract_if(.., |it| own.can_filter(it, names) && may_precede_join(it, names)));
+        filter.extend(
+            links[0].conditions.extract_if(.., |term| own.can_filter(term, names) && may_precede_join(term, names)),
+        );
     }
     // An outer join would put NULL in the place of the rows that the filter drops.
     if !links[0].keeps(1 - side) && links[1..].iter().all(|later| !later.keeps(1)) {
-        filter.extend(conditions.extract_if(.., |it| own.can_filter(it, names) && may_precede_join(it, names)));
+        filter.extend(conditions.extract_if(.., |term| own.can_filter(term, names) && may_precede_join(term, names)));
         let of_joins = links.iter().filter(|link| link.is_inner()).flat_map(|link| &link.conditions);
-        let implied = conditions.iter().chain(of_joins).filter_map(|it| own.implied_by(it, names));
-        filter.extend(implied.filter(|it| may_precede_join(it, names)));
+        let implied = conditions.iter().chain(of_joins).filter_map(|term| own.implied_by(term, names));
+        filter.extend(implied.filter(|term| may_precede_join(term, names)));
     }
     filter
 }

@@ -25,7 +25,8 @@ pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlErr
     match whole_value(expr, names) {
         // The holder of a ticket gets no warning about the text.
         Some((value, other))
-            if other != Type::Json && names.planner.ticket.as_ref().is_some_and(|it| it.has_page_value(value)) =>
+            if other != Type::Json
+                && names.planner.ticket.as_ref().is_some_and(|ticket| ticket.has_page_value(value)) =>
         {
             return Err(rejection(value.span));
         }
@@ -55,7 +56,7 @@ pub(super) fn membership(value: Expr, mut list: Vec<Expr>, is_negated: bool, [sp
 
 /// Whether the tested value is such a list itself: an `ARRAY`, or the key of several columns.
 fn is_one_value(elements: &[&Expr], tested: &Expr, names: &Names<'_>) -> bool {
-    let is_flat = !elements.is_empty() && elements.iter().all(|it| self::elements(it).is_none());
+    let is_flat = !elements.is_empty() && elements.iter().all(|element| self::elements(element).is_none());
     (is_flat && names.is_composite_key(tested)) || matches!(names.result_type(tested), Ok(Type::Array(_)))
 }
 
@@ -95,7 +96,8 @@ fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)
     let other = operands.iter().find(|operand| nested_value(operand).is_none())?;
     // The key of several columns is the text of an array.
     let other_type = if names.is_row_key(other) { Type::Json } else { names.result_type(other).ok()? };
-    let is_element = matches!(expr.kind, ExprKind::In { .. }) && operands.iter().any(|it| it.span == value.span);
+    let is_element =
+        matches!(expr.kind, ExprKind::In { .. }) && operands.iter().any(|operand| operand.span == value.span);
     let is_doubtful = match &other_type {
         Type::Json => elements(value).is_some() && !is_element,
         known => !known.is_nested(),
@@ -106,7 +108,9 @@ fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)
 /// The `?` with a list or an object that an operand is, or whose text it only adjusts, as in `LOWER(?)`.
 fn nested_value(operand: &Expr) -> Option<&Expr> {
     let adjusts_text = match &operand.kind {
-        ExprKind::Call { name, .. } => ["LOWER", "LCASE", "UPPER", "UCASE", "TRIM"].iter().any(|it| name.is(it)),
+        ExprKind::Call { name, .. } => {
+            ["LOWER", "LCASE", "UPPER", "UCASE", "TRIM"].iter().any(|function| name.is(function))
+        }
         kind => matches!(kind, ExprKind::Binary { operator: Operator::Concat, .. }),
     };
     if adjusts_text {

@@ -95,7 +95,7 @@ pub(super) fn settle_results<'e>(results: impl Iterator<Item = &'e mut Expr>, ke
     if !keys
         .iter()
         .flat_map(Expr::parts)
-        .any(|it| matches!(it.kind, ExprKind::Binary { operator: Operator::Subtract, .. }))
+        .any(|part| matches!(part.kind, ExprKind::Binary { operator: Operator::Subtract, .. }))
     {
         return;
     }
@@ -193,7 +193,9 @@ impl Walk<'_> {
         }
         match &expr.kind {
             ExprKind::Column { name, .. } if self.is_variable(name) => return None,
-            ExprKind::Column { name, .. } => return self.names.meaning_of(name).filter(|it| *it != Meaning::Fraction),
+            ExprKind::Column { name, .. } => {
+                return self.names.meaning_of(name).filter(|meaning| *meaning != Meaning::Fraction);
+            }
             ExprKind::String(text) if expr.is_local_time() => {
                 return levada_model::parse_date(text).ok().map(|_| Meaning::LocalTime);
             }
@@ -213,7 +215,8 @@ impl Walk<'_> {
             self.variables.extend_from_slice(parameters);
         }
         let wants_intervals = wants_intervals(expr, wants_interval);
-        let meanings: Vec<_> = expr.children_mut().into_iter().map(|it| self.visit(it, wants_intervals)).collect();
+        let meanings: Vec<_> =
+            expr.children_mut().into_iter().map(|child| self.visit(child, wants_intervals)).collect();
         self.variables.truncate(outer);
         self.check_database_types(expr, &meanings);
         let notes = &self.names.planner.notes;
@@ -268,7 +271,7 @@ impl Walk<'_> {
             ExprKind::Query(subquery) => {
                 let columns = self.names.subquery_columns(subquery);
                 if subquery.kind == SubqueryKind::Value {
-                    return columns.first()?.meaning.clone().filter(|it| *it != Meaning::Fraction);
+                    return columns.first()?.meaning.clone().filter(|meaning| *meaning != Meaning::Fraction);
                 }
                 for (mut tested, column) in operands(expr, meanings).into_iter().zip(columns) {
                     self.convert_to_unit_of(&mut tested, column);

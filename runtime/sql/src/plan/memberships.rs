@@ -185,7 +185,7 @@ impl<'a> Members<'a> {
     fn constant(&self, member: &str, tested: &Type) -> Result<Expr, SqlError> {
         let literal = trees::literal(member, SQL_PARAMETER_DEPTH_MAX, self.span)?;
         let types = [tested, self.sql_type];
-        if types == [&Type::String; 2] || types.iter().all(|it| it.digits().is_some()) {
+        if types == [&Type::String; 2] || types.iter().all(|ty| ty.digits().is_some()) {
             return Ok(literal);
         }
         let value = Value::Json(member.into());

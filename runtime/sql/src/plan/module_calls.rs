@@ -39,7 +39,8 @@ pub(super) fn lift_calls(
 pub(super) fn calls_for_each_element(values: &[&Expr], names: &Names<'_>) -> bool {
     let called: Vec<&Name> = values.iter().flat_map(|value| modules_beside_explode(value, names)).collect();
     let Some(first) = called.first() else { return false };
-    let has_script = called.iter().filter_map(|name| names.module(name)).any(|it| it.declaration.script.is_some());
+    let has_script =
+        called.iter().filter_map(|name| names.module(name)).any(|module| module.declaration.script.is_some());
     if has_script || names.planner.mode != Mode::Persistent {
         return true;
     }
@@ -73,7 +74,8 @@ fn modules_beside_explode<'e>(expr: &'e Expr, names: &Names<'_>) -> Vec<&'e Name
     if is_explode(expr) {
         return Vec::new();
     }
-    let mut found: Vec<&Name> = expr.children().into_iter().flat_map(|it| modules_beside_explode(it, names)).collect();
+    let mut found: Vec<&Name> =
+        expr.children().into_iter().flat_map(|child| modules_beside_explode(child, names)).collect();
     if let ExprKind::Call { name, .. } = &expr.kind
         && names.module(name).is_some()
     {
@@ -185,7 +187,9 @@ impl CallLifter<'_, '_> {
         let known = self.calls.iter().rposition(|call| call.text == text);
         let index = match known {
             Some(index) if self.calls[index].covers(condition.as_ref()) => index,
-            Some(index) if !condition.as_ref().is_some_and(|it| uses_results(it, &self.calls[index..])) => {
+            Some(index)
+                if !condition.as_ref().is_some_and(|condition| uses_results(condition, &self.calls[index..])) =>
+            {
                 self.calls[index].add_place(condition);
                 index
             }
@@ -235,7 +239,8 @@ impl LiftedCall {
 
 /// Whether a branch of `CASE` is chosen, or with `is_chosen` false, whether it is not.
 fn test(operand: Option<&Expr>, when: &Expr, is_chosen: bool) -> Expr {
-    let [then, otherwise] = [is_chosen, !is_chosen].map(|it| Expr { kind: ExprKind::Boolean(it), span: when.span });
+    let [then, otherwise] =
+        [is_chosen, !is_chosen].map(|truth| Expr { kind: ExprKind::Boolean(truth), span: when.span });
     let operand = operand.cloned().map(Box::new);
     let kind = ExprKind::Case { operand, branches: vec![(when.clone(), then)], otherwise: Some(otherwise.into()) };
     Expr { kind, span: when.span }

@@ -245,7 +245,7 @@ impl<'a> Names<'a> {
         }
         let origin = self.origin(column)?;
         if origin.sql_type == Type::BigInt
-            && ["ROWTIME", "WINDOWSTART", "WINDOWEND"].iter().any(|it| origin.name.is(it))
+            && ["ROWTIME", "WINDOWSTART", "WINDOWEND"].iter().any(|pseudo| origin.name.is(pseudo))
         {
             return Some(Meaning::Moment);
         }
@@ -280,8 +280,10 @@ impl<'a> Names<'a> {
         let mut shown = expr.clone();
         // A variable that hides a column ends the walk. The rest is then shown as it is.
         let _ = rewrite(&mut shown, &mut |expr, _| {
-            let origin = expr.as_column().filter(|_| self.is_join()).and_then(|name| self.origin(name));
-            if let Some(Origin { source: Some(index), name, .. }) = origin {
+            if self.is_join()
+                && let Some(column) = expr.as_column()
+                && let Some(Origin { source: Some(index), name, .. }) = self.origin(column)
+            {
                 let source = Some(Name::exact(&self.sources[*index].alias));
                 expr.kind = ExprKind::Column { source, name: name.clone() };
             }
@@ -408,7 +410,7 @@ impl<'a> Names<'a> {
     fn outer_column(&mut self, source: Option<&Name>, name: &Name) -> Result<Option<Expr>, SqlError> {
         let mut found = None;
         for outer in
-            self.outer.iter_mut().filter(|outer| source.is_none_or(|it| it.find([&*outer.alias]) == Ok(Some(0))))
+            self.outer.iter_mut().filter(|outer| source.is_none_or(|alias| alias.find([&*outer.alias]) == Ok(Some(0))))
         {
             let column =
                 if source.is_some() || outer.is_open() { Some(outer.column(name)?) } else { outer.find(name)? };
@@ -458,7 +460,7 @@ impl<'a> Names<'a> {
             owners.extend((0..self.visible).filter(|index| self.sources[*index].is_open()));
             let mut sampled = self.planner.settings.sampled_fields.iter().flat_map(|(_, fields)| fields);
             let is_sampled = sampled.any(|field| field.eq_ignore_ascii_case(&name.text));
-            if let Some(clock) = clock::value(name).filter(|_| !is_sampled) {
+            if !is_sampled && let Some(clock) = clock::value(name) {
                 owners.retain(|index| self.sources[*index].stored.is_some());
                 let origins = owners.into_iter().map(|index| Origin {
                     source: Some(index),
@@ -517,7 +519,9 @@ impl<'a> Names<'a> {
 
     fn register(&mut self, origin: Origin, span: Span) -> Expr {
         let mut name = origin.name.clone();
-        if let Some(index) = origin.source.filter(|_| self.is_join()) {
+        if let Some(index) = origin.source
+            && self.is_join()
+        {
             name = Name::exact(&format!("{}_{}", self.sources[index].alias, name.text));
             while self.origin(&name).is_some_and(|other| !other.is_same(&origin)) {
                 name = Name::exact(&format!("{}_", name.text));

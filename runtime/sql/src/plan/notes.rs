@@ -225,9 +225,9 @@ impl Notes {
         let mut origins = trees::columns(expr).into_iter().filter_map(|name| names.origin(name));
         has_call
             || (!known.is_empty()
-                && origins.any(|it| {
-                    known.contains(&it.name.text)
-                        && it.source.is_some_and(|index| names.sources[index].stored.is_none())
+                && origins.any(|origin| {
+                    known.contains(&origin.name.text)
+                        && origin.source.is_some_and(|index| names.sources[index].stored.is_none())
                 }))
     }
 }

@@ -80,7 +80,7 @@ impl Outputs {
         let mut outputs = Self::default();
         columns
             .iter()
-            .try_for_each(|it| outputs.push(it.name.clone(), Expr::column(&it.name, Span::default())))
+            .try_for_each(|column| outputs.push(column.name.clone(), Expr::column(&column.name, Span::default())))
             .and(Ok(outputs))
     }
 
@@ -271,7 +271,9 @@ impl Selection<'_, '_> {
         let prefix = prefix_text(alias.as_ref());
         let first = self.named.len();
         let spread = |fields, item| Spread { fields, item, source: Some(index), prefix: prefix.clone() };
-        if let Some(stored) = source.stored.as_ref().filter(|_| source.is_open()) {
+        if let Some(stored) = &source.stored
+            && source.is_open()
+        {
             let item = match is_join {
                 true => SelectItem::Fields {
                     value: self.names.column_of(index, &Name::exact("ROWVALUE"), span)?,

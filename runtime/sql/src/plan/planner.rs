@@ -181,7 +181,7 @@ impl<'a> Planner<'a> {
         let columns = relation
             .columns
             .iter()
-            .map(|it| Column { is_key: key.iter().flatten().any(|key| *key == it.name), ..it.clone() });
+            .map(|column| Column { is_key: key.iter().flatten().any(|key| *key == column.name), ..column.clone() });
         Ok(Tree {
             columns: columns.collect(),
             is_windowed: is_table && shape.window.is_some() && (key.is_some() || !open_fields.is_empty()),
@@ -273,7 +273,7 @@ impl Tree {
 
     /// `starts` says where the streams begin, and where those of `IN (SELECT …)` begin.
     pub(super) fn stages(&self, name: &str, starts: [&str; 2]) -> Result<Vec<Stage>, SqlError> {
-        let key = Some(&self.key[..]).filter(|_| self.is_table);
+        let key = if self.is_table { Some(&self.key[..]) } else { None };
         Stages::new(name, self.mode, starts, self.span).cut(&self.relation, key, !self.open_fields.is_empty())
     }
 }

@@ -99,7 +99,10 @@ impl<'a> Properties<'a> {
     /// `ON_ERROR` and `DEAD_LETTER_TOPIC`; none without both.
     pub(super) fn on_error(self) -> Result<Option<OnError>, SqlError> {
         let words = [("dead_letter", ThenWord::DeadLetter), ("skip", ThenWord::Skip), ("pause", ThenWord::Pause)];
-        let then = match (self.get("ON_ERROR").map(|it| word(it, &words)).transpose()?, self.get("DEAD_LETTER_TOPIC")) {
+        let then = match (
+            self.get("ON_ERROR").map(|property| word(property, &words)).transpose()?,
+            self.get("DEAD_LETTER_TOPIC"),
+        ) {
             (None, None) => return Ok(None),
             (Some(ThenWord::Skip | ThenWord::Pause), Some(topic)) => {
                 return Err(invalid(topic, "it needs ON_ERROR='dead_letter'"));
@@ -127,7 +130,8 @@ impl<'a> Properties<'a> {
         format.delimiter = match self.get("VALUE_DELIMITER") {
             Some(property) if !is_delimited => return Err(invalid(property, "it needs VALUE_FORMAT='DELIMITED'")),
             Some(property) => Some(delimiter(property)?),
-            None => default.delimiter.filter(|_| is_delimited),
+            None if is_delimited => default.delimiter,
+            None => None,
         };
         if let Some(property) = self.get("WRAP_SINGLE_VALUE") {
             format.unwrapped = word(property, &[("true", false), ("false", true)])?;
@@ -165,7 +169,8 @@ impl<'a> Properties<'a> {
             _ => Ok(NamedSchema {
                 id: self.number(&id, 1..=i32::MAX.cast_unsigned())?,
                 full_name: name.or(old_name).map(|name| name.value.clone()),
-                has_connect_types: connect.map_or(Ok(false), |it| word(it, &[("true", true), ("false", false)]))?,
+                has_connect_types: connect
+                    .map_or(Ok(false), |property| word(property, &[("true", true), ("false", false)]))?,
             }),
         }
     }

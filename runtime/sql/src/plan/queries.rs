@@ -28,7 +28,8 @@ pub(super) fn of_tree(tree: Tree, query: &Query, settings: &Settings<'_>) -> Res
     let is_push = query.emit.is_some();
     let starts = [if is_push && !tree.is_table { "latest" } else { "earliest" }, "earliest"];
     let mut stages = tree.stages("query", starts.map(|start| settings.start.as_deref().unwrap_or(start)))?;
-    apply(Properties::default(), settings.idle_ms.filter(|_| is_push), &mut stages)?;
+    let idle_ms = if is_push { settings.idle_ms } else { None };
+    apply(Properties::default(), idle_ms, &mut stages)?;
     check(&stages, query.span)?;
     if !is_push {
         stages.iter_mut().for_each(|stage| look_ups::add_unions(stage, settings));
@@ -69,7 +70,7 @@ pub(super) fn insert(
     let mut target = catalog::target(name, catalog)?;
     let properties = Properties::new(properties, &[&OF_QUERIES[..], &["QUERY_ID"]].concat())?;
     let columns = target.written_columns()?;
-    let declared = Some(&columns[..]).filter(|_| target.row.columns.is_some() && !target.is_table());
+    let declared = if target.row.columns.is_some() && !target.is_table() { Some(&columns[..]) } else { None };
     let tree = Planner::new(catalog, settings, Mode::Persistent).tree(query, Wish::Stream, declared)?;
     if target.is_table() || tree.is_table {
         let (span, what) = if target.is_table() { (name.span, &*target.name) } else { (query.span, "the result") };
@@ -88,7 +89,7 @@ pub(super) fn insert(
     }
     let has_declared_key = columns.iter().any(|column| column.is_key);
     let columns = in_key_order(declared.unwrap_or(&tree.columns), &key).into_iter();
-    let columns: Vec<_> = columns.map(|it| Column { is_key: key.contains(&it.name), ..it }).collect();
+    let columns: Vec<_> = columns.map(|column| Column { is_key: key.contains(&column.name), ..column }).collect();
     if !has_declared_key {
         schemas::find_key_form(&mut target, &columns, Choice::LatestOrOwn, catalog, name.span)?;
     }
@@ -181,12 +182,14 @@ pub(super) fn persistent(
 fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage]) -> Result<(), SqlError> {
     let [idle, shared, late, history] =
         ["IDLE", "SHARED_TIME", "LATE_TOPIC", "TABLE_HISTORY"].map(|name| properties.get(name));
-    if let Some(property) =
-        idle.or(shared).or(late).filter(|_| !stages.iter().any(|stage| closes_by_time(&stage.document)))
+    if let Some(property) = idle.or(shared).or(late)
+        && !stages.iter().any(|stage| closes_by_time(&stage.document))
     {
         return Err(properties::invalid(property, "it needs WINDOW, OVER, or a join of two streams"));
     }
-    if let Some(property) = history.filter(|_| !stages.iter().any(|stage| joined_tables(&stage.document) == Some(1))) {
+    if let Some(property) = history
+        && !stages.iter().any(|stage| joined_tables(&stage.document) == Some(1))
+    {
         return Err(properties::invalid(property, "it needs a join of a stream with a table"));
     }
     let idle_ms = match (idle, idle.map(Property::duration_ms).transpose()?) {

@@ -154,7 +154,7 @@ impl Relation {
             shape = Shape { times: shape.times, ..Shape::of_kind(Kind::Rows) };
         }
         let (early, mut late): (Vec<_>, _) =
-            conditions.into_iter().partition(|it| names.find_module_call(it).is_none());
+            conditions.into_iter().partition(|condition| names.find_module_call(condition).is_none());
         let mut rows = self.filter(early);
         if explodes && names.planner.mode == Mode::Bounded && rows.shape.is_table() && rows.is_stored() {
             rows = rows.without_keys(outputs.values_mut().into_iter().chain(&mut late).collect(), names)?;
@@ -282,7 +282,8 @@ impl Relation {
             Operation::Project(items) => items.iter().find_map(|item| {
                 let SelectItem::Value { value, alias } = item else { return None };
                 let own = value.as_column()?;
-                self.inputs[0].largest_rank(&own.text).filter(|_| alias.as_ref().unwrap_or(own).text == column)
+                let name = alias.as_ref().unwrap_or(own);
+                if name.text == column { self.inputs[0].largest_rank(&own.text) } else { None }
             }),
             _ => None,
         }
@@ -304,8 +305,10 @@ impl Relation {
     /// Whether a select list would change nothing. The records of a scan, and the rows of a join, are not in the form of a result.
     fn has_only(&self, outputs: &Outputs) -> bool {
         let source = if let Operation::Filter(_) = self.operation { &self.inputs[0] } else { self };
-        let names =
-            outputs.named.iter().map(|it| it.value.as_column().map(|name| &name.text).filter(|name| **name == it.name));
+        let names = outputs
+            .named
+            .iter()
+            .map(|output| output.value.as_column().map(|name| &name.text).filter(|name| **name == output.name));
         !matches!(source.operation, Operation::Scan(_) | Operation::Join(_) | Operation::OnceJoin(_))
             && outputs.open.is_empty()
             && names.eq(self.columns.iter().map(|column| Some(&column.name)))
@@ -316,8 +319,10 @@ impl Relation {
         names.planner.need(Feature::SqlClauses);
         let carried = carry_columns(&mut values)?;
         // Only the `ROWVALUE` of a `*` has no type yet.
-        let columns =
-            carried.named.iter().map(|it| Column::new(&it.name, names.type_of(&it.value).unwrap_or(Type::Json)));
+        let columns = carried
+            .named
+            .iter()
+            .map(|output| Column::new(&output.name, names.type_of(&output.value).unwrap_or(Type::Json)));
         let rows = Self { columns: columns.collect(), ..self.then(Operation::Project(carried.items()), []) };
         Ok(Self::union(vec![rows], Kind::Rows))
     }

@@ -38,7 +38,7 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
     };
     let [statement] = &statements[..] else { return Review::default() };
     let Ok(statement) = Expansion::new(catalog).statement(statement) else { return Review::default() };
-    let selected = result.selected.as_ref().filter(|_| !is_insert);
+    let selected = if is_insert { None } else { result.selected.as_ref() };
     let Some(query) = statement.query() else { return Review::default() };
     let may_be_older = selected.is_none_or(|selected| selected.older.is_some());
     // The values of `?` are only in the documents.
@@ -51,7 +51,7 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
 
     let clock_fault = planner.notes.clock_warning().map(|warning| warning + OR_MATERIALIZED);
     if !may_be_older {
-        return Review { faults: Vec::from_iter(clock_fault), ..Review::default() };
+        return Review { faults: clock_fault.into_iter().collect(), ..Review::default() };
     }
     let mut missing = planner.notes.corrections.take();
     missing.retain(|correction| !documents.iter().any(|document| document.contains(&correction.written)));

@@ -41,7 +41,6 @@ struct SampleRecord {
 }
 
 impl Sample {
-    /// Adds a record.
     pub fn add(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let text = value.and_then(|value| json::check(value).ok());
         match text.filter(|text| text.starts_with('{')) {
@@ -67,7 +66,8 @@ impl Sample {
         let Ok(Layout { columns, .. }) = Layout::new(row) else { return Vec::new() };
         let mut fields = Vec::new();
         let mut paths = Vec::new();
-        for column in columns.iter().filter(|it| it.role == ColumnRole::Value && !row.format.reads_stored()[1]) {
+        for column in columns.iter().filter(|column| column.role == ColumnRole::Value && !row.format.reads_stored()[1])
+        {
             let name = if row.format.unwrapped { Name::exact(WHOLE_VALUE) } else { column.name.clone() };
             paths.extend(expectations::paths_in(std::slice::from_ref(&name), &column.sql_type));
             if !row.format.unwrapped {
@@ -138,7 +138,9 @@ impl Sample {
         let example = excerpt(&String::from_utf8_lossy(first).replace(char::is_control, "\u{fffd}"));
         let start = format!("the last records of {source} have keys such as {example}");
         let likely = layout.likely_format(first);
-        if let Some(format) = likely.filter(|_| keys.iter().all(|key| layout.likely_format(key) == likely)) {
+        if let Some(format) = likely
+            && keys.iter().all(|key| layout.likely_format(key) == likely)
+        {
             let format = format_name(format);
             let remedy = format!("declare the key's columns, with KEY_FORMAT='{format}'");
             return Some(format!("{start}, so {column} matches no plain value: {remedy}"));
@@ -173,8 +175,8 @@ impl SampleRecord {
 /// The first fields of the objects in an object, each after the name of its object.
 fn second_level(object: &str) -> Vec<(Name, String)> {
     let parents = json::members(object).map(|(parent, value)| (Name::exact(&excerpt(&parent)), value));
-    let fields =
-        parents.flat_map(|(parent, value)| json::members(value).map(move |it| (parent.clone(), it.0.into_owned())));
+    let fields = parents
+        .flat_map(|(parent, value)| json::members(value).map(move |member| (parent.clone(), member.0.into_owned())));
     fields.take(SQL_COLUMNS_MAX).collect()
 }
 

@@ -64,7 +64,9 @@ pub(super) fn copy_columns(
         columns.retain(|column| keys.iter().all(|key| !key.name.text.eq_ignore_ascii_case(&column.name.text)));
         columns.splice(0..0, keys);
     }
-    if declaration.row.format.value.schema_type().is_none() || columns.iter().any(|it| it.role == ColumnRole::Value) {
+    if declaration.row.format.value.schema_type().is_none()
+        || columns.iter().any(|column| column.role == ColumnRole::Value)
+    {
         return Ok(());
     }
     let Some(schema) = source_schema(declaration, RecordPart::Value, catalog, span)? else {
@@ -109,7 +111,10 @@ pub(super) fn written(
     let mut schemas = WrittenSchemas::default();
     for (part, kind) in RecordPart::BOTH.into_iter().zip(target.row.format.schema_types()) {
         let own: Vec<_> = columns.iter().filter(|column| column.is_key == (part == RecordPart::Key)).collect();
-        let Some(kind) = kind.filter(|_| part == RecordPart::Value || !own.is_empty()) else { continue };
+        let Some(kind) = kind else { continue };
+        if part != RecordPart::Value && own.is_empty() {
+            continue;
+        }
         let is_record = is_record(target.row.format, part, own.len());
         let named = target.named_schema(part);
         let present = present_schema(target, part, choice, catalog, span)?;
@@ -189,11 +194,14 @@ pub(super) fn cut_time_warning(
     let column = Name::exact(written.coarse_time.as_ref()?);
     sources.iter().find_map(|source| {
         let declaration = if source.is_declared { catalog.declaration(&source.name) } else { None };
-        let named = declaration.as_ref().map(|it| it.named_schema(RecordPart::Value)).unwrap_or_default();
+        let named = declaration.as_ref().map(|declared| declared.named_schema(RecordPart::Value)).unwrap_or_default();
         let schema = catalog.schema(&source.topic, RecordPart::Value, &named).ok()??;
-        let fine = match declaration.filter(|it| it.row.columns.is_some()) {
+        let fine = match declaration.filter(|declaration| declaration.row.columns.is_some()) {
             _ if schema.id == written.sink.id => return None,
-            Some(it) => it.written_columns().ok()?.into_iter().find(|it| has_time(it) && schema.has_fine_time(it))?.name,
+            Some(declaration) => {
+                let mut columns = declaration.written_columns().ok()?.into_iter();
+                columns.find(|column| has_time(column) && schema.has_fine_time(column))?.name
+            }
             None => schema.fine_times.first()?.clone(),
         };
         Some(format!(

@@ -119,7 +119,7 @@ impl<'a> Select<'a> {
 
     /// The names and types of its columns, for the query around it.
     pub(super) fn heading(&self) -> Result<Heading, SqlError> {
-        let columns = self.outputs.named.iter().map(|it| self.names.result_column(&it.name, &it.value));
+        let columns = self.outputs.named.iter().map(|output| self.names.result_column(&output.name, &output.value));
         Ok(Heading { columns: columns.collect::<Result<_, SqlError>>()?, spreads: self.open_fields() })
     }
 
@@ -134,7 +134,7 @@ impl<'a> Select<'a> {
 
     /// Its `LIMIT`, if the query ends after so many rows. With `ORDER BY`, a query that continues keeps its top instead.
     pub(super) fn ending_limit(&self) -> Option<u64> {
-        self.limit.filter(|_| self.mode() == Mode::Bounded || self.order.is_empty())
+        if self.mode() == Mode::Bounded || self.order.is_empty() { self.limit } else { None }
     }
 
     /// Whether it has `PARTITION BY`, or aggregates.
@@ -226,9 +226,14 @@ impl<'a> Select<'a> {
         self.check_equal_values(&distinct);
         let has_calls = self.results().into_iter().any(|value| self.names.find_aggregate(value).is_some());
         if has_calls || is_all || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
-            let values =
-                self.outputs.named.iter_mut().map(|it| &mut it.value).chain(&mut self.having).chain(&mut self.qualify);
-            let values = values.chain(&mut self.distinct_on).chain(self.order.iter_mut().map(|it| &mut it.value));
+            let values = self
+                .outputs
+                .named
+                .iter_mut()
+                .map(|output| &mut output.value)
+                .chain(&mut self.having)
+                .chain(&mut self.qualify);
+            let values = values.chain(&mut self.distinct_on).chain(self.order.iter_mut().map(|item| &mut item.value));
             meanings::settle_results(values, &groups, &self.names);
             self.aggregate_keyed_columns(&groups)?;
             self.outputs.note_changes();

@@ -116,7 +116,8 @@ impl TicketValues {
     /// None if a term cannot be a selector. A bad value in a second column would count also for a row that the first one excludes.
     fn strength_of(&self, term: &Expr) -> Option<Strength> {
         let columns = trees::columns(term);
-        let has_one_column = columns.first().is_some_and(|first| columns.iter().all(|it| it.text == first.text));
+        let has_one_column =
+            columns.first().is_some_and(|first| columns.iter().all(|column| column.text == first.text));
         let is_choice = matches!(&term.kind, ExprKind::Or(terms) if terms.iter().all(is_plain_equality));
         if self.has_page_value(term) || !(has_one_column || is_choice) {
             return None;
@@ -184,10 +185,10 @@ impl Selection<'_> {
                 terms.append(conditions);
                 return self.copy_to_sources(rows.inputs.remove(0), terms);
             }
-            Operation::Filter(conditions) if conditions.iter().any(|it| self.values.has_page_value(it)) => {
+            Operation::Filter(conditions) if conditions.iter().any(|term| self.values.has_page_value(term)) => {
                 // The ticket's terms become an earlier step. An equality of the page is copied, because it can route the query.
-                let of_ticket = conditions.extract_if(.., |it| !self.values.has_page_value(it)).collect();
-                terms.extend(conditions.iter().filter(|it| is_plain_equality(it)).cloned());
+                let of_ticket = conditions.extract_if(.., |term| !self.values.has_page_value(term)).collect();
+                terms.extend(conditions.iter().filter(|term| is_plain_equality(term)).cloned());
                 rows.inputs = vec![rows.inputs.remove(0).filter(of_ticket)];
             }
             Operation::Filter(conditions) => terms.extend_from_slice(conditions),
@@ -291,7 +292,7 @@ impl Selection<'_> {
     fn filter_source(&mut self, scan: Relation, source: usize, terms: Vec<Expr>) -> Relation {
         let values = self.values;
         let (mut of_page, mut of_ticket): (Vec<_>, Vec<_>) =
-            terms.into_iter().partition(|it| values.has_page_value(it));
+            terms.into_iter().partition(|term| values.has_page_value(term));
         of_page.sort_by_key(|term| !is_plain_equality(term));
         of_ticket.sort_by_cached_key(|term| {
             let is_written = term.span != Span::default();

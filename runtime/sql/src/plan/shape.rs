@@ -89,7 +89,8 @@ impl Shape {
         let columns = declaration.columns()?;
         let mut shape = Self::of_kind(if declaration.is_table() { Kind::Table } else { Kind::Stream(Declared(())) });
         let keys = columns.iter().filter(|column| column.is_key);
-        shape.key = keys.map(|it| KeyPart::new(vec![Expr::column(&it.name, span)], it.sql_type.clone())).collect();
+        shape.key =
+            keys.map(|column| KeyPart::new(vec![Expr::column(&column.name, span)], column.sql_type.clone())).collect();
         if shape.key.is_empty() && declaration.is_table() {
             shape.key.push(KeyPart::new(vec![Expr::column("ROWKEY", span)], Type::String));
         } else if row.format.key.schema_type().is_none() {
@@ -97,9 +98,9 @@ impl Shape {
         }
         shape.window = row.windowed.then(|| window_bounds(span));
         // The order of texts with a pattern need not be that of their times.
-        shape.times.extend(
-            row.timestamp.iter().filter(|_| row.timestamp_format.is_none()).map(|name| Expr::column(name, span)),
-        );
+        if row.timestamp_format.is_none() {
+            shape.times.extend(row.timestamp.iter().map(|name| Expr::column(name, span)));
+        }
         Ok(shape)
     }
 
@@ -150,10 +151,11 @@ impl Shape {
 
     /// The key as the user could have written it, for an error.
     pub(super) fn key_text(&self, names: &Names<'_>) -> String {
-        let start = self.window.iter().map(|[start, _]| start).filter(|_| names.is_join());
+        let start = if names.is_join() { self.window.as_ref().map(|[start, _]| start) } else { None };
         let values = self.key.iter().map(|part| &part.values).chain(start);
-        let texts = values
-            .map(|values| values.first().map_or("a column that is not selected".to_owned(), |it| names.shown(it)));
+        let texts = values.map(|values| {
+            values.first().map_or("a column that is not selected".to_owned(), |value| names.shown(value))
+        });
         texts.collect::<Vec<_>>().join(", ")
     }
 

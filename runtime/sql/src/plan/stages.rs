@@ -62,12 +62,12 @@ impl<'a> Stages<'a> {
             drafts.push(self.draft(relation, inputs)?);
         }
         let mut draft = drafts.pop().expect("the result is the last relation");
-        match key.filter(|_| self.mode != Mode::Bounded) {
-            Some(key) => draft = self.end_table(draft, result, key, is_open)?,
+        match key {
+            Some(key) if self.mode != Mode::Bounded => draft = self.end_table(draft, result, key, is_open)?,
             None if result.shape.kind == Kind::Growing && self.mode != Mode::Bounded => {
                 _ = draft.steps_after(Kind::Rows)
             }
-            None => (),
+            _ => (),
         }
         self.add(draft, self.name.to_owned()).and(Ok(self.done))
     }
@@ -391,20 +391,24 @@ fn open_table() -> ProcessorRow {
 /// The `HAVING` of an aggregate with some conditions on its results. None if they need more than its columns.
 fn merged_having(calls: &SqlAggregate, conditions: &[Expr]) -> Option<String> {
     let items = parse_select_list(calls.columns.as_ref()?).ok()?;
-    let mut merged = Vec::from_iter(calls.having.as_deref().map(parse_expression).transpose().ok()?);
+    let having = calls.having.as_deref().map(parse_expression).transpose().ok()?;
+    let mut merged: Vec<_> = having.into_iter().collect();
     let mut bytes = 0;
     for mut condition in conditions.iter().cloned() {
         let replaced = rewrite(&mut condition, &mut |expr, _| {
             let Some(name) = expr.as_column() else { return Ok(false) };
             let found = items.iter().find_map(|item| match item {
                 SelectItem::Value { value, alias } => {
-                    Some(value).filter(|_| alias.as_ref().or(value.as_column()).is_some_and(|it| it.text == name.text))
+                    let own = alias.as_ref().or(value.as_column())?;
+                    if own.text == name.text { Some(value) } else { None }
                 }
                 _ => None,
             });
             bytes += found.map_or(0, |value| value.to_string().len());
-            *expr =
-                found.filter(|_| bytes <= MERGED_HAVING_BYTES_MAX).ok_or_else(|| name.unknown("column", []))?.clone();
+            *expr = match found {
+                Some(value) if bytes <= MERGED_HAVING_BYTES_MAX => value.clone(),
+                _ => return Err(name.unknown("column", [])),
+            };
             Ok(true)
         });
         merged.push(replaced.ok().map(|()| condition)?);

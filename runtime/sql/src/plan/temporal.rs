@@ -62,7 +62,7 @@ pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) ->
 pub(super) fn check_joins(result: &Relation, planner: &Planner<'_>) -> Result<(), SqlError> {
     for span in planner.temporal_joins.borrow().iter().copied() {
         let mut relations = result.inputs_first().into_iter();
-        let join = relations.find(|it| matches!(&it.operation, Operation::Join(join) if join.span == span));
+        let join = relations.find(|relation| matches!(&relation.operation, Operation::Join(join) if join.span == span));
         if !join.is_some_and(|join| !join.inputs[0].shape.is_table() && join.inputs[1].shape.is_table()) {
             return Err(SqlError::invalid(span, RULE));
         }
@@ -89,7 +89,8 @@ fn is_time(column: &Name, source: &Source, catalog: &dyn Catalog) -> bool {
     let mut inner_names = query.items.iter().filter_map(|item| match item {
         SelectItem::All { .. } => Some(column),
         SelectItem::Value { value: Expr { kind: ExprKind::Column { name, .. }, .. }, alias } => {
-            Some(name).filter(|_| column.text.eq_ignore_ascii_case(&alias.as_ref().unwrap_or(name).text))
+            let shown = alias.as_ref().unwrap_or(name);
+            if column.text.eq_ignore_ascii_case(&shown.text) { Some(name) } else { None }
         }
         SelectItem::Value { .. } | SelectItem::Fields { .. } => None,
     });

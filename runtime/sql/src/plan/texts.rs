@@ -105,7 +105,10 @@ impl Declaration {
             ("KAFKA_TOPIC", (self.topic != self.name).then(|| self.topic.clone())),
             ("KEY_FORMAT", (format.key != usual.key).then_some(key_format)),
             ("VALUE_FORMAT", (format.value != usual.value).then_some(value_format)),
-            ("VALUE_DELIMITER", format.delimiter.map(|it| if it == '\t' { "TAB".to_owned() } else { it.to_string() })),
+            (
+                "VALUE_DELIMITER",
+                format.delimiter.map(|char| if char == '\t' { "TAB".to_owned() } else { char.to_string() }),
+            ),
             ("WRAP_SINGLE_VALUE", format.unwrapped.then(|| "false".to_owned())),
             ("TIMESTAMP", self.row.timestamp.clone()),
             ("TIMESTAMP_FORMAT", self.row.timestamp_format.clone()),
@@ -138,7 +141,8 @@ impl FunctionDeclaration {
             );
         }
         let aggregate = if self.is_aggregate { "AGGREGATE " } else { "" };
-        let config = self.config.as_ref().map(|it| format!(" CONFIG {}", string_literal(it))).unwrap_or_default();
+        let config =
+            self.config.as_ref().map(|config| format!(" CONFIG {}", string_literal(config))).unwrap_or_default();
         format!(
             "CREATE {aggregate}FUNCTION {}({}) RETURNS {} AS MODULE {}{config}",
             Name::exact(&self.name),

@@ -49,11 +49,9 @@ pub struct Settings<'a> {
 /// What a statement asks for.
 #[derive(Clone, Debug)]
 pub enum Plan {
-    /// `SELECT`.
     Query(Box<QueryPlan>),
     /// `CREATE STREAM` or `CREATE TABLE`.
     Create(Box<CreatePlan>),
-    /// `CREATE FUNCTION`.
     CreateFunction {
         /// What to store.
         declaration: FunctionDeclaration,
@@ -66,7 +64,6 @@ pub enum Plan {
     CreateView(Box<ViewPlan>),
     /// `INSERT INTO … SELECT`.
     InsertQuery {
-        /// The stream.
         name: String,
         topic: String,
         /// What to run.
@@ -90,7 +87,6 @@ pub enum Plan {
     },
     /// `UPDATE`, or `DELETE` with another condition.
     Change(Box<ChangePlan>),
-    /// `DROP`.
     Drop {
         /// What the name is.
         kind: ObjectKind,
@@ -103,11 +99,9 @@ pub enum Plan {
         /// Whether to delete its topic too.
         delete_topic: bool,
     },
-    /// `SHOW`.
     Show(ShowKind),
     /// `SHOW CREATE`. Without a name, it shows all definitions.
     ShowCreate(Option<ObjectKind>, Option<Name>),
-    /// `DESCRIBE`.
     Describe {
         /// For a topic without one, it says how queries read the topic.
         declaration: Declaration,
@@ -116,7 +110,6 @@ pub enum Plan {
     },
     /// `DESCRIBE` of a view, with the query that selects all its columns.
     DescribeView(Box<QueryPlan>),
-    /// `EXPLAIN`.
     Explain(Vec<Stage>),
     /// `PAUSE`, `RESUME` or `TERMINATE`.
     Control {
@@ -125,7 +118,6 @@ pub enum Plan {
         /// The processor, as it was written.
         name: Name,
     },
-    /// `REBUILD`.
     Rebuild(RebuildStatement),
     /// `CANCEL REBUILD`, with the name as it was written.
     CancelRebuild(Name),
@@ -150,7 +142,6 @@ impl Plan {
     }
 }
 
-/// A new view.
 #[derive(Clone, Debug)]
 pub struct ViewPlan {
     pub name: String,
@@ -211,7 +202,6 @@ pub struct NewSchema {
 pub struct NewTopic {
     /// Whether the statement reads as if the topic exists.
     pub is_expected: bool,
-    /// The number of partitions.
     pub partitions: u32,
     /// The replication factor; the broker's default if there is none.
     pub replicas: Option<u16>,
@@ -266,7 +256,6 @@ pub struct Stage {
     pub relations: String,
 }
 
-/// A record to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecord {
     pub key: Option<Vec<u8>>,
@@ -294,7 +283,6 @@ pub struct QueryPlan {
     pub is_table: bool,
     /// Whether it has `EMIT`.
     pub is_push: bool,
-    /// `LIMIT`.
     pub limit: Option<u64>,
     /// Whether it is a push query that only filters, projects and unites streams, and looks rows up in tables.
     pub allows_cursor: bool,

@@ -131,7 +131,11 @@ impl Typing<'_> {
                 format!("{name} is an aggregate: it cannot stand in another one, nor in GROUP BY or PARTITION BY");
             return Err(SqlError::invalid(name.span, detail));
         }
-        if let ([array], true) = (arguments, name.is("EXPLODE") && self.place != Place::Condition && !is_in_lambda) {
+        if let [array] = arguments
+            && name.is("EXPLODE")
+            && self.place != Place::Condition
+            && !is_in_lambda
+        {
             inner.place = if has_groups { Place::InOver } else { Place::Condition };
             return exploded_type(bind(array, &mut inner)?.ty(), array.span).map(Some);
         }

@@ -121,8 +121,11 @@ impl SourceRead<'_> {
 
 fn reads_of(document: &mut ProcessorDocument) -> Vec<SourceRead<'_>> {
     let mut reads = Vec::new();
-    let mut inputs = Vec::from_iter(&mut document.inputs);
-    if let (Some(source), Some(row), true) = (document.sources.first(), &mut document.row, inputs.is_empty()) {
+    let mut inputs: Vec<_> = document.inputs.iter_mut().collect();
+    if inputs.is_empty()
+        && let Some(source) = document.sources.first()
+        && let Some(row) = &mut document.row
+    {
         reads.push(SourceRead { topic: &source.topic, row, steps: &document.steps });
     }
     for side in document.join.iter_mut().flat_map(|join| [&mut join.left, &mut join.right]) {

@@ -36,7 +36,9 @@ const BOUNDS: [(Bound, &str, &str); 3] = [
 /// Rewrites one `SELECT`, whose inner queries are rewritten already.
 pub(super) fn write_out(query: &mut Query, catalog: &dyn Catalog) -> Result<(), SqlError> {
     group_by_call(query, catalog)?;
-    if let Some(from) = query.from.as_ref().filter(|_| query.window.is_none() && has_stream_rows(query, catalog))
+    if let Some(from) = &query.from
+        && query.window.is_none()
+        && has_stream_rows(query, catalog)
         && let Some(function) = &from.window
     {
         let columns = BoundColumns { source: own_name(from).cloned() };
@@ -74,7 +76,8 @@ struct BoundColumns {
 impl BoundColumns {
     fn find(&self, value: &Expr) -> Option<Bound> {
         let ExprKind::Column { source, name } = &value.kind else { return None };
-        let is_own = source.as_ref().is_none_or(|it| self.source.as_ref().is_some_and(|own| means(it, &own.text)));
+        let is_own =
+            source.as_ref().is_none_or(|written| self.source.as_ref().is_some_and(|own| means(written, &own.text)));
         BOUNDS.iter().find(|(_, column, _)| is_own && means(name, column)).map(|found| found.0)
     }
 
@@ -91,14 +94,15 @@ impl BoundColumns {
         let selects_bound = selected_values(&query).any(|value| self.find(value).is_some());
         let is_all = query.group_by.has_only_all() && selects_bound;
         if is_all {
-            keys = selected_values(&query).filter(|it| !self.are_in(it) && is_key(it)).cloned().collect();
+            keys = selected_values(&query).filter(|value| !self.are_in(value) && is_key(value)).cloned().collect();
         }
         if (bounds.is_empty() && !is_all) || !query.group_by.remove(&bounds) {
             return Ok(None);
         }
         let conditions = query.condition.take().map(trees::conjuncts).unwrap_or_default();
-        let (of_windows, of_rows): (Vec<_>, _) = conditions.into_iter().partition(|it| self.are_in(it));
-        let mut used = of_windows.iter().flat_map(Expr::parts).filter(|it| matches!(it.kind, ExprKind::Column { .. }));
+        let (of_windows, of_rows): (Vec<_>, _) = conditions.into_iter().partition(|condition| self.are_in(condition));
+        let mut used =
+            of_windows.iter().flat_map(Expr::parts).filter(|part| matches!(part.kind, ExprKind::Column { .. }));
         let parts = query.expressions().into_iter().flat_map(Expr::parts);
         let mut of_each_row = parts.filter(|part| is_aggregate_call(part)).chain(&keys).chain(query.join_conditions());
         if used.any(|column| self.find(column).is_none())
@@ -113,7 +117,8 @@ impl BoundColumns {
         query.having = trees::all(query.having.take().into_iter().chain(of_windows).collect());
         for item in &mut query.items {
             if let SelectItem::Value { value, alias: alias @ None } = item {
-                *alias = BOUNDS.iter().find(|it| Some(it.0) == self.find(value)).map(|it| Name::exact(it.1));
+                *alias =
+                    BOUNDS.iter().find(|bound| Some(bound.0) == self.find(value)).map(|bound| Name::exact(bound.1));
             }
         }
         query.from.iter_mut().for_each(|from| from.window = None);
@@ -144,7 +149,9 @@ fn group_by_call(query: &mut Query, catalog: &dyn Catalog) -> Result<(), SqlErro
 
 fn bound_of_call(value: &Expr, function: &str, time: &Expr, window: &Window) -> Result<Option<Bound>, SqlError> {
     let ExprKind::Call { name, arguments, .. } = &value.kind else { return Ok(None) };
-    let Some((bound, ..)) = BOUNDS.iter().find(|it| name.is(&format!("{function}_{}", it.2))) else { return Ok(None) };
+    let Some((bound, ..)) = BOUNDS.iter().find(|bound| name.is(&format!("{function}_{}", bound.2))) else {
+        return Ok(None);
+    };
     let is_same = arguments.split_first().is_some_and(|(own_time, durations)| {
         let own = Window::of_call(function, durations, window.span);
         own == Some(Ok(*window)) && without_source(own_time).eq_ignore_ascii_case(&without_source(time))
@@ -252,7 +259,8 @@ fn time_of(source: &Source, function: &SourceWindow, catalog: &dyn Catalog) -> E
 /// gets the error of `WINDOW`.
 fn has_stream_rows(query: &Query, catalog: &dyn Catalog) -> bool {
     let only_looks_up = query.joins.iter().all(|join| {
-        let is_table = stored(&join.source, catalog).is_some_and(|it| it.is_table()) && join.source.window.is_none();
+        let is_table = stored(&join.source, catalog).is_some_and(|declaration| declaration.is_table())
+            && join.source.window.is_none();
         is_table && matches!(join.kind, JoinKindWord::Inner | JoinKindWord::Left)
     });
     only_looks_up && query.from.as_ref().is_some_and(|from| is_stream(from, catalog))
@@ -261,8 +269,8 @@ fn has_stream_rows(query: &Query, catalog: &dyn Catalog) -> bool {
 fn is_stream(source: &Source, catalog: &dyn Catalog) -> bool {
     stored(source, catalog).is_none_or(|declaration| !declaration.is_table())
         && source.queries().iter().all(|query| {
-            let is_plain =
-                query.group_by.values.is_empty() && query.from.as_ref().is_some_and(|it| is_stream(it, catalog));
+            let is_plain = query.group_by.values.is_empty()
+                && query.from.as_ref().is_some_and(|source| is_stream(source, catalog));
             is_plain || query.window.is_some()
         })
 }

@@ -96,14 +96,18 @@ impl RowCall {
             levada_model::cancellation_point();
             let record = record?;
             run.push_record(&record)?;
-            rows.extend((run.outputs.list.len() > rows.len()).then_some(record));
+            if run.outputs.list.len() > rows.len() {
+                rows.push(record);
+            }
         }
         let mut writer = SectionWriter::default();
         let mut first = None;
-        for (row, draft) in rows.iter().zip(&run.outputs.list).filter(|_| !run.outcome.is_too_large) {
-            let Some(value) = draft.value.clone() else { continue };
-            writer.push(row.offset, row.timestamp, None, Some(&run.outputs.bytes[value]), &[]);
-            first.get_or_insert(row);
+        if !run.outcome.is_too_large {
+            for (row, draft) in rows.iter().zip(&run.outputs.list) {
+                let Some(value) = draft.value.clone() else { continue };
+                writer.push(row.offset, row.timestamp, None, Some(&run.outputs.bytes[value]), &[]);
+                first.get_or_insert(row);
+            }
         }
         let section = first.map(|row| writer.finish(row.topic.clone(), row.partition));
         Ok((run, rows, section.map(|section| CallBatch { moment: batch.moment, sections: vec![section] })))
@@ -172,7 +176,9 @@ impl RowCall {
         let members =
             row.value.and_then(|row| row.trim_ascii_end().strip_suffix(b"}")).ok_or("the row is no JSON object")?;
         out.extend_from_slice(members);
-        out.extend((!members.trim_ascii_end().ends_with(b"{")).then_some(b','));
+        if !members.trim_ascii_end().ends_with(b"{") {
+            out.push(b',');
+        }
         json::write_string(&self.column, out);
         out.push(b':');
         value.write_json(out);

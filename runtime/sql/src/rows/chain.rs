@@ -265,9 +265,12 @@ impl RowChain {
             }
             _ => None,
         });
-        let Some(load) = load.filter(|_| self.has_non_finite) else {
-            self.pass(from);
-            return from;
+        let load = match load {
+            Some(load) if self.has_non_finite => load,
+            _ => {
+                self.pass(from);
+                return from;
+            }
         };
         let slot = self.new_slot();
         self.operations.push(Operation::AddExcess { slot, from, load });

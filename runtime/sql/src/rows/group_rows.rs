@@ -51,7 +51,10 @@ impl RowProgram {
     /// name is NULL. A tombstone and a row without a group stay outputs. So do all rows of a program that reads no source, or lacks
     /// a column.
     pub fn give_group_rows(&mut self, names: &[Option<&str>]) {
-        let (true, GroupEnd::Slots(key)) = (self.reader.is_source, &self.group) else { return };
+        if !self.reader.is_source {
+            return;
+        }
+        let GroupEnd::Slots(key) = &self.group else { return };
         let key: Vec<_> = key.clone().collect();
         let columns = names.iter().map(|name| name.map_or(Some(None), |name| self.slot_of(name).map(Some)));
         let Some(columns) = columns.collect::<Option<Vec<_>>>() else { return };
@@ -77,9 +80,13 @@ impl RowProgram {
     /// If the last step computes `ARRAY[…]` in this slot, it computes only the elements from now on. Returns their slots. The key of
     /// each bounded `GROUP BY` is such an array, so that NULL is a group.
     fn replace_array(&mut self, slot: usize) -> Option<Vec<usize>> {
-        let index = self.operations.iter().position(|it| matches!(it, Operation::Compute(to, _) if *to == slot))?;
-        let after_step = self.operations[index..].iter().skip_while(|it| !matches!(it, Operation::Passed(_)));
-        let is_last = after_step.skip(1).all(|it| matches!(it, Operation::Load(..)));
+        let index = self
+            .operations
+            .iter()
+            .position(|operation| matches!(operation, Operation::Compute(to, _) if *to == slot))?;
+        let after_step =
+            self.operations[index..].iter().skip_while(|operation| !matches!(operation, Operation::Passed(_)));
+        let is_last = after_step.skip(1).all(|operation| matches!(operation, Operation::Load(..)));
         if !is_last || !matches!(&self.operations[index], Operation::Compute(_, bound) if bound.is_array()) {
             return None;
         }

@@ -18,7 +18,6 @@ use crate::mixed_kinds::ValueUse;
 use crate::syntax::{Expr, Name, PartParser};
 use crate::types::Type;
 
-/// A compiled join.
 pub struct RowJoin {
     /// For the left and the right side; none for a table's own key.
     on: [Option<Vec<Expr>>; 2],
@@ -58,7 +57,7 @@ impl RowJoin {
         }
         let named = [left.named, right.named].concat();
         let is_table = left.is_table && right.is_table;
-        let key = left.key.filter(|_| join.is_foreign_key());
+        let key = if join.is_foreign_key() { left.key } else { None };
         Ok(Self {
             on: [left_on, right_on],
             window_keys: [join.left.window_key.clone(), join.right.window_key.clone()],
@@ -106,7 +105,9 @@ impl RowJoin {
             .map(|row| row.and_then(|row| row.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")).unwrap_or_default());
         out.push(b'{');
         out.extend_from_slice(left);
-        out.extend((!left.is_empty() && !right.is_empty()).then_some(b','));
+        if !left.is_empty() && !right.is_empty() {
+            out.push(b',');
+        }
         out.extend_from_slice(right);
         out.push(b'}');
     }
@@ -144,8 +145,8 @@ fn convert_key(mut operand: Operand, to: &Type) -> Bound {
 
 fn own_key_types<'a>(key: &'a KeyLayout, bounds: &'a [WindowBoundWord]) -> impl Iterator<Item = &'a Type> {
     // Windows without groups have no key besides their bounds.
-    let columns = key.columns.iter().filter(|_| key.is_declared || bounds.is_empty());
-    columns.map(|column| &column.1).chain(bounds.iter().map(|_| &Type::BigInt))
+    let columns: &[(String, Type)] = if key.is_declared || bounds.is_empty() { &key.columns } else { &[] };
+    columns.iter().map(|column| &column.1).chain(bounds.iter().map(|_| &Type::BigInt))
 }
 
 /// The expressions of a side's key, their types, and the side's columns.

@@ -144,11 +144,13 @@ impl RoutingTerm {
         };
         let (conversion, constants) = compared_with(bind(condition, &mut RowChain::of_source(row).ok()?).ok()?)?;
         // JSON and nested values are equal by rules of their own.
-        if constants.iter().any(|it| matches!(it, Value::Json(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_)))
+        if constants
+            .iter()
+            .any(|value| matches!(value, Value::Json(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_)))
         {
             return None;
         }
-        let mut values: Vec<_> = constants.into_iter().filter(|it| !it.is_null()).map(RouteValue::of).collect();
+        let mut values: Vec<_> = constants.into_iter().filter(|value| !value.is_null()).map(RouteValue::of).collect();
         values.sort_unstable();
         values.dedup();
         Some(Self { column: RoutingColumn::new(row, column, conversion)?, values })

@@ -180,9 +180,10 @@ impl<'a> Run<'a> {
             }
             _ => self.key_values.clear(),
         }
-        let Some((load, pattern)) = reader.time.as_ref().filter(|_| self.input.value.is_some()) else {
+        let Some((load, pattern)) = &reader.time else { return Ok(true) };
+        if self.input.value.is_none() {
             return Ok(true);
-        };
+        }
         let time = self.load(load).and_then(|value| {
             to_time(value, pattern.as_ref(), &mut Doubts::counted(Role::RowTime, &load.label, &mut self.faults))
         });
@@ -332,8 +333,9 @@ impl<'a> Run<'a> {
         };
         if let Some((part, failure)) = lost {
             let mut operations = self.program.operations.iter();
-            let is_copied =
-                operations.any(|it| matches!(it, Operation::AddExcess { load: copy, .. } if copy.label == load.label));
+            let is_copied = operations.any(
+                |operation| matches!(operation, Operation::AddExcess { load: copy, .. } if copy.label == load.label),
+            );
             warn_of_lost_part(&subject_of_part(&load.label, &load.ty), (part, failure), is_copied, &mut self.faults);
         }
         rest
@@ -462,7 +464,10 @@ impl<'a> Run<'a> {
     }
 
     fn add_bounds(&mut self, columns: usize, bounds: &[WindowBoundWord]) {
-        if let Some((_, window)) = self.input.key.filter(|_| !bounds.is_empty()).and_then(|key| read_window(key).ok()) {
+        if !bounds.is_empty()
+            && let Some(key) = self.input.key
+            && let Ok((_, window)) = read_window(key)
+        {
             self.key_values.truncate(columns);
             self.key_values.extend(bounds.iter().map(|bound| Value::Int(window[*bound as usize])));
         }

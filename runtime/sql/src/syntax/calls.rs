@@ -37,7 +37,6 @@ pub(crate) struct SortOrder {
     pub(crate) has_nulls_first: bool,
 }
 
-/// A call with `OVER`.
 #[derive(Clone, Debug)]
 pub struct OverCall {
     pub(crate) name: Name,
@@ -124,7 +123,7 @@ impl OverCall {
     }
 
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
-        let of_call = self.arguments.iter_mut().chain(self.clauses.iter_mut().flat_map(|it| it.values_mut()));
+        let of_call = self.arguments.iter_mut().chain(self.clauses.iter_mut().flat_map(|clauses| clauses.values_mut()));
         of_call.chain(&mut self.window.partition_by).chain(self.window.order_by.iter_mut().map(|item| &mut item.value))
     }
 }
@@ -183,7 +182,7 @@ impl Parser<'_> {
         let is_clause = ["ROWS", "RANGE", "GROUPS", "GRACE"].iter().any(|word| self.is_at(word));
         let window = OverWindow {
             base: if self.is_at_name() && !is_clause { Some(self.name()?) } else { None },
-            partition_by: self.after("PARTITION BY", |it| it.short_list(Self::expression))?.unwrap_or_default(),
+            partition_by: self.after("PARTITION BY", |parser| parser.short_list(Self::expression))?.unwrap_or_default(),
             order_by: self.after("ORDER BY", Self::sort_items)?.unwrap_or_default(),
             frame: self.frame()?,
             grace_ms: self.after("GRACE PERIOD", Self::duration)?,
@@ -221,8 +220,8 @@ impl Parser<'_> {
             return Ok(0.0);
         }
         let is_range = matches!(unit, FrameUnit::Range | FrameUnit::Time);
-        let is_number =
-            self.peek().kind == TokenKind::Number && ["PRECEDING", "FOLLOWING"].iter().any(|it| self.ahead(1).is(it));
+        let is_number = self.peek().kind == TokenKind::Number
+            && ["PRECEDING", "FOLLOWING"].iter().any(|word| self.ahead(1).is(word));
         let distance = if self.take("UNBOUNDED") {
             f64::INFINITY
         } else if !is_range {
@@ -270,7 +269,7 @@ impl Display for OverCall {
 
 impl Display for OverWindow {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let mut parts = Vec::from_iter(self.base.as_ref().map(Name::to_string));
+        let mut parts: Vec<_> = self.base.iter().map(Name::to_string).collect();
         if !self.partition_by.is_empty() {
             parts.push(format!("PARTITION BY {}", List(&self.partition_by)));
         }

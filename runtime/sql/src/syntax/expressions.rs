@@ -275,7 +275,7 @@ impl Parser<'_> {
             TokenKind::Word
                 if ["EXISTS ( SELECT", "EXISTS ( WITH", "EXISTS ( ( SELECT", "EXISTS ( ( WITH"]
                     .iter()
-                    .any(|it| self.is_at(it)) =>
+                    .any(|word| self.is_at(word)) =>
             {
                 Self::subquery
             }
@@ -423,7 +423,7 @@ impl Parser<'_> {
                 false => clauses.is_distinct = true,
             }
         }
-        let arguments = Vec::from_iter(self.leading_unit(&name)?);
+        let arguments: Vec<_> = self.leading_unit(&name)?.into_iter().collect();
         self.rest_of_call(name, arguments, clauses)
     }
 

@@ -85,8 +85,8 @@ impl Parser<'_> {
     /// For the place of a source's alias without `AS`. A word that the statement uses before a point is such an alias.
     pub(super) fn check_alias(&mut self) -> Result<(), SqlError> {
         let word = self.peek();
-        let is_doubtful = DOUBTFUL_ALIASES.iter().any(|it| word.is(it));
-        if (is_doubtful || JOIN_KINDS.iter().any(|it| word.is(it.0))) && self.is_qualifier(word.text) {
+        let is_doubtful = DOUBTFUL_ALIASES.iter().any(|alias| word.is(alias));
+        if (is_doubtful || JOIN_KINDS.iter().any(|kind| word.is(kind.0))) && self.is_qualifier(word.text) {
             return Ok(());
         }
         if is_doubtful && self.join_words().is_some() {
@@ -103,13 +103,13 @@ impl Parser<'_> {
     pub(super) fn reject_foreign_join(&self) -> Result<(), SqlError> {
         self.reject(&AFTER_SOURCES)?;
         let words = (0..self.join_words().unwrap_or(0)).map(|ahead| self.ahead(ahead));
-        let mut kinds = words.filter_map(|word| Some((word.span, JOIN_KINDS.iter().find(|it| word.is(it.0))?.1)));
+        let mut kinds = words.filter_map(|word| Some((word.span, JOIN_KINDS.iter().find(|kind| word.is(kind.0))?.1)));
         kinds.next().map_or(Ok(()), |(span, (feature, remedy))| Err(SqlError::unsupported(span, feature, remedy)))
     }
 
     /// How many words come before the next `JOIN`, if each of them belongs to a join in some dialect.
     fn join_words(&self) -> Option<usize> {
-        let known = JOIN_KINDS.map(|it| it.0).into_iter().chain(DOUBTFUL_ALIASES).chain(JOIN_SIDES);
+        let known = JOIN_KINDS.map(|kind| kind.0).into_iter().chain(DOUBTFUL_ALIASES).chain(JOIN_SIDES);
         let count = (0..=JOIN_WORDS_MAX).find(|ahead| !known.clone().any(|word| self.ahead(*ahead).is(word)))?;
         Some(count).filter(|count| self.ahead(*count).is("JOIN"))
     }

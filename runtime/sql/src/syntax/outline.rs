@@ -38,7 +38,7 @@ impl Statement {
                     None => ObjectKind::Stream,
                 };
                 let named = find(&create.properties, "KAFKA_TOPIC");
-                (Some(kind), &create.name, Some(named.map_or(&create.name.text, |it| &it.value).clone()))
+                (Some(kind), &create.name, Some(named.map_or(&create.name.text, |property| &property.value).clone()))
             }
             StatementKind::CreateView(view) => (Some(ObjectKind::View), &view.name, None),
             StatementKind::CreateFunction(function) => (Some(ObjectKind::Function), &function.name, None),

@@ -101,7 +101,8 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn begin_statement(&mut self) {
-        let length = self.tokens[self.next..].iter().take_while(|it| !it.is(";") && it.kind != TokenKind::End).count();
+        let length =
+            self.tokens[self.next..].iter().take_while(|token| !token.is(";") && token.kind != TokenKind::End).count();
         self.statement = self.next..self.next + length;
         self.patterns = 0;
     }
@@ -300,7 +301,9 @@ impl<'a> Parser<'a> {
             [others @ .., last] if !others.is_empty() => self.unexpected(&format!("{} or {last}", others.join(", "))),
             _ => self.unexpected(&words.concat()),
         };
-        if let Some(word) = closest(self.peek().text, words).filter(|_| words.len() > 1) {
+        if words.len() > 1
+            && let Some(word) = closest(self.peek().text, words)
+        {
             error.detail += &format!(": did you mean {word}?");
         }
         error

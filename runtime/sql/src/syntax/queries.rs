@@ -140,8 +140,8 @@ impl Query {
     }
 
     fn parts_mut(&mut self) -> (Vec<&mut Source>, Vec<&mut Expr>) {
-        let mut sources = Vec::from_iter(&mut self.from);
-        let mut values = Vec::from_iter(&mut self.distinct_on);
+        let mut sources: Vec<_> = self.from.iter_mut().collect();
+        let mut values: Vec<_> = self.distinct_on.iter_mut().collect();
         for item in &mut self.items {
             if let SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } = item {
                 values.push(value);
@@ -165,7 +165,7 @@ impl Query {
     fn inner_queries(&self) -> Vec<&Self> {
         let parts = self.expressions().into_iter().flat_map(Expr::parts);
         let in_expressions =
-            parts.filter_map(|part| if let ExprKind::Query(it) = &part.kind { Some(&it.query) } else { None });
+            parts.filter_map(|part| if let ExprKind::Query(inner) = &part.kind { Some(&inner.query) } else { None });
         self.sources().flat_map(Source::queries).chain(in_expressions).map(|query| &**query).collect()
     }
 
@@ -176,8 +176,9 @@ impl Query {
     /// All inner queries have passed such a check, so it visits few.
     pub(crate) fn check_limits(&self) -> Result<(), SqlError> {
         let mut inner = self.inner_queries().into_iter();
-        let selects = inner
-            .try_fold(1, |count, query| Some(count + query.all_queries().len()).filter(|it| *it <= SQL_SELECTS_MAX));
+        let selects = inner.try_fold(1, |count, query| {
+            Some(count + query.all_queries().len()).filter(|total| *total <= SQL_SELECTS_MAX)
+        });
         if selects.is_none() {
             let detail = format!(
                 "the query has more than {SQL_SELECTS_MAX} SELECTs, if each use of a name of WITH counts, and a UNION, EXCEPT or \
@@ -373,7 +374,7 @@ impl Parser<'_> {
             TokenKind::Symbol("*") => self.ahead(2).is("FROM") || self.ahead(2).is(","),
             TokenKind::Symbol(symbol) => matches!(symbol, "(" | "?"),
             TokenKind::Word if next.is("NOT") => {
-                !["IN", "LIKE", "ILIKE", "BETWEEN"].iter().any(|it| self.ahead(2).is(it))
+                !["IN", "LIKE", "ILIKE", "BETWEEN"].iter().any(|word| self.ahead(2).is(word))
             }
             TokenKind::Word if ["ILIKE", "ISNULL", "NOTNULL"].iter().any(|word| next.is(word)) => false,
             TokenKind::Word => {

@@ -47,7 +47,6 @@ const UNSUPPORTED: [(&str, (&str, &str)); 19] = [
     ("SHOW CONNECTORS", CONNECTORS),
 ];
 
-/// A parsed statement.
 #[derive(Clone, Debug)]
 pub struct Statement {
     /// Its text, without `;` and without the comments around it. A last comment that gives a warning belongs to it.
@@ -164,7 +163,6 @@ pub enum ObjectKind {
     Function,
 }
 
-/// What `SHOW` lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShowKind {
     Streams,
@@ -176,7 +174,6 @@ pub enum ShowKind {
     Functions,
 }
 
-/// `REBUILD`.
 #[derive(Clone, Debug)]
 pub struct RebuildStatement {
     /// A query, or the stream or table that it writes.
@@ -225,12 +222,10 @@ impl Statement {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }
     }
 
-    /// Whether it is `UPDATE`.
     pub fn is_update(&self) -> bool {
         matches!(self.kind, StatementKind::Update { .. })
     }
 
-    /// Whether it is `SET`.
     pub fn is_set(&self) -> bool {
         matches!(self.kind, StatementKind::Set { .. })
     }

@@ -6,16 +6,13 @@ use super::subqueries::Subquery;
 use crate::error::Span;
 use crate::types::Type;
 
-/// An expression.
 #[derive(Clone, Debug)]
 pub struct Expr {
-    /// What it is.
     pub kind: ExprKind,
     /// Where it was written.
     pub span: Span,
 }
 
-/// The forms of expressions.
 #[derive(Clone, Debug)]
 pub enum ExprKind {
     /// `NULL`.
@@ -130,9 +127,7 @@ pub struct ColumnDefinition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ColumnRole {
     Value,
-    /// `KEY`.
     Key,
-    /// `PRIMARY KEY`.
     PrimaryKey,
     /// `HEADERS`: all of them.
     Headers,

@@ -36,7 +36,7 @@ pub(crate) struct SourceWindow {
 impl Window {
     /// The window of the function with this name and these durations. None for another function.
     pub(crate) fn of_call(function: &str, durations: &[Expr], span: Span) -> Option<Result<Self, SqlError>> {
-        let (name, kind, names) = FUNCTIONS.into_iter().find(|it| it.0.eq_ignore_ascii_case(function))?;
+        let (name, kind, names) = FUNCTIONS.into_iter().find(|known| known.0.eq_ignore_ascii_case(function))?;
         let ms: Result<Vec<_>, _> = durations.iter().map(milliseconds).collect();
         Some(ms.and_then(|ms| {
             let (advance_ms, size_ms, offset_ms) = match (kind, &ms[..]) {
@@ -74,14 +74,14 @@ impl Window {
 impl Parser<'_> {
     pub(super) fn is_at_source_window(&self) -> bool {
         let first = if self.is_at("TABLE (") { 2 } else { 0 };
-        FUNCTIONS.iter().any(|it| self.ahead(first).is(it.0)) && self.ahead(first + 1).is("(")
+        FUNCTIONS.iter().any(|function| self.ahead(first).is(function.0)) && self.ahead(first + 1).is("(")
     }
 
     /// A source in its function, without an alias.
     pub(super) fn source_with_window(&mut self) -> Result<Source, SqlError> {
         let start = self.peek().span;
         let is_in_table = self.take("TABLE (");
-        let (function, kind, names) = self.choose(&FUNCTIONS.map(|it| (it.0, it)))?;
+        let (function, kind, names) = self.choose(&FUNCTIONS.map(|function| (function.0, function)))?;
         self.expect("(")?;
         self.argument_name("DATA")?;
         if !self.ahead(1).is(",") {

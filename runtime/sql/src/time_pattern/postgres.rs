@@ -209,7 +209,8 @@ impl Case {
 fn take_field(pattern: &mut &str) -> Option<Item> {
     let mut rest = *pattern;
     let is_padded = take_word(&mut rest, "FM").or_else(|| take_word(&mut rest, "TM")).is_none();
-    let (index, case) = FIELDS.iter().enumerate().find_map(|(index, it)| Some((index, take_word(&mut rest, it.0)?)))?;
+    let (index, case) =
+        FIELDS.iter().enumerate().find_map(|(index, field)| Some((index, take_word(&mut rest, field.0)?)))?;
     let ordinal = take_word(&mut rest, "TH");
     *pattern = rest;
     Some(Item::Field { index, case, is_padded, ordinal })

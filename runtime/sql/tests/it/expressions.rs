@@ -25,11 +25,15 @@ fn check(table: &str) {
         let (ty, outcome) = run(expression).unwrap_or_else(|error| panic!("{expression}: {error}"));
         let row = lines(&outcome).concat();
         let mut actual = row[r#"{"v":"#.len()..row.len() - 1].to_owned();
-        actual.extend(expected.contains(" :: ").then(|| format!(" :: {ty}")));
+        if expected.contains(" :: ") {
+            actual += &format!(" :: {ty}");
+        }
         actual.extend(
             outcome.faults.iter().map(|fault| format!(" ! {}", fault.cause.trim_start_matches("gave NULL for "))),
         );
-        wrong.extend((actual != expected).then(|| format!("{line}, but it is {actual}")));
+        if actual != expected {
+            wrong.push(format!("{line}, but it is {actual}"));
+        }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

@@ -23,7 +23,7 @@ fn write_and_read(columns: &str, format: &Json, row: &str) -> (Option<Vec<u8>>, 
     let record = written.outputs[0].record.clone();
     let reader = RowChain::of_source(&part(json!({"columns": columns, "format": format}))).expect(columns);
     let read = reader.into_rows().run(&next_batch(written)).expect("a valid batch");
-    let has_doubts_only = read.rejected.is_empty() && read.faults.iter().all(|it| it.kind == FaultKind::Doubtful);
+    let has_doubts_only = read.rejected.is_empty() && read.faults.iter().all(|fault| fault.kind == FaultKind::Doubtful);
     assert!(has_doubts_only, "{row} as {format}: {:?}", problems(&read));
     assert_eq!(String::from_utf8_lossy(read.outputs[0].record.value.as_ref().expect("a row")), row, "{format}");
     (record.key.map(Vec::from), record.value.expect("a value").into())

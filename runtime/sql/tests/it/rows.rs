@@ -170,7 +170,7 @@ fn group_rows_have_only_the_columns_that_aggregates_read() {
     assert_eq!(group_lines(&outcome), ["a=[null,1,null]", "a=[null,2,null]"]);
     let first = &outcome.group_rows.list[0];
     assert_eq!((first.offset, first.stored_at, first.timestamp), (Offset(0), Timestamp(1_000), Timestamp(7)));
-    assert_eq!(outcome.rejected.iter().map(|it| it.offset).collect::<Vec<_>>(), [Offset(1)]);
+    assert_eq!(outcome.rejected.iter().map(|rejection| rejection.offset).collect::<Vec<_>>(), [Offset(1)]);
     assert_eq!(groups(&outcome), [None], "the caller counts the row without a group");
 }
 

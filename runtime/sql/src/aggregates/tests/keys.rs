@@ -89,9 +89,9 @@ fn assert_same_order(ty: &Type, texts: &[String]) {
 
 #[test]
 fn keys_have_the_order_and_the_equality_of_their_values() {
-    let numbers = NUMBERS
-        .split_whitespace()
-        .flat_map(|it| [it.to_owned(), format!("-{}", it.trim_start_matches('-')), format!("\"{it}\"")]);
+    let numbers = NUMBERS.split_whitespace().flat_map(|number| {
+        [number.to_owned(), format!("-{}", number.trim_start_matches('-')), format!("\"{number}\"")]
+    });
     assert_same_order(&Type::Json, &numbers.collect::<Vec<_>>());
     let types = "BOOLEAN; INT; BIGINT; DOUBLE; DECIMAL(28,9); STRING; BYTES; DATE; TIME; TIMESTAMP; JSON; ARRAY<JSON>; \
         ARRAY<BYTES>; MAP<STRING, STRING>; STRUCT<a JSON, b STRING>; STRUCT<a STRING, b STRUCT<c BOOLEAN, d JSON>>; \

@@ -25,10 +25,10 @@ const TYPES: [&str; 4] = ["INT", "JSON", "DOUBLE", "DECIMAL(9,1)"];
 fn model(rows: &[Row]) -> Vec<(&'static str, Json)> {
     let sorted = sort(rows.iter().filter_map(|row| row.0));
     let falling: Vec<_> = sorted.iter().rev().copied().collect();
-    let different: Vec<_> = BTreeSet::from_iter(sorted.iter().copied()).into_iter().collect();
+    let different: Vec<_> = sorted.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
     let pairs: Vec<_> = rows.iter().filter_map(|row| row.0.zip(row.1)).collect();
-    let xx = spread(pairs.iter().map(|it| (it.0, it.0)));
-    let yy = spread(pairs.iter().map(|it| (it.1, it.1)));
+    let xx = spread(pairs.iter().map(|pair| (pair.0, pair.0)));
+    let yy = spread(pairs.iter().map(|pair| (pair.1, pair.1)));
     let xy = spread(pairs.iter().copied());
     let squares = spread(sorted.iter().map(|x| (*x, *x)));
     let count = sorted.len() as f64;
@@ -39,7 +39,8 @@ fn model(rows: &[Row]) -> Vec<(&'static str, Json)> {
     let ordered = sort(rows.iter().map(|(x, y)| (y.is_none(), y.map(|y| -y), x.is_none(), *x)));
     let ordered: Vec<_> = ordered.into_iter().map(|row| row.3).collect();
     let by_both = sort(rows.iter().filter_map(|(x, y)| Some((*y, -(*x)?))));
-    let kinds_of_y = BTreeSet::from_iter(rows.iter().map(|row| row.1));
+    let kinds_of_y: BTreeSet<_> = rows.iter().map(|row| row.1).collect();
+    let only_y = if kinds_of_y.len() == 1 { kinds_of_y.first() } else { None };
     let sum = different.iter().sum::<i64>();
     vec![
         ("MEDIAN(x)", json!(continuous(&sorted, 50))),
@@ -62,15 +63,15 @@ fn model(rows: &[Row]) -> Vec<(&'static str, Json)> {
         ("CORRELATION(x, y)", json!(xy / (xx * yy).sqrt())),
         ("BOOL_OR(y > 2)", json!(large.iter().max())),
         ("BOOL_AND(y > 2)", json!(large.iter().min())),
-        ("COUNT_IF(y > 2)", json!((!large.is_empty()).then(|| large.iter().filter(|it| **it).count()))),
-        ("COUNT(*) FILTER (WHERE y > 2)", json!(large.iter().filter(|it| **it).count())),
+        ("COUNT_IF(y > 2)", json!((!large.is_empty()).then(|| large.iter().filter(|is_large| **is_large).count()))),
+        ("COUNT(*) FILTER (WHERE y > 2)", json!(large.iter().filter(|is_large| **is_large).count())),
         ("MIN(x) FILTER (WHERE y = 1)", json!(filtered.first())),
         ("MEDIAN(x) FILTER (WHERE y = 1)", json!(continuous(&filtered, 50))),
         ("ARG_MAX(x, y)", json!(by_y.last().map(|pair| pair.1))),
         ("ARG_MIN(x, y)", json!(by_y.first().map(|pair| pair.1))),
         ("ANY_VALUE(x)", json!(sorted.first())),
         ("ANY_VALUE(x ORDER BY y DESC)", json!(ordered.iter().flatten().next())),
-        ("ATTR(y)", json!(kinds_of_y.first().filter(|_| kinds_of_y.len() == 1))),
+        ("ATTR(y)", json!(only_y)),
         ("FIRST(x ORDER BY y DESC)", json!(ordered.first())),
         ("LAST(x ORDER BY y DESC)", json!(ordered.last())),
         ("ARRAY_AGG(x ORDER BY y DESC)", json!((!rows.is_empty()).then_some(&ordered))),

@@ -32,7 +32,6 @@ const VISIT_WORK_BYTES: usize = 2;
 /// A DFA reports its work after so many bytes. Each of them may build a large state.
 const CHUNK_BYTES: usize = 64;
 
-/// A compiled pattern.
 pub(super) struct Regex {
     nfa: NFA,
     forward: DFA,
@@ -318,7 +317,7 @@ mod tests {
                 for expected in library.captures_iter(&text) {
                     let found = matches.next(&mut faults).expect("little work").expect("a match");
                     assert_eq!(found.range, expected.get_match().range());
-                    (0..count).for_each(|at| assert_eq!(found.group(at), expected.get(at).map(|it| it.as_str())));
+                    (0..count).for_each(|at| assert_eq!(found.group(at), expected.get(at).map(|group| group.as_str())));
                 }
                 assert!(matches.next(&mut faults).expect("little work").is_none());
             }

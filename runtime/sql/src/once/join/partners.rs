@@ -82,10 +82,12 @@ impl Partners {
         };
         partners.condition = partners.bind_all(plan.conditions.clone())?;
         let is_wide = plan.keys.is_empty() && members.is_empty();
-        let or = plan.conditions.iter().filter(|_| is_wide).find_map(|condition| partners.branches(condition));
+        let or = if is_wide { plan.conditions.iter().find_map(|condition| partners.branches(condition)) } else { None };
         for branch in or.unwrap_or_else(|| vec![plan.conditions.iter().collect()]) {
             let mut key = partners.bind_key(&plan.keys)?;
-            for (pair, matches_null) in branch.into_iter().filter_map(|it| partners.equality(it)).collect::<Vec<_>>() {
+            for (pair, matches_null) in
+                branch.into_iter().filter_map(|term| partners.equality(term)).collect::<Vec<_>>()
+            {
                 key.parts.extend(partners.bind_key(&[pair])?.parts);
                 key.matches_null.push(matches_null);
             }
@@ -140,7 +142,8 @@ impl Partners {
             self.spans.push(self.span(side, row, faults));
         }
         if self.keeps_values {
-            self.value_bytes += row.values.iter().map(|it| size_of::<Value<'_>>().max(it.size_bytes())).sum::<usize>();
+            self.value_bytes +=
+                row.values.iter().map(|value| size_of::<Value<'_>>().max(value.size_bytes())).sum::<usize>();
             self.values.extend(row.values.iter().map(|value| value.borrowed().into_owned()));
         }
         self.count += 1;
@@ -266,7 +269,7 @@ impl Partners {
         let has_positions = match (&one, &other) {
             (Type::Date, Type::Date | Type::Timestamp) | (Type::Timestamp, Type::Date) => gap.is_none(),
             (Type::Time, Type::Time) => true,
-            _ => [one, other].iter().all(|it| it.is_number() || matches!(it, Type::Timestamp | Type::Json)),
+            _ => [one, other].iter().all(|ty| ty.is_number() || matches!(ty, Type::Timestamp | Type::Json)),
         };
         if has_positions && side != other_side && self.orders[side].is_none() {
             let small = bind(small, &mut self.decoders[side])?;

@@ -108,7 +108,8 @@ impl Subquery {
         calls: &[(String, Expr)],
         single: Option<Span>,
     ) -> Result<Self, SqlError> {
-        let [left, right] = plan.columns.each_ref().map(|it| RowDecoder::of_used(it, calls.iter().map(|call| &call.1)));
+        let [left, right] =
+            plan.columns.each_ref().map(|columns| RowDecoder::of_used(columns, calls.iter().map(|call| &call.1)));
         let items =
             calls.iter().map(|(name, call)| SelectItem::Value { value: call.clone(), alias: Some(Name::exact(name)) });
         let aggregates = AggregatePlan::new(&AggregateQuery {
@@ -209,8 +210,10 @@ impl Subquery {
                 Answer::Exists(exists) => {
                     [&exists.with_members, &exists.with_null, &exists.seen].map(Index::memory_bytes).iter().sum()
                 }
-                Answer::Aggregates(it) => {
-                    it.keys.as_ref().map_or(0, Index::memory_bytes) + it.group_bytes + it.rows.memory_bytes()
+                Answer::Aggregates(aggregates) => {
+                    aggregates.keys.as_ref().map_or(0, Index::memory_bytes)
+                        + aggregates.group_bytes
+                        + aggregates.rows.memory_bytes()
                 }
             }
     }
@@ -329,7 +332,7 @@ impl ExistsState {
                 && self
                     .is_member
                     .as_ref()
-                    .is_none_or(|it| partners.evaluate(it, LEFT, row.values, *index, step).is_null())
+                    .is_none_or(|argument| partners.evaluate(argument, LEFT, row.values, *index, step).is_null())
             {
                 return Ok(Value::Null);
             }
@@ -425,7 +428,9 @@ impl Group {
         single: Option<Span>,
         faults: &mut Faults,
     ) -> Result<Bytes, SqlError> {
-        if let Some(span) = single.filter(|_| self.rows > 1) {
+        if let Some(span) = single
+            && self.rows > 1
+        {
             let detail =
                 "this query is used as one value, but has several rows: aggregate them, add LIMIT 1, or write IN";
             return Err(SqlError::invalid(span, detail));

@@ -58,14 +58,17 @@ impl SourceSet {
         });
         let columns: Vec<_> = trees::columns(condition).into_iter().filter_map(|name| names.origin(name)).collect();
         self.can_compute(condition, names)
-            && !variables.any(|it| columns.iter().any(|column| column.name.find([&*it.text]) == Ok(Some(0))))
+            && !variables
+                .any(|variable| columns.iter().any(|column| column.name.find([&*variable.text]) == Ok(Some(0))))
     }
 
     /// A filter for these sources that follows from a condition with `OR`, if each of its branches has one.
     pub(super) fn implied_by(self, condition: &Expr, names: &Names<'_>) -> Option<Expr> {
         let ExprKind::Or(branches) = &condition.kind else { return None };
         let own = branches.iter().map(|branch| {
-            trees::all(trees::conjuncts(branch.clone()).into_iter().filter(|it| self.can_filter(it, names)).collect())
+            trees::all(
+                trees::conjuncts(branch.clone()).into_iter().filter(|term| self.can_filter(term, names)).collect(),
+            )
         });
         Some(Expr { kind: ExprKind::Or(own.collect::<Option<_>>()?), span: condition.span })
     }
@@ -95,11 +98,11 @@ pub(super) fn without_common_parts(condition: Expr) -> Vec<Expr> {
         return vec![condition];
     }
     let mut conditions: Vec<_> =
-        branches[0].iter().filter(|it| common.contains(&&unordered_text(it))).cloned().collect();
+        branches[0].iter().filter(|part| common.contains(&&unordered_text(part))).cloned().collect();
     // A branch that has only the common parts makes the rest true.
     let rests = branches
         .into_iter()
-        .map(|parts| trees::all(parts.into_iter().filter(|it| !common.contains(&&unordered_text(it))).collect()));
+        .map(|parts| trees::all(parts.into_iter().filter(|part| !common.contains(&&unordered_text(part))).collect()));
     if let Some(rests) = rests.collect() {
         conditions.push(Expr { kind: ExprKind::Or(rests), span: condition.span });
     }

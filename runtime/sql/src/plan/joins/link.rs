@@ -203,7 +203,7 @@ impl Link {
             return Err(self.equality_error());
         }
         let tables = self.tables();
-        let covers = [0, 1].map(|side| self.sides[side].cover(&self.pairs, side).filter(|_| tables[side]));
+        let covers = [0, 1].map(|side| if tables[side] { self.sides[side].cover(&self.pairs, side) } else { None });
         // A row whose key is NULL has no place in a join on both keys.
         let keeps_null =
             |side: usize| self.keeps(side) && self.sides[side].shape.key.iter().any(|part| part.is_nullable);
@@ -228,7 +228,9 @@ impl Link {
         self.method = Method::Follows { is_swapped, looks_up };
         self.can_follow = true;
         self.sides.iter_mut().zip(own_keys).for_each(|(side, own_key)| side.own_key = own_key);
-        if let Some(condition) = self.conditions.first().filter(|_| !self.is_inner() && self.optional_side().is_none())
+        if let Some(condition) = self.conditions.first()
+            && !self.is_inner()
+            && self.optional_side().is_none()
         {
             let detail = "in a query that continues, this outer join has only the equalities of its key and a time span in ON: filter \
                           that side in an inner query, move the condition to WHERE, or run it once";

@@ -150,7 +150,7 @@ impl Sources<'_> {
                 let mut rest = conditions.clone();
                 if !self.is_optional(next) {
                     let both = joined.with(SourceSet::only(next));
-                    clause.conditions = rest.extract_if(.., |it| both.can_join(it, self.names)).collect();
+                    clause.conditions = rest.extract_if(.., |condition| both.can_join(condition, self.names)).collect();
                 } else if self.may_follow(joined, next) {
                     clause.conditions = clause.conditions.into_iter().flat_map(without_common_parts).collect();
                 } else {

@@ -37,7 +37,7 @@ impl TimeSpan {
         names: &Names<'_>,
     ) -> Option<Self> {
         let mut spans: Vec<Self> = Vec::new();
-        for new in conditions.into_iter().flat_map(differences).filter_map(|it| Self::of_sum(it?, sides, names)) {
+        for new in conditions.into_iter().flat_map(differences).filter_map(|sum| Self::of_sum(sum?, sides, names)) {
             match spans.iter_mut().find(|known| known.has_times_of(&new)) {
                 Some(known) => {
                     known.least_ms = known.least_ms.max(new.least_ms);
@@ -60,7 +60,7 @@ impl TimeSpan {
 
     /// Whether a condition says nothing but limits of this span.
     pub(super) fn includes(&self, condition: &Expr, sides: &[Side; 2], names: &Names<'_>) -> bool {
-        let mut spans = differences(condition).into_iter().map(|it| Self::of_sum(it?, sides, names));
+        let mut spans = differences(condition).into_iter().map(|sum| Self::of_sum(sum?, sides, names));
         spans.all(|span| span.is_some_and(|span| self.has_times_of(&span)))
     }
 

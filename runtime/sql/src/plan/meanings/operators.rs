@@ -38,7 +38,8 @@ impl Walk<'_> {
 
     fn subtract(&self, mut pair: [Operand<'_>; 2], text: Arc<str>, wants_interval: bool) -> Option<Meaning> {
         let has_length = pair.iter().any(Operand::is_length);
-        let counts_other_unit = pair.iter().any(|it| matches!(it.meaning, Some(Meaning::Days | Meaning::OtherUnit)));
+        let counts_other_unit =
+            pair.iter().any(|operand| matches!(operand.meaning, Some(Meaning::Days | Meaning::OtherUnit)));
         let meaning = match has_length {
             true => self.add_length(Operator::Subtract, &mut pair),
             false => self.subtract_times(&mut pair, &text),

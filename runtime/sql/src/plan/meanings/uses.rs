@@ -22,9 +22,9 @@ pub(super) enum Need {
 impl Walk<'_> {
     /// An interval in a comparison counts as its milliseconds.
     pub(super) fn compare(&self, operands: &mut [Operand<'_>]) {
-        let depends_on_unit = operands
-            .iter()
-            .any(|it| matches!(it.meaning, Some(Meaning::Days | Meaning::OtherUnit | Meaning::Difference(_))));
+        let depends_on_unit = operands.iter().any(|operand| {
+            matches!(operand.meaning, Some(Meaning::Days | Meaning::OtherUnit | Meaning::Difference(_)))
+        });
         let mut others = operands.iter().filter(|operand| operand.meaning.is_none());
         if depends_on_unit && others.any(|other| self.type_of(other.expr).as_ref() == Some(&*INTERVAL)) {
             operands.iter_mut().for_each(|operand| self.measure(operand));
@@ -85,7 +85,8 @@ impl Walk<'_> {
             ExprKind::Call { name, .. } if sql_type == Some(Type::String) => name.is("CONCAT") || name.is("CONCAT_WS"),
             // These have got a zone.
             ExprKind::Call { name, arguments, .. }
-                if arguments.len() == 3 && ["CONVERT_TZ", "DATE_TRUNC", "TIME_BUCKET"].iter().any(|it| name.is(it)) =>
+                if arguments.len() == 3
+                    && ["CONVERT_TZ", "DATE_TRUNC", "TIME_BUCKET"].iter().any(|function| name.is(function)) =>
             {
                 false
             }
@@ -113,8 +114,8 @@ impl Walk<'_> {
             _ => self.type_of(operand),
         });
         let types: Vec<_> = types.collect::<Option<_>>()?;
-        if types.contains(&Type::String) || !types.iter().any(|it| matches!(it, Type::Array(_))) {
-            if types.iter().any(|it| it.is_nested() || *it == Type::Bytes) {
+        if types.contains(&Type::String) || !types.iter().any(|ty| matches!(ty, Type::Array(_))) {
+            if types.iter().any(|ty| ty.is_nested() || *ty == Type::Bytes) {
                 self.names.planner.notes.add_slip(format!(
                     "{} joins texts: write ARRAY_CONCAT for arrays, CONCAT or FROM_BYTES for BYTES, or CAST(… AS STRING) for a text",
                     self.names.shown(expr)

@@ -115,7 +115,8 @@ impl NamedSource {
             (None, _) => return None,
         };
         let topic = &planner.sources.borrow()[index].topic;
-        let (_, fields) = planner.settings.sampled_fields.iter().find(|it| it.0 == *topic && !it.1.is_empty())?;
+        let (_, fields) =
+            planner.settings.sampled_fields.iter().find(|sample| sample.0 == *topic && !sample.1.is_empty())?;
         Some(fields.iter().any(|field| field.eq_ignore_ascii_case(&name.text)))
     }
 
@@ -127,7 +128,9 @@ impl NamedSource {
         if let Some(column) = self.columns.iter().find(|column| column.name == name.text) {
             return column.meaning.clone();
         }
-        self.spreads.iter().find_map(|it| planner.stored_meanings(it.source?).of(&without_prefix(name, &it.prefix)?))
+        self.spreads
+            .iter()
+            .find_map(|spread| planner.stored_meanings(spread.source?).of(&without_prefix(name, &spread.prefix)?))
     }
 
     /// Whether every name is a field.
@@ -162,10 +165,12 @@ impl NamedSource {
             }
             None if self.stored.is_none()
                 && self.is_open()
-                && self.spreads.iter().all(|it| without_prefix(name, &it.prefix).is_none()) =>
+                && self.spreads.iter().all(|spread| without_prefix(name, &spread.prefix).is_none()) =>
             {
-                let names =
-                    self.spreads.iter().map(|it| Name::exact(&format!("{}{}", it.prefix, name.text)).to_string());
+                let names = self
+                    .spreads
+                    .iter()
+                    .map(|spread| Name::exact(&format!("{}{}", spread.prefix, name.text)).to_string());
                 let detail =
                     format!("no column {name} in the inner query: write {}", names.collect::<Vec<_>>().join(" or "));
                 Err(SqlError::invalid(name.span, detail))

@@ -55,7 +55,9 @@ fn joined_with_own_aggregate(relation: &Relation) -> Option<&str> {
             |relation| matches!(&relation.operation, Operation::Aggregate(aggregate) if aggregate.emit.is_none()),
         );
         let streams = ungrouped_streams(records);
-        aggregates.find_map(|it| ungrouped_streams(&it.inputs[0]).into_iter().find(|name| streams.contains(name)))
+        aggregates.find_map(|aggregate| {
+            ungrouped_streams(&aggregate.inputs[0]).into_iter().find(|name| streams.contains(name))
+        })
     })
 }
 

@@ -38,7 +38,7 @@ impl Select<'_> {
         let clauses = Clauses { groups: groups.to_vec(), outputs, having, keeps_null: is_bounded, subtracts };
         let mut grouping = Grouping::new(clauses, &self.names)?;
         let time =
-            time.filter(|time| !has_value(&rows.shape.times, time)).map_or(Ok(None), |it| grouping.add_time(it))?;
+            time.filter(|time| !has_value(&rows.shape.times, time)).map_or(Ok(None), |time| grouping.add_time(time))?;
         let mut rows = grouping.into_relation(rows, self.conditions.clone(), shape, &self.names)?;
         // A window goes by the time of its rows.
         if time.is_some() {
@@ -60,8 +60,10 @@ impl Select<'_> {
         let conditions = std::mem::take(&mut self.conditions);
         let mut groups = self.groups.take().unwrap_or_default();
         let time = self.query.window_time.as_ref().and_then(|_| groups.pop());
-        let bounds: Vec<_> =
-            self.query.window.iter().filter(|_| time.is_some()).flat_map(windows::bound_values).collect();
+        let bounds: Vec<_> = match &self.query.window {
+            Some(window) if time.is_some() => Vec::from(windows::bound_values(window)),
+            _ => Vec::new(),
+        };
         if let Some(over) = self.having.iter().flat_map(Expr::parts).find(|part| matches!(part.kind, ExprKind::Over(_)))
         {
             return Err(SqlError::invalid(over.span, "HAVING comes before OVER: move the condition to QUALIFY"));
@@ -84,7 +86,7 @@ impl Select<'_> {
         for set in if self.sets.is_empty() { vec![(0..groups.len()).collect()] } else { self.sets.clone() } {
             let (present, absent) = groups.iter().enumerate().partition::<Vec<_>, _>(|(index, _)| set.contains(index));
             let [present, absent] =
-                [present, absent].map(|list| list.into_iter().map(|it| it.1.clone()).collect::<Vec<_>>());
+                [present, absent].map(|list| list.into_iter().map(|group| group.1.clone()).collect::<Vec<_>>());
             let outputs = self.parts_of_set(&parts, &present, &absent)?;
             self.groups = Some(present.into_iter().chain(time.clone()).collect());
             sets.push(self.aggregate(rows.clone(), outputs, None)?);
@@ -94,7 +96,10 @@ impl Select<'_> {
         (self.groups, self.names.has_window) = (None, false);
         self.conditions = self.having.take().map(trees::conjuncts).unwrap_or_default();
         self.names.define(&rows.columns);
-        self.conditions.iter().try_for_each(|it| self.names.check_result(it, &Type::Boolean)).and(Ok(rows))
+        self.conditions
+            .iter()
+            .try_for_each(|condition| self.names.check_result(condition, &Type::Boolean))
+            .and(Ok(rows))
     }
 
     /// Whether a result calls a module outside its aggregates and its keys. Such a call is a step after the aggregate.
@@ -134,7 +139,7 @@ impl Select<'_> {
         let needs_stream = planner.mode != Mode::Bounded && [self.wish, planner.wish].contains(&Wish::Stream);
         let is_final = self.query.emit.map_or(planner.emits_final, |emit| emit.0 == EmitWord::Final)
             || (needs_stream && self.query.window_time.is_some());
-        Some(EmitWord::Final).filter(|_| is_final && self.query.window.is_some())
+        if is_final && self.query.window.is_some() { Some(EmitWord::Final) } else { None }
     }
 
     /// In the groups of one set, the other keys are NULL. `GROUPING` has a bit for each argument, which says so.
@@ -148,14 +153,15 @@ impl Select<'_> {
             } else if let ExprKind::Call { name, arguments, .. } = &value.kind
                 && self.names.is_grouping(name)
             {
-                let is_key = |it: &Expr| has_value(present, it) || has_value(absent, it);
+                let is_key = |value: &Expr| has_value(present, value) || has_value(absent, value);
                 if !(1..32).contains(&arguments.len()) || !arguments.iter().all(is_key) {
                     return Err(SqlError::invalid(
                         span,
                         "GROUPING says which keys a row lacks: give it values of GROUP BY",
                     ));
                 }
-                let bits = arguments.iter().fold(0_u32, |bits, it| bits << 1 | u32::from(has_value(absent, it)));
+                let bits =
+                    arguments.iter().fold(0_u32, |bits, argument| bits << 1 | u32::from(has_value(absent, argument)));
                 value = Expr { kind: ExprKind::Number(bits.to_string()), span };
             }
             outputs.push(part.name.clone(), value)?;

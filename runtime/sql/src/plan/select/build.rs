@@ -171,7 +171,7 @@ impl Select<'_> {
     fn depends_on_order(&self) -> bool {
         self.results().into_iter().flat_map(Expr::parts).any(|part| match &part.kind {
             ExprKind::Call { name, clauses, .. } if self.names.is_aggregate(name) => {
-                (self.names.module(name).is_some() || AGGREGATES_IN_ORDER.iter().any(|it| name.is(it)))
+                (self.names.module(name).is_some() || AGGREGATES_IN_ORDER.iter().any(|function| name.is(function)))
                     && clauses.as_ref().is_none_or(|clauses| clauses.order_by.is_empty())
             }
             _ => false,
@@ -209,46 +209,50 @@ impl Select<'_> {
         let query = &*self.query;
         let continues = self.mode() != Mode::Bounded;
         let is_aggregate = self.groups.is_some();
-        let is_unsorted = self.order.is_empty();
         let partition = query.partition_by.first().map(|value| value.span);
-        let limit = query.limit.as_ref().map(|limit| limit.span).filter(|_| is_unsorted);
+        let limit = if self.order.is_empty() { query.limit.as_ref().map(|limit| limit.span) } else { None };
         let own_final = query.emit.filter(|emit| emit.0 == EmitWord::Final);
         first_error([
             (
-                query.window.map(|it| it.span).filter(|_| !is_aggregate),
+                query.window.map(|window| window.span),
+                !is_aggregate,
                 "a window needs an aggregate: select one, such as COUNT(*)",
             ),
             (
-                own_final.map(|emit| emit.1).filter(|_| query.all_queries().iter().all(|query| query.window.is_none())),
+                own_final.map(|emit| emit.1),
+                own_final.is_some() && query.all_queries().iter().all(|query| query.window.is_none()),
                 "only a window has a final row: add WINDOW, or write EMIT CHANGES",
             ),
             (
-                query.distinct_on.first().map(|value| value.span).filter(|_| continues),
+                query.distinct_on.first().map(|value| value.span),
+                continues,
                 "only a query that ends has DISTINCT ON: write QUALIFY ROW_NUMBER() OVER (PARTITION BY … ORDER BY …) = 1",
             ),
-            (partition.filter(|_| is_aggregate), "the key of an aggregate is its group: remove PARTITION BY"),
+            (partition, is_aggregate, "the key of an aggregate is its group: remove PARTITION BY"),
+            (partition, !self.is_result, "only the result has a key to choose: move PARTITION BY to the outer query"),
             (
-                partition.filter(|_| !self.is_result),
-                "only the result has a key to choose: move PARTITION BY to the outer query",
-            ),
-            (
-                query.order_by.first().map(|item| item.value.span).filter(|_| continues && self.limit.is_none()),
+                query.order_by.first().map(|item| item.value.span),
+                continues && self.limit.is_none(),
                 "only a query that ends can be sorted: add LIMIT to keep the first rows, or write a SELECT without EMIT",
             ),
             (
-                limit.filter(|_| self.mode() == Mode::Persistent && self.is_result),
+                limit,
+                self.mode() == Mode::Persistent && self.is_result,
                 "a persistent query does not end: remove LIMIT, or add ORDER BY to keep the first rows",
             ),
             (
-                limit.filter(|_| continues && !self.is_result),
+                limit,
+                continues && !self.is_result,
                 "an inner query that continues needs an order for its LIMIT: add ORDER BY",
             ),
             (
-                query.offset.as_ref().map(|offset| offset.span).filter(|_| continues),
+                query.offset.as_ref().map(|offset| offset.span),
+                continues,
                 "only a query that ends has OFFSET: number the rows with ROW_NUMBER, and keep those BETWEEN two numbers",
             ),
             (
-                Some(query.span).filter(|_| continues && query.from.is_none()),
+                Some(query.span),
+                continues && query.from.is_none(),
                 "a SELECT without FROM has no records to follow: run it once, without EMIT and CREATE",
             ),
         ])
@@ -269,16 +273,19 @@ impl Select<'_> {
         let rules = [
             (
                 query.window.map(|window| window.span),
+                true,
                 format!(
                     "a table has no windows: {remedy}. For its current rows, write LIVE SELECT with TUMBLE or HOP in FROM"
                 ),
             ),
             (
-                query.partition_by.first().map(|it| it.span),
+                query.partition_by.first().map(|value| value.span),
+                true,
                 "a table keeps its key: use GROUP BY instead of PARTITION BY".to_owned(),
             ),
             (
-                first_call(&values, &["EXPLODE"]).filter(|_| self.mode() != Mode::Bounded),
+                first_call(&values, &["EXPLODE"]),
+                self.mode() != Mode::Bounded,
                 match rows.is_stored() {
                     true => "a table that changes has one row for each key: run the query once to use EXPLODE or HOP"
                         .to_owned(),
@@ -287,6 +294,7 @@ impl Select<'_> {
             ),
             (
                 first_call(&values, &["EARLIEST_BY_OFFSET", "LATEST_BY_OFFSET"]),
+                true,
                 format!("the rows of a table have no order: use MIN or MAX, or {remedy}"),
             ),
         ];
@@ -312,7 +320,10 @@ impl Select<'_> {
     fn add_sort_columns(&mut self) -> Result<(Vec<(usize, SortOrder)>, usize), SqlError> {
         let mut keys = Vec::new();
         let selected = self.outputs.named.len();
-        for item in self.order.iter().filter(|_| self.names.planner.mode == Mode::Bounded) {
+        if self.names.planner.mode != Mode::Bounded {
+            return Ok((keys, selected));
+        }
+        for item in &self.order {
             let index = self.outputs.position(&item.value).unwrap_or(self.outputs.named.len());
             if index == self.outputs.named.len() {
                 self.outputs.push(self.outputs.unused_name(format!("ORDER BY {index}")), item.value.clone())?;
@@ -344,12 +355,17 @@ impl Select<'_> {
     }
 }
 
-/// The error of the first rule that has a place.
-pub(super) fn first_error<T: Into<String>>(rules: impl IntoIterator<Item = (Option<Span>, T)>) -> Result<(), SqlError> {
-    match rules.into_iter().find_map(|(span, detail)| Some((span?, detail))) {
-        Some((span, detail)) => Err(SqlError::invalid(span, detail)),
-        None => Ok(()),
+/// The error of the first clause that the query has and must not have. A rule has the place of a clause, whether that
+/// clause is forbidden, and the text of its error.
+pub(super) fn first_error<T: Into<String>>(
+    rules: impl IntoIterator<Item = (Option<Span>, bool, T)>,
+) -> Result<(), SqlError> {
+    for (clause, is_forbidden, detail) in rules {
+        if is_forbidden && let Some(span) = clause {
+            return Err(SqlError::invalid(span, detail));
+        }
     }
+    Ok(())
 }
 
 fn first_call(values: &[&Expr], functions: &[&str]) -> Option<Span> {

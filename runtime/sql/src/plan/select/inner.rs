@@ -60,7 +60,7 @@ impl<'a> Inner<'a> {
             let Self { selects, heading, .. } = Self::of_query(query, planner)?;
             let own = &mut all.heading;
             let count = heading.columns.len();
-            if heading.spreads.iter().map(|it| &it.prefix).ne(own.spreads.iter().map(|it| &it.prefix)) {
+            if heading.spreads.iter().map(|spread| &spread.prefix).ne(own.spreads.iter().map(|spread| &spread.prefix)) {
                 return Err(SqlError::invalid(
                     query.span,
                     "one query has a * over undeclared fields, and the other has not: name the columns",
@@ -141,12 +141,14 @@ impl Select<'_> {
                 self.outputs.push(field.text.clone(), value)?;
             }
         }
-        for (index, spread) in open.iter().enumerate().filter(|_| wanted.has_spreads || self.query.is_distinct) {
-            let object = match &spread.item {
-                SelectItem::Fields { value, .. } => value.clone(),
-                _ => self.names.column_of(0, &Name::exact("ROWVALUE"), self.query.span)?,
-            };
-            self.outputs.push(spread_column(index), object)?;
+        if wanted.has_spreads || self.query.is_distinct {
+            for (index, spread) in open.iter().enumerate() {
+                let object = match &spread.item {
+                    SelectItem::Fields { value, .. } => value.clone(),
+                    _ => self.names.column_of(0, &Name::exact("ROWVALUE"), self.query.span)?,
+                };
+                self.outputs.push(spread_column(index), object)?;
+            }
         }
         // A column that no reader uses can still decide how many rows there are.
         for value in unwanted {

@@ -187,7 +187,7 @@ impl Select<'_> {
         }
         let (mut rows, added) = self.carry_calls(rows, calls, None)?;
         let (columns, mut calls): (Vec<_>, Vec<_>) =
-            added.into_iter().map(|(it, call)| (it.clone(), (it.name, call))).unzip();
+            added.into_iter().map(|(column, call)| (column.clone(), (column.name, call))).unzip();
         // The grace is no part of the calls, because it may change while the state stays.
         let graces = calls.iter_mut().filter_map(|(_, call)| over_window(call)?.grace_ms.take());
         let grace_ms = graces.max().unwrap_or(0);
@@ -220,13 +220,12 @@ impl Select<'_> {
     /// is its last record, also within one millisecond.
     fn tie(&mut self, call: &OverCall, rows: &Relation) -> Result<Option<SortItem>, SqlError> {
         let has_offsets = matches!(rows.operation, Operation::Scan(_)) && rows.shape.kind.is_stream();
-        match call.window.order_by.last().filter(|_| has_offsets && Ranking::of(&call.name) == Some(Ranking::RowNumber))
-        {
-            Some(last) => Ok(Some(SortItem {
+        match call.window.order_by.last() {
+            Some(last) if has_offsets && Ranking::of(&call.name) == Some(Ranking::RowNumber) => Ok(Some(SortItem {
                 value: self.names.column_of(0, &Name::exact("ROWOFFSET"), last.value.span)?,
                 order: last.order,
             })),
-            None => Ok(None),
+            _ => Ok(None),
         }
     }
 }
@@ -263,8 +262,8 @@ pub(super) fn rank(
     shape.key.iter_mut().for_each(|part| part.is_nullable = true);
     shape.times.clone_from(&rows.shape.times);
     if !top.has_one_row() {
-        let position = Some(Expr::column(&column.name, span)).filter(|_| ranking == Ranking::RowNumber);
-        shape.key.push(KeyPart::new(position.into_iter().collect(), Type::BigInt));
+        let position = if ranking == Ranking::RowNumber { vec![Expr::column(&column.name, span)] } else { Vec::new() };
+        shape.key.push(KeyPart::new(position, Type::BigInt));
     }
     Ok(Relation { shape, ..rows.then(Operation::Rank((column.name.clone(), call), top), [column]) })
 }

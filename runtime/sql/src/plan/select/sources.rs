@@ -39,12 +39,13 @@ impl Select<'_> {
     pub(super) fn complete_joins(&mut self) -> Result<(), SqlError> {
         for next in 1..=self.joins.len() {
             // A later join that keeps the rows of its right side would keep those that these conditions must drop.
-            let is_dropped_later =
-                self.joins[next..].iter().all(|it| matches!(it.clause.kind, JoinKindWord::Inner | JoinKindWord::Left));
+            let is_dropped_later = self.joins[next..]
+                .iter()
+                .all(|join| matches!(join.clause.kind, JoinKindWord::Inner | JoinKindWord::Left));
             if matches!(self.joins[next - 1].clause.condition, JoinCondition::None) && is_dropped_later {
-                let is_own = |it: &mut Expr| {
-                    SourceSet::before(next + 1).can_compute(it, &self.names)
-                        && !SourceSet::before(next).can_compute(it, &self.names)
+                let is_own = |condition: &mut Expr| {
+                    SourceSet::before(next + 1).can_compute(condition, &self.names)
+                        && !SourceSet::before(next).can_compute(condition, &self.names)
                 };
                 self.joins[next - 1].conditions.extend(self.conditions.extract_if(.., is_own));
             }
@@ -112,20 +113,27 @@ impl Select<'_> {
     /// In a bounded query, a source of a join must keep the history of its tables if another source may be a stream.
     fn wish_of_side(&self, index: usize, wish: Wish) -> Wish {
         let mut others = self.names.sources.iter().enumerate().filter(|(other, _)| *other != index);
-        let has_only_tables = others.all(|(_, it)| it.stored.as_ref().is_some_and(|it| it.declaration.is_table()));
+        let has_only_tables =
+            others.all(|(_, source)| source.stored.as_ref().is_some_and(|stored| stored.declaration.is_table()));
         if has_only_tables && wish != Wish::Table { Wish::Any } else { Wish::Table }
     }
 
     /// As in ksqlDB, two stored tables with windows join the rows of the same window, unless the query says otherwise.
     fn match_windows(&mut self, next: usize) -> Result<(), SqlError> {
         let is_windowed = |index: &usize| self.names.sources[*index].is_windowed();
-        let Some(earlier) = (0..next).find(is_windowed).filter(|_| is_windowed(&next)) else { return Ok(()) };
+        let Some(earlier) = (0..next).find(is_windowed) else { return Ok(()) };
+        if !is_windowed(&next) {
+            return Ok(());
+        }
         let join = &self.joins[next - 1];
         let span = self.joins[next - 1].clause.span;
         let mut origins = join.conditions.iter().flat_map(trees::columns).filter_map(|name| self.names.origin(name));
-        let is_stated = origins.any(|it| it.name.is("WINDOWSTART") || it.name.is("WINDOWEND"))
-            || self.conditions.iter().any(|it| self.compares_windows(it));
-        for bound in ["WINDOWSTART", "WINDOWEND"].map(Name::exact).iter().filter(|_| !is_stated) {
+        let is_stated = origins.any(|origin| origin.name.is("WINDOWSTART") || origin.name.is("WINDOWEND"))
+            || self.conditions.iter().any(|condition| self.compares_windows(condition));
+        if is_stated {
+            return Ok(());
+        }
+        for bound in &["WINDOWSTART", "WINDOWEND"].map(Name::exact) {
             let left = self.names.column_of(earlier, bound, span)?;
             let right = self.names.column_of(next, bound, span)?;
             self.joins[next - 1].conditions.push(trees::equal(left, right));
@@ -135,7 +143,9 @@ impl Select<'_> {
 
     fn compares_windows(&self, condition: &Expr) -> bool {
         let origins = trees::columns(condition).into_iter().filter_map(|name| self.names.origin(name));
-        let mut sources = origins.filter(|it| it.name.is("WINDOWSTART") || it.name.is("WINDOWEND")).map(|it| it.source);
+        let mut sources = origins
+            .filter(|origin| origin.name.is("WINDOWSTART") || origin.name.is("WINDOWEND"))
+            .map(|origin| origin.source);
         sources.next().is_some_and(|first| sources.any(|other| other != first))
     }
 
@@ -161,13 +171,18 @@ impl Select<'_> {
         let joins = self.joins.iter().enumerate().filter(|(at, join)| is_dropped(*at, join.clause.kind));
         let stated = self.conditions.iter().chain(joins.flat_map(|(_, join)| &join.conditions)).filter_map(maximum_of);
         let passes_rows = self.groups.is_none() && !self.has_over();
-        let passed = self.maximums.iter().filter(|_| passes_rows).map(|(value, maximum)| (value, *maximum, false));
+        let passed: &[(Expr, u64)] = if passes_rows { &self.maximums } else { &[] };
+        let passed = passed.iter().map(|(value, maximum)| (value, *maximum, false));
         let maximums = stated.chain(passed).filter_map(|(value, maximum, _)| {
             let origin = self.names.origin(value.as_column()?).filter(|origin| origin.source == Some(index))?;
             Some((source.columns.iter().position(|column| column.name == origin.name.text)?, maximum))
         });
         Wanted {
-            names: source.columns.iter().map(|it| Some(it.name.clone()).filter(|name| used.contains(&name))).collect(),
+            names: source
+                .columns
+                .iter()
+                .map(|column| Some(column.name.clone()).filter(|name| used.contains(&name)))
+                .collect(),
             fields: source.fields.iter().filter(|field| used.contains(&&field.text)).cloned().collect(),
             has_spreads: source.spread_columns().any(|name| used.contains(&&name)),
             maximums: maximums.collect(),
@@ -190,8 +205,10 @@ impl Select<'_> {
         let named = &mut planner.sources.borrow_mut()[stored.index];
         named.fields.clone_from(&source.fields);
         named.paths = expectations::paths(&[self.values(), conditions.clone()].concat(), index, &self.names);
-        named.compared_key =
-            conditions.iter().any(|it| expectations::compares_key(it, index, &self.names)).then(|| row.clone());
+        named.compared_key = conditions
+            .iter()
+            .any(|condition| expectations::compares_key(condition, index, &self.names))
+            .then(|| row.clone());
         let read = TopicRead {
             topic: declaration.topic.clone(),
             is_table: declaration.is_table(),
@@ -204,7 +221,7 @@ impl Select<'_> {
             || (planner.mode == Mode::Bounded && temporal::implies_current_rows(written, declaration));
         let scan = Scan { name: declaration.name.clone(), row, read, needs_history: false, is_current };
         let shape = Shape::of_declaration(declaration, source.span)?;
-        let columns = source.columns.iter().map(|it| Column::new(&it.name, it.sql_type.clone())).collect();
+        let columns = source.columns.iter().map(|column| Column::new(&column.name, column.sql_type.clone())).collect();
         Ok(Relation { operation: Operation::Scan(Box::new(scan)), inputs: Vec::new(), columns, shape })
     }
 
@@ -234,7 +251,7 @@ pub(super) fn maximum_of(condition: &Expr) -> Option<(&Expr, u64, bool)> {
             _ => None,
         },
         ExprKind::Between { value, low, high, is_negated: false } => {
-            Some((value, whole(high)?, whole(low).is_some_and(|it| it <= 1)))
+            Some((value, whole(high)?, whole(low).is_some_and(|low| low <= 1)))
         }
         ExprKind::In { value, list, is_negated: false } => {
             Some((value, list.iter().map(whole).collect::<Option<Vec<_>>>()?.into_iter().max()?, false))

@@ -73,7 +73,7 @@ impl Select<'_> {
             && !self.names.is_aggregate_call(value)
             && !has_value(self.groups.as_deref().unwrap_or_default(), value)
             && (matches!(value.kind, ExprKind::Query(_))
-                || value.children().into_iter().any(|it| self.has_later_subquery(it)))
+                || value.children().into_iter().any(|child| self.has_later_subquery(child)))
     }
 
     pub(super) fn add_subqueries(&mut self, mut rows: Relation, wish: Wish) -> Result<Relation, SqlError> {
@@ -183,7 +183,7 @@ impl Select<'_> {
         };
         let tests = extremes
             .iter()
-            .map(|it| trees::binary(operator, tested.clone(), Expr::call(it, vec![value.clone()], span)));
+            .map(|function| trees::binary(operator, tested.clone(), Expr::call(function, vec![value.clone()], span)));
         let rows = Expr::call("COUNT", Vec::new(), span);
         let has_null = trees::binary(Operator::Less, Expr::call("COUNT", vec![value.clone()], span), rows.clone());
         let unknown = Expr::call("NULLIF", vec![has_null, Expr { kind: ExprKind::Boolean(true), span }], span);
@@ -225,8 +225,9 @@ impl Select<'_> {
             }
             Ok(is_call)
         })?;
-        if let Some(name) =
-            trees::columns(&value).into_iter().find(|name| partners.rows.columns.iter().any(|it| it.name == name.text))
+        if let Some(name) = trees::columns(&value)
+            .into_iter()
+            .find(|name| partners.rows.columns.iter().any(|column| column.name == name.text))
         {
             return Err(SqlError::invalid(
                 name.span,
@@ -234,7 +235,7 @@ impl Select<'_> {
             ));
         }
         calls.push((format!("{prefix} rows"), Expr::call("COUNT", Vec::new(), span)));
-        let single = Some(span).filter(|_| !partners.is_aggregate && partners.first_by.is_none());
+        let single = if partners.is_aggregate || partners.first_by.is_some() { None } else { Some(span) };
         Ok((JoinResult::Aggregates { calls, single }, added, value))
     }
 
@@ -261,7 +262,7 @@ impl Select<'_> {
         // Until the join, the conditions with outer columns are values that the rows must carry.
         self.qualify = self
             .conditions
-            .extract_if(.., |it| trees::columns(it).iter().any(|name| outer_index(name).is_some()))
+            .extract_if(.., |condition| trees::columns(condition).iter().any(|name| outer_index(name).is_some()))
             .collect();
         if let Some(value) = self.results().into_iter().find(|value| trees::has_subquery(value)) {
             let detail =
@@ -291,14 +292,14 @@ impl Select<'_> {
             conditions: self.qualify,
             values,
             is_aggregate,
-            first_by: Some(self.order).filter(|_| has_limit),
+            first_by: if has_limit { Some(self.order) } else { None },
         })
     }
 
     /// The relation of a query that uses no outer column.
     fn into_members(self, kind: SubqueryKind, prefix: &str) -> Result<Relation, SqlError> {
         let names = (0..self.outputs.named.len())
-            .map(|at| Some(format!("{prefix} {at}")).filter(|_| kind != SubqueryKind::Exists));
+            .map(|at| if kind == SubqueryKind::Exists { None } else { Some(format!("{prefix} {at}")) });
         let planner = self.names.planner;
         let names = names.collect::<Vec<_>>();
         let count = names.iter().flatten().count();
@@ -334,7 +335,8 @@ impl Select<'_> {
         ];
         first_error(features.map(|(is_used, feature)| {
             (
-                Some(query.span).filter(|_| is_used),
+                Some(query.span),
+                is_used,
                 format!("a query that uses outer columns can have no {feature}: join it in FROM instead"),
             )
         }))

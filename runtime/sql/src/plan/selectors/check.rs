@@ -108,7 +108,8 @@ impl Selection<'_> {
         let values: Vec<&Expr> = match &rows.operation {
             Operation::Scan(scan) => {
                 let mut sources = self.sources.iter().zip(&self.strengths);
-                return scan.read.is_table && sources.all(|(it, own)| it.topic != scan.read.topic || *own < needed);
+                return scan.read.is_table
+                    && sources.all(|(source, own)| source.topic != scan.read.topic || *own < needed);
             }
             Operation::Filter(conditions) => conditions.iter().collect(),
             Operation::Project(items) => items.iter().filter_map(value_of).collect(),

@@ -24,7 +24,6 @@ const PLACE: [(&str, &str); 2] = [("ROWPARTITION", "at 0"), ("ROWOFFSET", "at 1"
 /// A statement that changes the rows which a query selects.
 #[derive(Clone, Debug)]
 pub struct ChangePlan {
-    /// The table.
     pub name: String,
     pub topic: String,
     /// Its columns and formats.

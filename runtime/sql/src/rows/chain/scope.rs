@@ -89,7 +89,7 @@ impl RowChain {
                 {
                     self.read(column.slot);
                     items.push(Item::Column(Column {
-                        name: alias.as_ref().map_or(column.name, |it| it.text.clone()),
+                        name: alias.as_ref().map_or(column.name, |alias| alias.text.clone()),
                         ..column
                     }));
                 }
@@ -138,7 +138,8 @@ impl RowChain {
         let read = declared.filter(|(column, unread)| {
             unread.is_none() || column.name.text == time || (column.role.is_key() && self.reader.is_table)
         });
-        let fields = self.implicit.iter().filter(|(column, _)| PSEUDO_COLUMNS.iter().all(|it| it.0 != column.name));
+        let fields =
+            self.implicit.iter().filter(|(column, _)| PSEUDO_COLUMNS.iter().all(|pseudo| pseudo.0 != column.name));
         let fields = fields.map(|(column, _)| ColumnDefinition {
             name: Name::exact(&column.name),
             sql_type: Type::Json,

@@ -82,7 +82,7 @@ impl Link {
                 self.sides[side]
                     .own_key
                     .is_none()
-                    .then(|| self.pairs.iter().map(|it| it.values[side].clone()).collect())
+                    .then(|| self.pairs.iter().map(|pair| pair.values[side].clone()).collect())
             }),
             window_keys: order.map(|side| self.sides[side].own_key.clone().unwrap_or_default()),
             within_ms: self.clause.within_ms,
@@ -111,7 +111,7 @@ impl Link {
             return Err(SqlError::invalid(self.clause.span, detail));
         }
         let mut outputs = columns_from(wanted, self.earlier(), names)?;
-        elements.named.iter().try_for_each(|it| outputs.push(it.name.clone(), it.value.clone()))?;
+        elements.named.iter().try_for_each(|output| outputs.push(output.name.clone(), output.value.clone()))?;
         Ok(Relation { shape: self.shape.clone(), ..rows.select(Vec::new(), outputs, names)? })
     }
 
@@ -144,10 +144,10 @@ impl Link {
         wanted: &[&Name],
         names: &Names<'_>,
     ) -> Result<(Relation, Vec<Expr>), SqlError> {
-        if self.is_once() {
+        if self.is_once() || self.conditions.is_empty() {
             return Ok((rows, Vec::new()));
         }
-        let Some(side) = self.optional_side().filter(|_| !self.conditions.is_empty()) else {
+        let Some(side) = self.optional_side() else {
             return Ok((rows, self.conditions.clone()));
         };
         let mut outputs = Outputs::default();
