@@ -52,11 +52,19 @@ enum Naming {
     Position,
 }
 
+/// In a join: the names before which `*` puts the alias of their source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prefixes {
+    None,
+    /// Only the undeclared fields.
+    Fields,
+    ColumnsAndFields,
+}
+
 /// A select list while it is resolved.
 struct Selection<'a, 'n> {
     names: &'a mut Names<'n>,
-    /// In a join: whether `*` puts the alias of the source before each declared column, and before each undeclared field.
-    prefixes: [bool; 2],
+    prefixes: Prefixes,
     named: Vec<(Expr, Naming)>,
     open: Vec<Spread>,
 }
@@ -69,7 +77,13 @@ impl Outputs {
             let has_star = |item: &SelectItem| matches!(item, SelectItem::All { source, .. } if source.as_ref().is_none_or(is_own));
             names.sources[*index].is_open() && items.iter().any(has_star)
         };
-        let prefixes = [is_result, is_result || (0..names.sources.len()).filter(is_spread).count() > 1];
+        let prefixes = if is_result {
+            Prefixes::ColumnsAndFields
+        } else if (0..names.sources.len()).filter(is_spread).count() > 1 {
+            Prefixes::Fields
+        } else {
+            Prefixes::None
+        };
         let mut selection = Selection { names, prefixes, named: Vec::new(), open: Vec::new() };
         items.iter().try_for_each(|item| selection.add(item))?;
         selection.finish()
@@ -266,8 +280,7 @@ impl Selection<'_, '_> {
     fn add_all(&mut self, index: usize, shown: &[&str], span: Span) -> Result<(), SqlError> {
         let source = self.names.sources[index].clone();
         let is_join = self.names.is_join();
-        let [prefixes_columns, prefixes_fields] = self.prefixes;
-        let alias = (is_join && prefixes_fields).then(|| Name::exact(&source.alias));
+        let alias = (is_join && self.prefixes != Prefixes::None).then(|| Name::exact(&source.alias));
         let prefix = prefix_text(alias.as_ref());
         let first = self.named.len();
         let spread = |fields, item| Spread { fields, item, source: Some(index), prefix: prefix.clone() };
@@ -289,9 +302,9 @@ impl Selection<'_, '_> {
         for name in source.columns.iter().map(|column| column.name.as_str()).chain(bounds) {
             if !shown.iter().any(|merged| merged.eq_ignore_ascii_case(name)) {
                 let value = self.names.column_of(index, &Name::exact(name), span)?;
-                let naming = match prefixes_columns {
-                    true => Naming::Given(prefix.clone() + name),
-                    false => Naming::Column { name: name.to_owned(), source: Some(index) },
+                let naming = match self.prefixes {
+                    Prefixes::ColumnsAndFields => Naming::Given(prefix.clone() + name),
+                    Prefixes::None | Prefixes::Fields => Naming::Column { name: name.to_owned(), source: Some(index) },
                 };
                 self.push(value, naming)?;
             }
