@@ -40,7 +40,6 @@ pub enum NoPermit {
     Full {
         /// What the permits are for.
         what: &'static str,
-        /// Their number.
         limit: usize,
     },
     /// The free ones are for other principals.

@@ -178,7 +178,7 @@ impl Coordinator {
                 self.outdated_groups = self.groups.keys().cloned().collect();
             }
             let queues =
-                self.queues.iter().filter(|(_, queue)| changed.as_ref().is_none_or(|it| queue.is_affected(it)));
+                self.queues.iter().filter(|(_, queue)| changed.as_ref().is_none_or(|topics| queue.is_affected(topics)));
             self.outdated_queues.extend(queues.map(|(name, _)| name.clone()));
         }
         let mut size_bytes = 0;
@@ -320,7 +320,9 @@ impl Coordinator {
         producer: Producer,
         commits: Vec<(TopicPartition, Committed)>,
     ) -> Step<Result<(), AddOffsetsError>> {
-        if let Some(member) = member.filter(|_| !self.groups.contains_key(group)) {
+        if let Some(member) = member
+            && !self.groups.contains_key(group)
+        {
             return Step::empty(Err(MemberError::UnknownMember(member.clone()).into()));
         }
         self.add_checked_offsets(now, group, producer, commits, |group, ctx, commits| {

@@ -17,14 +17,10 @@ pub enum JoinError {
     InconsistentProtocol,
     /// The group has too many members.
     #[error("the group has {limit} members already")]
-    GroupFull {
-        limit: usize,
-    },
+    GroupFull { limit: usize },
     /// The subscriptions of the members would be too large.
     #[error("the subscriptions of the group's members would have more than {limit_bytes} bytes")]
-    SubscriptionsFull {
-        limit_bytes: usize,
-    },
+    SubscriptionsFull { limit_bytes: usize },
 }
 
 /// Why a member's request was rejected.
@@ -35,9 +31,7 @@ pub enum MemberError {
     UnknownMember(MemberId),
     /// A newer member has the same instance id.
     #[error("a newer member has the instance id {instance_id}")]
-    FencedInstance {
-        instance_id: InstanceId,
-    },
+    FencedInstance { instance_id: InstanceId },
 }
 
 /// Why the commit of one partition was rejected.
@@ -93,14 +87,10 @@ pub enum AddOffsetsError {
     TransactionOpen(ProducerId),
     /// Too many open transactions have offsets.
     #[error("{limit} transactions with offsets are open in this partition")]
-    TooManyTransactions {
-        limit: usize,
-    },
+    TooManyTransactions { limit: usize },
     /// Too many offsets belong to open transactions.
     #[error("at most {limit} offsets of open transactions fit in this partition")]
-    TooManyOffsets {
-        limit: usize,
-    },
+    TooManyOffsets { limit: usize },
 }
 
 /// Why a marker was rejected; nothing was changed.
@@ -108,10 +98,7 @@ pub enum AddOffsetsError {
 pub enum MarkerError {
     /// A later transaction coordinator has ended a transaction of this producer.
     #[error("a coordinator with epoch {current} has ended a transaction of this producer")]
-    CoordinatorFenced {
-        /// Its epoch.
-        current: i32,
-    },
+    CoordinatorFenced { current: i32 },
     /// The transaction had the other outcome.
     #[error("the transaction had the other outcome")]
     OtherOutcome,
@@ -125,9 +112,7 @@ pub enum KafkaMemberError {
     UnknownMember(MemberId),
     /// A newer member has the same instance id.
     #[error("a newer member has the instance id {instance_id}")]
-    FencedInstance {
-        instance_id: InstanceId,
-    },
+    FencedInstance { instance_id: InstanceId },
     /// The member uses another generation: join again.
     #[error("the present generation is {}", .0.0)]
     IllegalGeneration(Generation),
@@ -156,7 +141,5 @@ pub enum KafkaMemberError {
     InconsistentProtocol,
     /// The group has too many members.
     #[error("the group has {limit} members already")]
-    GroupFull {
-        limit: usize,
-    },
+    GroupFull { limit: usize },
 }

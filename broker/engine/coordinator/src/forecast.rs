@@ -21,7 +21,6 @@ pub struct Reading {
 /// A partition at one moment.
 #[derive(Clone, Debug)]
 pub struct LogEnd {
-    /// The moment.
     pub now: Timestamp,
     pub start: Offset,
     /// The last stable offset.
@@ -54,11 +53,9 @@ pub struct Retention {
 /// Records that retention removes together: a segment, or an object of a tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The first offset.
     pub base: Offset,
     /// The offset after the last.
     pub end: Offset,
-    /// Its size.
     pub bytes: u64,
     /// Its age counts from this time.
     pub newest: Timestamp,
@@ -106,10 +103,13 @@ impl LogEnd {
             (Some(read), Some(written)) => catch_up(lag as f64, read, written),
             (None, _) | (_, None) => CatchUp::Measuring,
         };
-        let loss_in_ms = retention.filter(|_| catch_up != CatchUp::KEEPS_UP).and_then(|retention| {
-            let read = reading.rate.filter(|_| catch_up != CatchUp::Measuring).map_or(0.0, Rate::per_ms);
-            Race::new(retention, self.now, next, read, written.map_or(0.0, Rate::per_ms)).loss_in_ms()
-        });
+        let loss_in_ms = match retention {
+            Some(retention) if catch_up != CatchUp::KEEPS_UP => {
+                let read = if catch_up == CatchUp::Measuring { 0.0 } else { reading.rate.map_or(0.0, Rate::per_ms) };
+                Race::new(retention, self.now, next, read, written.map_or(0.0, Rate::per_ms)).loss_in_ms()
+            }
+            _ => None,
+        };
         Outlook { lag, catch_up, loss_in_ms }
     }
 }
@@ -137,7 +137,8 @@ struct Race<'a> {
 impl<'a> Race<'a> {
     fn new(retention: &'a Retention, now: Timestamp, next: Offset, read: f64, written: f64) -> Self {
         let recent = retention.pieces.iter().rfind(|piece| piece.end > piece.base && piece.bytes > 0);
-        let written_bytes = recent.map_or(0.0, |it| written * it.bytes as f64 / (it.end.0 - it.base.0) as f64);
+        let written_bytes =
+            recent.map_or(0.0, |piece| written * piece.bytes as f64 / (piece.end.0 - piece.base.0) as f64);
         let is_old_in = retention.segment_ms as f64 - age(retention.active_since, now);
         let is_full_in = time_for(retention.segment_bytes as f64 - retention.active.bytes as f64, written_bytes);
         Self { retention, now, next, read, written, written_bytes, sealed_in: is_old_in.min(is_full_in).max(0.0) }

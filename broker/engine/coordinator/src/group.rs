@@ -37,7 +37,6 @@ pub(crate) use members::cut_client;
 use offsets::Pending;
 use rebalance::Rebalance;
 
-/// A group of consumers.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     name: GroupName,
@@ -212,8 +211,11 @@ impl Group {
     /// What a backup has of the group, without its settings.
     pub(crate) fn saved(&self) -> SavedGroup {
         let offsets = self.offsets.iter().filter_map(|(at, record)| Some((*at, record.committed()?.clone())));
-        let starts =
-            self.starts.iter().map(|(topic, it)| SavedStart { topic: *topic, start: it.start, ends: it.ends.clone() });
+        let starts = self.starts.iter().map(|(topic, record)| SavedStart {
+            topic: *topic,
+            start: record.start,
+            ends: record.ends.clone(),
+        });
         SavedGroup { offsets: offsets.collect(), starts: starts.collect(), ..SavedGroup::new(self.name.clone()) }
     }
 

@@ -22,7 +22,6 @@ pub(crate) struct Producers {
 struct Known {
     /// The epoch of its last write.
     epoch: ProducerEpoch,
-    /// Its last marker.
     marker: Option<OffsetsMarker>,
     /// The groups with offsets in its open transaction; empty if none is open.
     groups: BTreeSet<GroupName>,
@@ -158,7 +157,7 @@ mod tests {
         for (id, ms, expected) in [(1, 0, &[0, 1][..]), (2, 100, &[0, 1, 2]), (3, 101, &[0, 2, 3]), (4, 202, &[0, 4])] {
             producers.end(marker(id, 1));
             producers.expire(TimeRange { earliest: Timestamp(ms), latest: Timestamp(ms) }, 100);
-            assert_eq!(Vec::from_iter(producers.known.keys().map(|id| id.0)), expected, "at {ms}");
+            assert_eq!(producers.known.keys().map(|id| id.0).collect::<Vec<_>>(), expected, "at {ms}");
         }
     }
 

@@ -11,13 +11,11 @@ pub enum OpenError {
     /// A log could not be opened.
     #[error(transparent)]
     Log(#[from] levada_log::OpenError),
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The metadata store could not be opened; nothing was changed.
     #[error("the metadata in {path}: {detail}")]
     Metadata {
-        /// The file.
         path: String,
         /// What is wrong and what to do.
         detail: String,
@@ -30,10 +28,7 @@ pub enum OpenError {
     LoginOff,
     /// The host for modules could not be started.
     #[error("modules cannot be run: {detail}")]
-    Modules {
-        /// What is wrong.
-        detail: String,
-    },
+    Modules { detail: String },
 }
 
 impl OpenError {

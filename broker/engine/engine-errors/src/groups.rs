@@ -26,7 +26,6 @@ pub struct GroupCommitted {
 /// The variants that are not serialized arise only at the node of the client, never at a coordinator.
 #[derive(Debug, Error, Serialize, Deserialize)]
 pub enum GroupError {
-    /// Not allowed.
     #[error(transparent)]
     #[serde(skip)]
     Denied(#[from] Denied),
@@ -48,11 +47,7 @@ pub enum GroupError {
     /// A module rejects the config that a member has for it.
     #[error("module {module}: {error}")]
     #[serde(skip)]
-    AssignorConfig {
-        module: ModuleRef,
-        /// What is wrong.
-        error: ModuleConfigError,
-    },
+    AssignorConfig { module: ModuleRef, error: ModuleConfigError },
     /// Topics of a join do not exist, each with its index in the request.
     #[error("{} of the topics do not exist", .0.len())]
     UnknownTopics(Vec<(usize, TopicName)>),
@@ -61,9 +56,7 @@ pub enum GroupError {
     UnknownMember(MemberId),
     /// A newer member has this member's instance id.
     #[error("another member took over instance id {instance_id}")]
-    FencedInstance {
-        instance_id: InstanceId,
-    },
+    FencedInstance { instance_id: InstanceId },
     /// Nothing of a commit or rejection was accepted.
     #[error("the member does not hold the partitions, or lost them since the records were delivered")]
     #[serde(skip)]
@@ -76,21 +69,14 @@ pub enum GroupError {
     Active(usize),
     /// The group accepts no further member.
     #[error("the group has {limit} members already")]
-    GroupFull {
-        /// The largest number.
-        limit: usize,
-    },
+    GroupFull { limit: usize },
     /// The subscriptions of all members are too large together.
     #[error("the subscriptions of the group's members would take more than {limit_bytes} bytes; name fewer topics")]
-    SubscriptionsFull {
-        /// The largest size.
-        limit_bytes: usize,
-    },
+    SubscriptionsFull { limit_bytes: usize },
     /// Too many offsets or transactions wait for their end; try again when some have ended.
     #[error("{limit} {of} wait already for their end in the group's partition; try again")]
     #[serde(skip)]
     TooManyPending {
-        /// The largest number.
         limit: usize,
         /// Of what.
         #[serde(skip)]
@@ -107,7 +93,6 @@ pub enum GroupError {
     DeadLetters {
         /// The topic of the rejected records.
         topic: TopicName,
-        /// Why not.
         reason: String,
     },
     /// The principal has used its quota of incoming bytes, for which its dead letters count.
@@ -120,7 +105,6 @@ pub enum GroupError {
     DeadLettersBusy {
         /// The topic of the rejected records.
         topic: TopicName,
-        /// Why not.
         reason: String,
     },
     /// Fewer replicas are in sync than the topic of the dead letters needs.
@@ -134,10 +118,7 @@ pub enum GroupError {
     /// The records of a rejection are too large together; one alone never is.
     #[error("the dead letters of one rejection take at most {limit_bytes} bytes; reject fewer records at once")]
     #[serde(skip)]
-    RejectTooLarge {
-        /// The largest size.
-        limit_bytes: usize,
-    },
+    RejectTooLarge { limit_bytes: usize },
     /// Some of the records of a rejection are stored as dead letters, and then this happened. The same request can be
     /// repeated.
     #[error("some of the records are stored as dead letters; then: {0}")]
@@ -149,7 +130,6 @@ pub enum GroupError {
     /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
     /// The queue of the group's partition is full, or no file can be opened for it; try again.

@@ -13,7 +13,6 @@ use crate::{FetchError, TopicError};
 /// Why a call on modules was refused; nothing was changed unless the variant says so.
 #[derive(Debug, Error)]
 pub enum ModuleError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// No module has this name.
@@ -21,23 +20,15 @@ pub enum ModuleError {
     NotFound(ModuleName),
     /// The module has no such version.
     #[error("module {name} has no version {version}")]
-    NoVersion {
-        name: ModuleName,
-        version: u32,
-    },
+    NoVersion { name: ModuleName, version: u32 },
     /// The bytes are not a usable module.
     #[error(transparent)]
     Invalid(ModuleLoadError),
     /// The module does not have the world, or rejects the config.
     #[error("module {module}: {error}")]
-    Config {
-        module: ModuleRef,
-        /// What is wrong.
-        error: ModuleConfigError,
-    },
+    Config { module: ModuleRef, error: ModuleConfigError },
     #[error("module {name} is in use")]
     InUse {
-        /// Which.
         name: ModuleName,
         /// Its uses.
         by: Vec<ModuleUse>,
@@ -58,22 +49,15 @@ pub enum ModuleError {
     },
     /// The module has too many bytes.
     #[error("a module has at most {limit} bytes")]
-    TooLarge {
-        /// The largest number.
-        limit: usize,
-    },
+    TooLarge { limit: usize },
     /// The config has too many bytes.
     #[error("a config has at most {limit} bytes")]
-    ConfigTooLong {
-        /// The largest number.
-        limit: usize,
-    },
+    ConfigTooLong { limit: usize },
     /// Too many versions or modules.
     #[error("{what}: at most {limit}")]
     TooMany {
         /// Of what.
         what: &'static str,
-        /// The largest number.
         limit: u64,
     },
     /// The principal has its share of the modules.
@@ -112,15 +96,7 @@ pub enum ModuleError {
     },
     /// A time limit is outside of what the operator allows.
     #[error("invalid value {ms} for {field}: expected {min} to {max}; the operator sets the maximum with --module-{}-max", field.replace('_', "-"))]
-    TimeLimit {
-        field: &'static str,
-        /// Its value.
-        ms: u64,
-        /// The smallest value.
-        min: u64,
-        /// The largest value.
-        max: u64,
-    },
+    TimeLimit { field: &'static str, ms: u64, min: u64, max: u64 },
     /// The host has no room now; try again.
     #[error("{0}")]
     Busy(String),
@@ -130,10 +106,8 @@ pub enum ModuleError {
     /// The cluster cannot do it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The metadata cannot be changed.

@@ -20,7 +20,6 @@ use crate::{ClusterError, TopicError, TransactionError};
 /// Why a read was refused.
 #[derive(Debug, Error)]
 pub enum FetchError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The topic does not exist, or was deleted while the reader waited.
@@ -28,29 +27,14 @@ pub enum FetchError {
     NotFound(TopicName),
     /// The topic has no such partition.
     #[error("topic {topic} has no partition {partition}")]
-    NoPartition {
-        topic: TopicName,
-        partition: PartitionIndex,
-    },
-    /// Below the log start.
+    NoPartition { topic: TopicName, partition: PartitionIndex },
     #[error("offset {requested} is below the log start {log_start_offset}")]
-    BelowStart {
-        partition: PartitionIndex,
-        requested: Offset,
-        /// The first readable offset.
-        log_start_offset: Offset,
-    },
+    BelowStart { partition: PartitionIndex, requested: Offset, log_start_offset: Offset },
     #[error("offset {requested} is beyond the high watermark {high_watermark}")]
-    BeyondEnd {
-        partition: PartitionIndex,
-        requested: Offset,
-        high_watermark: Offset,
-    },
+    BeyondEnd { partition: PartitionIndex, requested: Offset, high_watermark: Offset },
     /// The positions belong to another topic, or to one of the same name that was deleted.
     #[error("the positions belong to another topic than {topic}, or to one of this name that was deleted")]
-    OtherTopic {
-        topic: TopicName,
-    },
+    OtherTopic { topic: TopicName },
     /// The filter returned no usable result for the records.
     #[error("filter {module} failed{}: {fault}", .at.as_ref().map_or_else(String::new, |at| format!(" on {at}")))]
     Filter {
@@ -69,7 +53,6 @@ pub enum FetchError {
     /// Modules have run as long for the principal as its quota allows.
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The records are only in the store, which does not return them. They are not removed.
@@ -78,7 +61,6 @@ pub enum FetchError {
     /// The cluster cannot serve it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
 }
@@ -176,17 +158,11 @@ pub enum RecordFault {
     TooLarge {
         /// Its key, value and headers.
         size_bytes: usize,
-        /// The topic's limit.
         limit_bytes: usize,
     },
     /// More headers than `RECORD_HEADERS_MAX`.
     #[error("the record has {count} headers; at most {max} are accepted")]
-    TooManyHeaders {
-        /// How many.
-        count: usize,
-        /// The limit.
-        max: usize,
-    },
+    TooManyHeaders { count: usize, max: usize },
     /// The topic has no such partition.
     #[error("the topic has no partition {0}")]
     NoPartition(PartitionIndex),
@@ -209,7 +185,6 @@ pub enum RecordFault {
     /// Larger than a validator accepts.
     #[error("the record has {size_bytes} bytes; validator {module} accepts at most {limit_bytes} at once")]
     TooLargeForModule {
-        /// The validator.
         module: ModuleRef,
         /// Its key, value and headers.
         size_bytes: usize,
@@ -218,12 +193,7 @@ pub enum RecordFault {
     },
     /// The topic's validator rejects it.
     #[error("validator {module} rejects the record: {reason}")]
-    Rejected {
-        /// The validator.
-        module: ModuleRef,
-        /// The validator's reason.
-        reason: String,
-    },
+    Rejected { module: ModuleRef, reason: String },
     /// It cannot be encoded, or its frame does not decode.
     #[error(transparent)]
     Schema(Box<SchemaFault>),
@@ -232,7 +202,6 @@ pub enum RecordFault {
 /// Why the records of one partition were not stored.
 #[derive(Debug, Error)]
 pub enum StoreError {
-    /// The partition rejected them.
     #[error(transparent)]
     Partition(#[from] PartitionError),
     /// The transaction ended before its records came. Records that are stored already are part of it.
@@ -271,7 +240,6 @@ impl From<AppendError> for StoreError {
 /// Why a whole produce was refused; nothing was stored.
 #[derive(Debug, Error)]
 pub enum ProduceError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The topic does not exist, and is not created by producing.
@@ -286,7 +254,6 @@ pub enum ProduceError {
     /// Records were wrong, each with its index in the request.
     #[error("{} of the records are wrong", .0.len())]
     Records(Vec<(usize, RecordFault)>),
-    /// No record at all.
     #[error("there are no records")]
     Empty,
     /// More than [`REQUEST_RECORDS_MAX`](limits::REQUEST_RECORDS_MAX) records.
@@ -297,23 +264,14 @@ pub enum ProduceError {
     OnePartition(&'static str),
     /// The topic has fewer replicas than `min.insync.replicas`, and `acks=all`.
     #[error("{in_sync} replicas are in sync, min.insync.replicas is {needed}")]
-    NotEnoughReplicas {
-        in_sync: u32,
-        needed: u32,
-    },
-    /// A batch is invalid.
+    NotEnoughReplicas { in_sync: u32, needed: u32 },
     #[error("batch {index}: {detail}")]
-    Batch {
-        index: usize,
-        /// What is wrong.
-        detail: String,
-    },
+    Batch { index: usize, detail: String },
     /// A record of a batch has no key, and the topic is compacted.
     #[error(
         "batch {batch}: record {record} has no key, and the topic is compacted (cleanup.policy): every record needs one"
     )]
     NoKey {
-        /// Index of the batch.
         batch: usize,
         /// Index of the record in it.
         record: u32,
@@ -321,13 +279,10 @@ pub enum ProduceError {
     /// The topic's validator rejects a record of a batch.
     #[error("batch {batch}: validator {module} rejects record {record}: {reason}")]
     Rejected {
-        /// Index of the batch.
         batch: usize,
         /// Index of the record in it.
         record: u32,
-        /// The validator.
         module: ModuleRef,
-        /// The validator's reason.
         reason: String,
         /// The later records of the batch that it rejects, each with its reason.
         others: Vec<(u32, String)>,
@@ -345,19 +300,11 @@ pub enum ProduceError {
     TooMuchText,
     /// The host has no room now for the module that is the topic's partitioner; try again.
     #[error("partitioner {module} has no room now: {busy}")]
-    PartitionerBusy {
-        module: ModuleRef,
-        /// Why.
-        busy: ModuleBusy,
-    },
+    PartitionerBusy { module: ModuleRef, busy: ModuleBusy },
     /// The topic's partitioner failed, and the built-in one must not replace it: a part of the request was stored
     /// earlier, and it is not known which records. Try again.
     #[error("partitioner {module} failed for a request whose key was stored before: {fault}")]
-    Partitioner {
-        module: ModuleRef,
-        /// What happened.
-        fault: ModuleCallError,
-    },
+    Partitioner { module: ModuleRef, fault: ModuleCallError },
     /// The topic's validator returned no usable result, so it is not known whether the records may be stored.
     #[error("validator {module} failed: {fault}")]
     Validator {
@@ -375,18 +322,13 @@ pub enum ProduceError {
         "the topics whose names begin with {prefix:?} have reached their storage quota of {max_bytes} bytes; \
         the state of their processors counts too; delete records or processors, shorten the retention, or let an operator raise the quota"
     )]
-    StorageQuota {
-        prefix: String,
-        max_bytes: u64,
-    },
+    StorageQuota { prefix: String, max_bytes: u64 },
     /// A live node with a replica of one of the partitions is below its second watermark.
     #[error(
         "the disk of node {node} is almost full (--disk-min-free-bytes), so partitions with a replica there accept no \
         records; retry later, and let an operator delete records, shorten their retention, or enlarge the disk"
     )]
-    DiskLow {
-        node: NodeId,
-    },
+    DiskLow { node: NodeId },
     /// The topic could not be created for the records.
     #[error("the topic could not be created: {0}")]
     AutoCreate(TopicError),
@@ -402,7 +344,6 @@ pub enum ProduceError {
     /// The cluster cannot serve it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
     /// The transaction does not accept them.

@@ -20,11 +20,7 @@ pub enum RegistryError {
         "schema {by} refers to version {version} of subject {subject}, and you may not delete that schema; ask an operator to delete \
          it first, in the same way: GET /schemas/ids/{by}/versions lists its versions"
     )]
-    ReferencedByOthers {
-        subject: Subject,
-        version: u32,
-        by: SchemaId,
-    },
+    ReferencedByOthers { subject: Subject, version: u32, by: SchemaId },
     /// The principal has its share of the registry.
     #[error("{0}; delete unused subjects permanently, or ask an operator to do so")]
     Reserved(#[from] ShareUsed),
@@ -54,7 +50,6 @@ pub enum RegistryError {
     /// The cluster cannot make the change now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
 }

@@ -11,7 +11,6 @@ use crate::{ClusterError, ModuleError};
 /// Why a topic call was refused; nothing was changed.
 #[derive(Debug, Error)]
 pub enum TopicError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// No topic has this name.
@@ -29,40 +28,22 @@ pub enum TopicError {
     /// The topic belongs to a mirror.
     #[error(transparent)]
     Mirrored(#[from] MirroredTable),
-    /// A setting was wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A topic has 1 to `PARTITIONS_MAX` partitions.
     #[error("a topic has 1 to {max} partitions, not {got}")]
-    PartitionCount {
-        /// The requested number.
-        got: u32,
-        /// The largest number.
-        max: u32,
-    },
+    PartitionCount { got: u32, max: u32 },
     /// The topic has another version than the requested one.
     #[error("topic {name} is at version {version}")]
-    VersionMismatch {
-        name: TopicName,
-        version: u64,
-    },
+    VersionMismatch { name: TopicName, version: u64 },
     /// The topic has no such partition.
     #[error("topic {topic} has no partition {partition}")]
-    NoPartition {
-        topic: TopicName,
-        partition: PartitionIndex,
-    },
+    NoPartition { topic: TopicName, partition: PartitionIndex },
     /// The same partition was named twice.
     #[error("partition {0} is named twice")]
     Repeated(PartitionIndex),
-    /// Truncation beyond the end.
     #[error("offset {before} of partition {partition} is beyond its end {high_watermark}")]
-    BeyondEnd {
-        partition: PartitionIndex,
-        /// The requested offset.
-        before: Offset,
-        high_watermark: Offset,
-    },
+    BeyondEnd { partition: PartitionIndex, before: Offset, high_watermark: Offset },
     /// The topic would be compacted, and has a record without a key.
     #[error(
         "partition {partition} of topic {topic} holds a record without a key at offset {offset}, so the topic cannot be \
@@ -79,12 +60,7 @@ pub enum TopicError {
     NotCompacted(TopicName),
     /// A partition could not be compacted; its log is unchanged, and other partitions may be compacted.
     #[error("partition {partition} of topic {topic} could not be compacted: {reason}")]
-    CompactionFailed {
-        topic: TopicName,
-        partition: PartitionIndex,
-        /// What happened.
-        reason: String,
-    },
+    CompactionFailed { topic: TopicName, partition: PartitionIndex, reason: String },
     /// A partition has damaged records, so it is not compacted until an operator acts; other partitions may be
     /// compacted.
     #[error("partition {partition} of topic {topic} could not be compacted: {reason}")]
@@ -96,11 +72,7 @@ pub enum TopicError {
     },
     /// A setting names a module that does not exist, has another world, or rejects its config.
     #[error("{setting}: {error}")]
-    Module {
-        setting: &'static str,
-        /// What is wrong.
-        error: Box<ModuleError>,
-    },
+    Module { setting: &'static str, error: Box<ModuleError> },
     /// The records of the topic could not be read.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -119,7 +91,6 @@ pub enum TopicError {
     /// The cluster cannot serve it now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
     /// No file can be opened; this partition or topic was not changed. Try again.

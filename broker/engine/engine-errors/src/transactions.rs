@@ -16,26 +16,17 @@ use crate::{GroupError, ProduceError, QueueError, StoreError};
 /// The variants that are not serialized arise only at the node of the client, never at a coordinator.
 #[derive(Debug, Error, Serialize, Deserialize)]
 pub enum TransactionError {
-    /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The timeout is out of bounds.
     #[error("a transaction's timeout is {min} to {max} ms")]
-    InvalidTimeout {
-        /// Smallest.
-        min: u64,
-        /// Largest.
-        max: u64,
-    },
+    InvalidTimeout { min: u64, max: u64 },
     /// The id is reserved for the broker.
     #[error("transactional ids that begin with __ are reserved for the broker")]
     ReservedId,
     /// There are too many transactional ids.
     #[error("{limit} transactional ids are in use already")]
-    TooManyIds {
-        /// The largest number.
-        limit: usize,
-    },
+    TooManyIds { limit: usize },
     /// This producer id with this epoch was not assigned for transactions.
     #[error("producer id {0} with epoch {1} was not assigned for transactions")]
     UnknownProducer(ProducerId, ProducerEpoch),
@@ -50,22 +41,13 @@ pub enum TransactionError {
     NotFound,
     /// It has ended with the other outcome, or accepts nothing any more.
     #[error("the transaction was {}", match .outcome { TransactionOutcome::Commit => "committed", TransactionOutcome::Abort => "aborted" })]
-    Ended {
-        /// How.
-        outcome: TransactionOutcome,
-    },
+    Ended { outcome: TransactionOutcome },
     /// It has too many partitions.
     #[error("a transaction has at most {limit} partitions")]
-    TooManyPartitions {
-        /// The largest number.
-        limit: usize,
-    },
+    TooManyPartitions { limit: usize },
     /// It has too many groups.
     #[error("a transaction has the offsets of at most {limit} groups")]
-    TooManyGroups {
-        /// The largest number.
-        limit: usize,
-    },
+    TooManyGroups { limit: usize },
     /// An earlier request with this `Idempotency-Key` had another body.
     #[error("the idempotency key was used before with another body")]
     KeyReused,
@@ -74,10 +56,7 @@ pub enum TransactionError {
     Empty,
     /// The response is larger than what the broker keeps for an `Idempotency-Key`.
     #[error("a response that is kept for an Idempotency-Key has at most {limit} bytes; send fewer records with one")]
-    AnswerTooLarge {
-        /// The largest size.
-        limit: usize,
-    },
+    AnswerTooLarge { limit: usize },
     /// Records of a transaction of one request were refused; it was aborted. Indexes in `error` are those in the
     /// request.
     #[error("{topic}: {error}")]
@@ -86,17 +65,12 @@ pub enum TransactionError {
         topic: TopicName,
         /// The index in the request of the topic's first record.
         place: usize,
-        /// Why not.
         error: Box<ProduceError>,
     },
     /// A partition did not store its part of a transaction of one request; it was aborted.
     #[error("{topic}: {fault}")]
     #[serde(skip)]
-    Append {
-        topic: TopicName,
-        /// Why not.
-        fault: Arc<StoreError>,
-    },
+    Append { topic: TopicName, fault: Arc<StoreError> },
     /// The offsets were refused.
     #[error(transparent)]
     #[serde(skip)]
@@ -114,7 +88,6 @@ pub enum TransactionError {
     /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
     /// The queue of the coordinator's partition is full, or no file can be opened for it; try again.

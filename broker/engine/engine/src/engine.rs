@@ -40,13 +40,10 @@ pub use stats::{Stats, TopicStats};
 
 /// The options of an engine.
 pub struct EngineOptions {
-    /// The file system.
     pub storage: Arc<dyn Storage>,
     /// The data directory within the storage.
     pub data_dir: PathBuf,
-    /// The machine's clock.
     pub clock: Arc<dyn Clock>,
-    /// How clients log in.
     pub access: AccessOptions,
     /// Whether the first produce to a topic creates it.
     pub auto_create_topics: bool,
@@ -135,10 +132,7 @@ pub enum Health {
     Serving,
     /// A sync or write failed or hangs, or the disk is full: reads continue up to the last sync, writes are refused. After a
     /// failure until a restart, else until the disk responds or has space.
-    Fenced {
-        /// What happened.
-        reason: String,
-    },
+    Fenced { reason: String },
     /// Closing; writes are refused.
     Closing,
 }
@@ -211,7 +205,6 @@ impl Engine {
         self.parts.context.directory.logs_dir()
     }
 
-    /// Whether writes are accepted.
     pub fn health(&self) -> Health {
         if self.parts.context.is_closing() {
             return Health::Closing;
@@ -233,7 +226,6 @@ impl Engine {
         self.parts.context.disks.report_of(node)
     }
 
-    /// The cluster's identity.
     pub fn cluster_id(&self) -> ClusterId {
         self.parts.context.metadata.image().cluster_id
     }

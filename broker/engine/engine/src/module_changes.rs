@@ -70,7 +70,6 @@ pub struct ModuleVersionInfo {
     pub worlds: Vec<ModuleWorld>,
     /// A JSON Schema of its config; none accepts every config.
     pub config_schema: Option<Value>,
-    /// When it was uploaded.
     pub created_at: Timestamp,
 }
 
@@ -80,7 +79,6 @@ pub struct PutModule {
     pub module: ModuleInfo,
     /// The version that has these bytes.
     pub version: u32,
-    /// Whether it is new.
     pub created: bool,
 }
 
@@ -306,7 +304,7 @@ impl ModuleChanges {
                 None => {
                     wasm.is_none()
                         || version.chunks.is_empty()
-                        || stored_version(image, change).is_some_and(|it| it.chunks == version.chunks)
+                        || stored_version(image, change).is_some_and(|stored| stored.chunks == version.chunks)
                 }
             };
             has_bytes
@@ -325,7 +323,8 @@ impl ModuleChanges {
 
     /// Stores uploaded bytes in this node's file, and in the cluster unless it has an intact copy.
     async fn store_bytes(&self, change: &mut Change) -> Result<(), ModuleError> {
-        let (Some(wasm), digest) = (&change.wasm, change.version.digest) else { return Ok(()) };
+        let Some(wasm) = &change.wasm else { return Ok(()) };
+        let digest = change.version.digest;
         self.context.modules.store_file(digest, wasm.clone()).await?;
         let image = self.context.metadata.image();
         let (chunks, upload) = match (stored_version(&image, change), change.upload.take()) {

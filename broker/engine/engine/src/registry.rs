@@ -43,12 +43,12 @@ pub(crate) fn versions_of<'a>(
     with_deleted: bool,
 ) -> impl DoubleEndedIterator<Item = FoundVersion> {
     let all = registry.subjects.get(subject).into_iter().flat_map(|row| &row.versions);
-    all.filter(move |(_, it)| with_deleted || !it.is_deleted).map(|(&version, it)| FoundVersion {
+    all.filter(move |(_, entry)| with_deleted || !entry.is_deleted).map(|(&version, entry)| FoundVersion {
         subject: subject.clone(),
         version,
-        id: it.id,
-        is_deleted: it.is_deleted,
-        schema: registry.schemas[&it.id].clone(),
+        id: entry.id,
+        is_deleted: entry.is_deleted,
+        schema: registry.schemas[&entry.id].clone(),
     })
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn version_of(
     with_deleted: bool,
 ) -> Result<FoundVersion, RegistryError> {
     let found =
-        versions_of(registry, subject, with_deleted).rfind(|it| number.is_none_or(|number| it.version == number));
+        versions_of(registry, subject, with_deleted).rfind(|found| number.is_none_or(|number| found.version == number));
     found.ok_or_else(|| match (number, versions_of(registry, subject, with_deleted).next()) {
         (Some(number), Some(_)) => RegistryRefusal::NoVersion(subject.clone(), number).into(),
         _ => RegistryRefusal::NoSubject(subject.clone()).into(),
@@ -75,7 +75,9 @@ pub(crate) fn users_of<'a>(
 ) -> impl Iterator<Item = SchemaId> {
     let users = registry.schemas.iter();
     users
-        .filter(move |(_, user)| user.references.iter().any(|it| (&it.subject, it.version) == (subject, version)))
+        .filter(move |(_, user)| {
+            user.references.iter().any(|reference| (&reference.subject, reference.version) == (subject, version))
+        })
         .map(|(id, _)| *id)
 }
 
@@ -243,7 +245,7 @@ impl<'a> Subjects<'a> {
                 found.extend(referring);
             }
         }
-        let mut pending = Vec::from_iter(found.iter().copied());
+        let mut pending: Vec<_> = found.iter().copied().collect();
         while let Some(id) = pending.pop() {
             for reference in &registry.schemas[&id].references {
                 if is_wanted(reference) {
@@ -266,7 +268,7 @@ impl<'a> Subjects<'a> {
             let topic = subject.topic();
             [Operation::Write, Operation::Alter]
                 .into_iter()
-                .any(|it| self.context.allows(who, it, Resource::Topic(&topic)))
+                .any(|operation| self.context.allows(who, operation, Resource::Topic(&topic)))
         })
     }
 
@@ -292,7 +294,9 @@ impl<'a> Subjects<'a> {
             return Err(RegistryRefusal::TooManyReferences.into());
         }
         for SchemaReference { subject, version, .. } in &new.references {
-            self.check_describe(who, registry, subject, &|it| (&it.subject, it.version) == (subject, *version))?;
+            self.check_describe(who, registry, subject, &|reference| {
+                (&reference.subject, reference.version) == (subject, *version)
+            })?;
         }
         with_numbers(registry, new.clone())
     }
@@ -367,7 +371,6 @@ impl<'a> Subjects<'a> {
 pub(crate) enum Registration {
     /// Nothing: the subject has the schema.
     Known(FoundVersion),
-    /// This change.
     New(RegistryChange),
 }
 

@@ -50,7 +50,6 @@ pub struct NewLog {
 /// Why a [`NewDirectory`] was not written.
 #[derive(Debug, Error)]
 pub enum NewDirectoryError {
-    /// The file system failed.
     #[error(transparent)]
     Storage(#[from] Arc<StorageError>),
     /// A log could not be created.
@@ -211,7 +210,7 @@ impl NewLog {
     fn end_transactions(&mut self, leader_epoch: LeaderEpoch, end: Offset) -> Result<(), NewDirectoryError> {
         let free = usize::try_from(end.0.saturating_sub(self.log.marks().log_end.0)).unwrap_or(usize::MAX);
         for open in self.log.open_transactions().into_iter().take(free) {
-            let is_aborted = self.aborted.iter().any(|it| it.producer_id == open.producer_id);
+            let is_aborted = self.aborted.iter().any(|aborted| aborted.producer_id == open.producer_id);
             let end = if is_aborted { TransactionEnd::Abort } else { TransactionEnd::Commit };
             // No coordinator knows this producer any more, so the epoch of an earlier one must not reject the marker.
             let marker = Marker { end, coordinator_epoch: CoordinatorEpoch(i32::MAX) };

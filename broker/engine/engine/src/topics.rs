@@ -295,8 +295,9 @@ impl TopicChanges {
             let config = changed(&self.context, &state, change)?;
             let switch = self.require_keys(&topic, &config, &checked_ends).await?;
             let is_proposed = self.propose(who, alter_command(name, change), |image| {
-                image.topics.get(name).is_some_and(|it| {
-                    (it.id, it.version) == (topic.id(), state.image.version) && switch.holds(it, &state.image)
+                image.topics.get(name).is_some_and(|stored| {
+                    (stored.id, stored.version) == (topic.id(), state.image.version)
+                        && switch.holds(stored, &state.image)
                 }) && checked
                     .as_ref()
                     .is_none_or(|checked| checked.is_of(&config) && self.context.modules.are_active(checked.digests()))

@@ -151,7 +151,9 @@ impl<E: FromModule + ?Sized> Extension<E> {
         let versions = [version.clone()];
         let created = user.run(&versions, work, move || {
             this.create(&*version)?;
-            trial.map_or(Ok(()), |it| it.check_previous(|old| E::create(old, &this.module, &this.config).map(drop)))
+            trial.map_or(Ok(()), |trial| {
+                trial.check_previous(|old| E::create(old, &this.module, &this.config).map(drop))
+            })
         });
         let created = created.await;
         let created = created.map_err(|busy| ModuleError::Busy(busy.reason))?;
@@ -215,7 +217,10 @@ impl<E: FromModule + ?Sized> Extension<E> {
 impl Extension<dyn Transform> {
     /// As [`Transform::first_call_records`], for the version that it has called last.
     pub fn first_call_records(&self) -> usize {
-        self.created.lock().as_ref().map_or(limits::MODULE_SLICE_RECORDS_FIRST, |(_, it)| it.first_call_records())
+        self.created
+            .lock()
+            .as_ref()
+            .map_or(limits::MODULE_SLICE_RECORDS_FIRST, |(_, extension)| extension.first_call_records())
     }
 
     /// Judges the records of a produce request, up to the first on which the module fails, in as many jobs as needed: other
@@ -236,7 +241,9 @@ impl Extension<dyn Transform> {
             });
             let mut front = first.await?;
             let mut emits = emits_records(&front.verdicts);
-            while let Some(batch) = front.rest.take().filter(|_| !emits) {
+            while let Some(batch) = front.rest.take()
+                && !emits
+            {
                 let next = self.call_once(user, work, move |transform, version| {
                     Ok(judge_front(transform, &|| version.thread_cpu(), batch))
                 });

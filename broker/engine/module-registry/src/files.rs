@@ -17,7 +17,6 @@ const NEW_SUFFIX: &str = ".wasm-new";
 
 /// The directory of the modules' bytes.
 pub struct ModuleFiles<'a> {
-    /// The file system.
     pub storage: &'a dyn Storage,
     /// The data directory of the node.
     pub data_dir: &'a Path,

@@ -407,9 +407,10 @@ impl Modules {
             Err(lost @ ModuleLoadError::Host { .. }) => lost,
             other => return other,
         };
-        let (Some(host), digest) = (&self.host, version.describe().digest) else { return Err(lost) };
-        let stored = self.metadata.image().module_versions().find(|it| it.digest == digest).cloned();
-        let digest = stored.and_then(|it| it.interpreter).unwrap_or(digest);
+        let Some(host) = &self.host else { return Err(lost) };
+        let digest = version.describe().digest;
+        let stored = self.metadata.image().module_versions().find(|version| version.digest == digest).cloned();
+        let digest = stored.and_then(|version| version.interpreter).unwrap_or(digest);
         let wasm = self.read_file(digest).map_err(|error| ModuleLoadError::Host { reason: error.to_string() })?;
         // It may be deleted meanwhile.
         self.begin_upload(digest);

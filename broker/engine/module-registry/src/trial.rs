@@ -32,7 +32,6 @@ pub struct Trial {
 pub enum Emits {
     /// A step or a filter.
     Records {
-        /// How many.
         records_max: usize,
         /// The outputs that they may name.
         outputs: Arc<[String]>,
@@ -60,10 +59,15 @@ impl ModuleUser {
     #[boxed]
     pub async fn trial(&self, module: &ModuleRef, version: &dyn ModuleVersion) -> Result<Option<Trial>, ModuleError> {
         let found = self.modules.metadata.image().modules.get(&module.name).cloned();
-        let Some(found) = found.filter(|_| module.version.is_none()) else { return Ok(None) };
+        let Some(found) = found else { return Ok(None) };
+        if module.version.is_some() {
+            return Ok(None);
+        }
         // After a rollback, a task has the tried version until its next commit.
-        let trial = found.trial.as_ref().filter(|it| it.rollback.is_some() || it.is_running(self.modules.now()));
-        let Some(image) = trial.filter(|it| found.number_of(version.describe().digest) == Some(it.version)) else {
+        let trial =
+            found.trial.as_ref().filter(|trial| trial.rollback.is_some() || trial.is_running(self.modules.now()));
+        let Some(image) = trial.filter(|trial| found.number_of(version.describe().digest) == Some(trial.version))
+        else {
             return Ok(None);
         };
         let previous = self.modules.version(&ModuleRef { version: Some(image.previous), ..module.clone() }).await?;
@@ -134,8 +138,8 @@ impl Trial {
         let access = &self.user.modules.access;
         let name = &self.module.name;
         access.image().subjects.keys().map(|subject| Principal::named(subject.as_str())).all(|who| {
-            let changes =
-                [Operation::Create, Operation::Alter].map(|it| access.check(&who, it, Resource::Topic(topic)));
+            let changes = [Operation::Create, Operation::Alter]
+                .map(|operation| access.check(&who, operation, Resource::Topic(topic)));
             let is_owner = changes.iter().any(Result::is_ok) && self.may(&who, Operation::Read, name);
             !is_owner || self.may(&who, Operation::Alter, name)
         })

@@ -37,7 +37,9 @@ impl Context {
 
 fn with_table_owner(who: &Principal, command: Command) -> Command {
     let name = match command {
-        Command::All(all) => return Command::All(all.into_iter().map(|it| with_table_owner(who, it)).collect()),
+        Command::All(all) => {
+            return Command::All(all.into_iter().map(|command| with_table_owner(who, command)).collect());
+        }
         Command::CreateTopic { ref name, ref config, .. } if TableConfig::is_on(config) => name.clone(),
         Command::AlterTopic { ref name, ref config, .. } if config.contains_key(TableConfig::ENABLE) => name.clone(),
         _ => return command,

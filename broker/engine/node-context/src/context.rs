@@ -35,7 +35,6 @@ use crate::storage_quotas::StorageQuotas;
 /// The object store of an engine. It is not touched until a topic or a service needs it.
 #[derive(Clone, Debug)]
 pub struct EngineStore {
-    /// The store's client.
     pub root: StoreRoot,
     /// Whether the operator has chosen it for all nodes. Then new topics get a tier. Otherwise it is only for a single node.
     pub has_url: bool,
@@ -46,17 +45,13 @@ pub struct Context(Opaque<ContextParts>);
 
 /// The fields of a [`Context`].
 pub struct ContextParts {
-    /// The data directory.
     pub data_dir: PathBuf,
     /// The logs of the data directory, with the clock and the memory for reads and writes.
     pub directory: Arc<LogDirectory>,
     /// This node's copy of the metadata.
     pub metadata: Arc<dyn Metadata>,
-    /// The running topics.
     pub catalog: Arc<Catalog>,
-    /// The loaded modules.
     pub modules: Arc<Modules>,
-    /// The compiled schemas.
     pub schemas: Arc<Schemas>,
     /// Logins, permissions and the quotas of principals.
     pub access: Arc<Access>,
@@ -80,7 +75,6 @@ pub struct ContextParts {
     pub closing: AtomicBool,
     /// The options of this node as a member of its cluster.
     pub cluster: ClusterOptions,
-    /// Calls other nodes.
     pub peers: Arc<PeerClient>,
     /// Set when the node is registered and its topics are open.
     pub ready: AtomicBool,
@@ -185,7 +179,8 @@ impl Context {
     /// Checks an attempt to create a resource, or to change it if it exists. A principal that may do neither always gets the same
     /// error, which so does not say whether the resource exists.
     pub fn authorize_put(&self, who: &Principal, resource: Resource<'_>, exists: bool) -> Result<(), Denied> {
-        let alters = exists && [Operation::Alter, Operation::Create].iter().any(|it| self.allows(who, *it, resource));
+        let alters = exists
+            && [Operation::Alter, Operation::Create].iter().any(|operation| self.allows(who, *operation, resource));
         self.authorize(who, if alters { Operation::Alter } else { Operation::Create }, resource)
     }
 

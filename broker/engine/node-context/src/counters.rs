@@ -15,7 +15,6 @@ pub struct Counters {
     pub module_rollbacks: Counter,
     /// Records that a check rejected.
     pub records_rejected: Counter,
-    /// Transactions that began.
     pub transactions_begun: Counter,
     pub transactions_committed: Counter,
     pub transactions_aborted: Counter,

@@ -107,7 +107,7 @@ impl Disks {
         }
         let nodes = self.metadata.image().nodes.clone();
         let live = nodes.members().filter(|(_, node)| node.is_live).map(|(node, _)| node);
-        let critical = Vec::from_iter(live.filter(|node| self.report_of(*node).is_some_and(DiskReport::is_critical)));
+        let critical: Vec<_> = live.filter(|node| self.report_of(*node).is_some_and(DiskReport::is_critical)).collect();
         for row in partitions.filter_map(|partition| topic.image.partitions.get(partition.0 as usize)) {
             if let Some(&node) = critical.iter().find(|node| row.replicas.contains(node)) {
                 return Err(ProduceError::DiskLow { node });

@@ -37,13 +37,19 @@ impl Context {
             self.catch_up().await?;
         }
         let located = items.iter().filter_map(|item| locate(self, item));
-        let behind: Vec<_> = located.filter_map(|(it, offset)| (offset > it.high_watermark()).then_some(it)).collect();
+        let behind: Vec<_> = located
+            .filter_map(|(partition, offset)| (offset > partition.high_watermark()).then_some(partition))
+            .collect();
         if behind.is_empty() {
             return Ok(());
         }
         refresh_marks(&behind).await?;
         // For a moment, a replaced leader may not know of its successor.
-        if items.iter().filter_map(|item| locate(self, item)).any(|(it, offset)| offset > it.high_watermark()) {
+        if items
+            .iter()
+            .filter_map(|item| locate(self, item))
+            .any(|(partition, offset)| offset > partition.high_watermark())
+        {
             self.catch_up().await?;
             refresh_marks(&behind).await?;
         }

@@ -57,7 +57,9 @@ impl StorageQuotas {
     fn room(&self, applies: impl Fn(&Image, &str) -> bool) -> Result<u64, ProduceError> {
         let image = self.metadata.image();
         let mut least = u64::MAX;
-        for (prefix, max_bytes) in image.access.settings.storage_quotas.iter().filter(|(it, _)| applies(&image, it)) {
+        for (prefix, max_bytes) in
+            image.access.settings.storage_quotas.iter().filter(|(prefix, _)| applies(&image, prefix))
+        {
             least = least.min(max_bytes.saturating_sub(self.size_bytes(prefix)));
             if least == 0 {
                 return Err(ProduceError::StorageQuota { prefix: prefix.clone(), max_bytes: *max_bytes });
@@ -123,8 +125,9 @@ impl StorageQuotas {
             }
         }
         let results = image.running_rebuilds().flat_map(|rebuild| &rebuild.results);
-        for hidden in
-            results.filter(|it| it.topic.as_str().starts_with(prefix)).filter_map(|it| all.by_name(&it.hidden))
+        for hidden in results
+            .filter(|result| result.topic.as_str().starts_with(prefix))
+            .filter_map(|result| all.by_name(&result.hidden))
         {
             partitions.extend(hidden.state().partitions().cloned());
         }
@@ -143,5 +146,6 @@ fn counts_state(image: &Image, prefix: &str, processor: &ProcessorName) -> bool 
     let sink = image.processors.get(name).map_or(&own.spec, |last| &last.spec).sink.as_str();
     let mut prefixes = image.access.settings.storage_quotas.keys();
     name.as_str().starts_with(prefix)
-        || (sink.starts_with(prefix) && !prefixes.any(|it| name.as_str().starts_with(it) && !sink.starts_with(it)))
+        || (sink.starts_with(prefix)
+            && !prefixes.any(|other| name.as_str().starts_with(other) && !sink.starts_with(other)))
 }

@@ -124,7 +124,8 @@ impl Fetched {
         self.compile_schemas().await;
         let first = self.batches.first().filter(|first| !first.header().is_control());
         // An error in the batch is returned when its records are read.
-        let Some(Ok(mut records)) = first.filter(|it| it.header().base_offset < self.from).map(Batch::records) else {
+        let Some(Ok(mut records)) = first.filter(|batch| batch.header().base_offset < self.from).map(Batch::records)
+        else {
             return self;
         };
         let from = self.from;
@@ -168,7 +169,7 @@ impl Fetched {
             Piece::Batch(batch) => batch_size(batch),
             Piece::Records(records) => (records.len(), records.iter().map(|record| record.record.size_bytes()).sum()),
         });
-        let mapped = self.mapped.iter().map(|it| ((it.next_offset.0 - self.from.0) as usize, it.bytes.len()));
+        let mapped = self.mapped.iter().map(|batch| ((batch.next_offset.0 - self.from.0) as usize, batch.bytes.len()));
         let sizes = batches.chain(pieces).chain(mapped);
         sizes.fold((0, 0), |(records, bytes), (more, size)| (records.saturating_add(more), bytes + size))
     }

@@ -147,7 +147,6 @@ struct Gathered {
 /// The origin of a piece.
 #[derive(Clone)]
 enum Source {
-    /// The next section.
     Section,
     /// A batch that cannot be read.
     Broken(Batch),
@@ -310,7 +309,7 @@ fn judge(
     let JudgedFront { mut verdicts, mut fault, .. } = judge_front(transform, cpu, batch.clone());
     let emits = Emits::default();
     if let Some((index, error)) =
-        verdicts.iter().enumerate().find_map(|(index, it)| Some((index, emits.check(it).err()?)))
+        verdicts.iter().enumerate().find_map(|(index, verdict)| Some((index, emits.check(verdict).err()?)))
     {
         verdicts.truncate(index);
         fault = Some(error);

@@ -43,7 +43,6 @@ pub struct KafkaFetch {
 #[derive(Clone, Debug)]
 pub struct KafkaFetchPartition {
     pub address: PartitionAddress,
-    /// The first offset.
     pub from: Offset,
     /// Most bytes of its batches; its first batch may be larger.
     pub max_bytes: usize,

@@ -60,7 +60,6 @@ const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::
 /// One read of one partition.
 #[derive(Clone, Debug)]
 pub struct FetchRequest {
-    /// Where to begin.
     pub from: StartPosition,
     /// Most records.
     pub max_records: usize,

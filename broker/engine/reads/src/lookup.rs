@@ -20,10 +20,8 @@ pub struct PartitionAddress {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// Which offset to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
-    /// The log start.
     Earliest,
     /// The first offset on the disk.
     EarliestLocal,

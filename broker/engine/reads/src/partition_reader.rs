@@ -21,7 +21,6 @@ const MARKERS_AFTER: u64 = 4;
 /// Factor by which a read covers more offsets after each try that found too few records.
 const OFFSETS_FACTOR: u64 = 8;
 
-/// Reads one partition.
 pub struct PartitionReader<'a> {
     pub(crate) context: &'a Context,
     /// The memory for reads: that of the client's principal, or all of it for the broker's own reads.

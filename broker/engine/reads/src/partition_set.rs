@@ -360,7 +360,9 @@ impl PartitionSet {
             return Ok(true);
         }
         self.wait_for_turn().await;
-        let stalled = self.partitions().find(|(it, next)| it.is_stalled_at(*next, self.isolation) && !it.is_fresh());
+        let stalled = self
+            .partitions()
+            .find(|(partition, next)| partition.is_stalled_at(*next, self.isolation) && !partition.is_fresh());
         match stalled {
             None if deadline.is_confirmed => return Ok(false),
             Some((partition, _)) if deadline.confirmations_left == 0 => {
@@ -404,17 +406,18 @@ impl PartitionSet {
     /// round over thousands of partitions.
     fn is_quiet(&self, partition: PartitionKey) -> bool {
         let next = self.positions[&partition];
-        self.partition(partition).is_some_and(|it| next == it.bound(self.isolation) && next >= it.log_start())
+        self.partition(partition)
+            .is_some_and(|handle| next == handle.bound(self.isolation) && next >= handle.log_start())
             && !self.topics[&partition.0].topic.is_deleted()
     }
 
     /// Whether a partition has records after its position, or has removed some.
     fn has_something(&self, partition: PartitionKey) -> bool {
         let next = self.positions[&partition];
-        self.partition(partition).is_some_and(|it| {
-            (it.bound(self.isolation) > next || it.log_start() > next)
-                && !it.is_stalled_at(next, self.isolation)
-                && !it.is_loading_at(next)
+        self.partition(partition).is_some_and(|handle| {
+            (handle.bound(self.isolation) > next || handle.log_start() > next)
+                && !handle.is_stalled_at(next, self.isolation)
+                && !handle.is_loading_at(next)
         })
     }
 
@@ -463,7 +466,10 @@ fn reads_or_error(
     reads: Vec<(PartitionKey, Fetched)>,
     store_error: Option<RoundError>,
 ) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
-    store_error.filter(|_| reads.is_empty()).map_or(Ok(reads), Err)
+    match store_error {
+        Some(error) if reads.is_empty() => Err(error),
+        _ => Ok(reads),
+    }
 }
 
 /// The positions in the partitions of one topic.

@@ -223,9 +223,11 @@ impl Chunk {
     /// The content of the first wanted offset, which is in the chunk, and where this content ends. The offsets of the calls ascend.
     fn content_at(&mut self, wanted: Range<Offset>) -> (Offset, Content) {
         let offset = wanted.start;
-        while self.batches.pop_front_if(|it| it.header().next_offset() <= offset || it.header().is_control()).is_some()
-        {
-        }
+        while self
+            .batches
+            .pop_front_if(|batch| batch.header().next_offset() <= offset || batch.header().is_control())
+            .is_some()
+        {}
         let gap = self.gaps.iter().find(|gap| gap.to > offset);
         match (self.batches.front(), gap) {
             (Some(batch), _) if batch.header().base_offset <= offset => {

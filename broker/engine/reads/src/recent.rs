@@ -46,7 +46,6 @@ struct KeptParts {
 
 /// A stored batch, or a part of one with very many records.
 pub struct BatchPart {
-    /// The whole batch.
     pub batch: Batch,
     pub(super) offsets: Range<Offset>,
     /// Whether its first read has wanted only few of its records. Only such a part is kept. It has a copy of the batch, because

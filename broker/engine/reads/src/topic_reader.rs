@@ -231,20 +231,22 @@ impl TopicsReader {
     async fn add(&mut self, context: &Context, topic: Arc<Topic>, start: TopicStart) -> Result<(), FetchError> {
         let partition_count = topic.state().partitions.len();
         context.catalog.passes.wait_for_turn(partition_count).await;
-        let next = BTreeMap::from_iter(match start {
+        let next = match start {
             TopicStart::From(from) => self.set.resolve_all(&topic, from).await?,
             TopicStart::Positions(positions) if positions.topic_id != topic.id() => {
                 return Err(FetchError::OtherTopic { topic: topic.name().clone() });
             }
             TopicStart::Positions(positions) => positions.next,
-        });
+        };
+        let next: BTreeMap<_, _> = next.into_iter().collect();
         // The positions may come from a node that knows more partitions and records than this one.
         if let Some((last, _)) = next.last_key_value() {
             context.learn_partition(&topic, *last).await?;
         }
         let state = topic.state_full();
-        let unsure =
-            state.partitions().filter(|it| next.get(&it.index()).is_none_or(|next| *next > it.high_watermark()));
+        let unsure = state
+            .partitions()
+            .filter(|partition| next.get(&partition.index()).is_none_or(|next| *next > partition.high_watermark()));
         let refreshed = refresh_marks(unsure);
         refreshed.await?;
         self.set.add_topic(&topic);

@@ -65,7 +65,6 @@ pub(crate) type GroupCoordinator = CoordinatorHandle<GroupKind>;
 /// The way to such a coordinator from any node.
 type GroupRoute = Route<GroupKind>;
 
-/// The consumer groups.
 pub struct Groups {
     context: Arc<Context>,
     shards: Arc<ShardSet<GroupKind>>,

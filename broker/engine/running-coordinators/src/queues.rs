@@ -91,7 +91,7 @@ impl Queues {
     async fn report(&self, queue: &GroupName) -> Result<QueueReport, QueueError> {
         let report = self.route(queue).await?.queue(queue.clone()).await?;
         let report = *report.ok_or_else(|| QueueError::NotFound(queue.clone()))?;
-        self.context.learn_partitions(&report.view.partitions, |it| it.partition).await?;
+        self.context.learn_partitions(&report.view.partitions, |view| view.partition).await?;
         Ok(report)
     }
 

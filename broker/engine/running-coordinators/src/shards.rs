@@ -374,7 +374,10 @@ async fn follow_leaders<K: Kind>(set: Weak<ShardSet<K>>, context: Arc<Context>, 
     let mut was_alone = context.is_alone();
     loop {
         followed = context.followed.wait_for(|count| Some(*count).filter(|count| *count != followed)).await;
-        let Some(set) = set.upgrade().filter(|_| !context.is_closing()) else { return };
+        let Some(set) = set.upgrade() else { return };
+        if context.is_closing() {
+            return;
+        }
         let is_alone = context.is_alone();
         if !(was_alone && is_alone) {
             set.load_all();

@@ -225,14 +225,16 @@ impl Transactions {
                 ids.pop_last();
             }
         }
-        if let Some(error) = last_error.filter(|_| unread == all.len()) {
+        if unread == all.len()
+            && let Some(error) = last_error
+        {
             return Err(error);
         }
         let has_more = ids.len() > limit;
         if has_more {
             ids.pop_last();
         }
-        let next_after = ids.last_key_value().filter(|_| has_more).map(|(id, _)| id.clone());
+        let next_after = if has_more { ids.last_key_value().map(|(id, _)| id.clone()) } else { None };
         let mut by_coordinator: BTreeMap<_, Vec<_>> = BTreeMap::new();
         ids.into_iter().for_each(|(id, index)| by_coordinator.entry(index).or_default().push(id));
         let mut transactions = Vec::new();

@@ -18,7 +18,6 @@ const NEW_NAME: &str = "the new schema";
 /// A schema as a client sends it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewSchema {
-    /// Its language.
     pub kind: SchemaType,
     /// Its text. Protobuf may also be a file descriptor in base64.
     pub text: Arc<str>,
@@ -39,7 +38,6 @@ pub struct SchemaRequest {
 pub struct Candidate {
     /// What the registry would store.
     pub image: SchemaImage,
-    /// The compiled schema.
     pub schema: Arc<Schema>,
 }
 
@@ -97,8 +95,10 @@ impl NewSchema {
         if let Some([(name, ..), _]) = references.array_windows().find(|[first, second]| first.0 == second.0) {
             return Err(InvalidSchema(format!("two references have the name {name:?}: remove one")));
         }
-        let used = used.into_iter().map(|(it, used)| Reference { name: it.name.clone(), text: used.text.clone() });
-        let schema = Schema::parse(kind, self.text.clone(), &Vec::from_iter(used), strictness)?;
+        let used = used
+            .into_iter()
+            .map(|(reference, used)| Reference { name: reference.name.clone(), text: used.text.clone() });
+        let schema = Schema::parse(kind, self.text.clone(), &used.collect::<Vec<_>>(), strictness)?;
         Ok(Candidate { image: self.image(schema.text().clone(), &schema.normal_form()), schema: Arc::new(schema) })
     }
 
@@ -152,7 +152,8 @@ impl SchemaRequest {
         let numbering = self.numbering(&sent.schema);
         // An imported text has its id in all subjects, although its digest is that of other indexes.
         if numbering == Numbering::Descriptor
-            && let Some(stored) = registry.schemas.values().find(|it| it.is_revised && self.schema.is_spelled_as(it))
+            && let Some(stored) =
+                registry.schemas.values().find(|stored| stored.is_revised && self.schema.is_spelled_as(stored))
         {
             return Ok(Candidate { image: SchemaImage::clone(stored), ..sent });
         }
@@ -218,7 +219,8 @@ impl Schemas {
 
 /// The references without their order and their repetitions.
 pub(crate) fn sorted(references: &[SchemaReference]) -> Vec<(&String, &str, u32)> {
-    let mut sorted: Vec<_> = references.iter().map(|it| (&it.name, it.subject.as_str(), it.version)).collect();
+    let mut sorted: Vec<_> =
+        references.iter().map(|reference| (&reference.name, reference.subject.as_str(), reference.version)).collect();
     sorted.sort_unstable();
     sorted.dedup();
     sorted

@@ -101,7 +101,8 @@ impl Decoder {
             DecodedSchemas::None => Scope::Off,
             DecodedSchemas::Any => Scope::Any,
             DecodedSchemas::Subject => {
-                let subjects = Subject::all_of(topic, part).filter_map(|it| registry.subjects.get(&it).cloned());
+                let subjects =
+                    Subject::all_of(topic, part).filter_map(|subject| registry.subjects.get(&subject).cloned());
                 Scope::Subjects(subjects.filter(|subject| !subject.versions.is_empty()).collect())
             }
         });
@@ -150,7 +151,7 @@ impl Decoder {
         }
         match (&self.scopes[part as usize], &other.scopes[part as usize]) {
             (Scope::Subjects(own), Scope::Subjects(its)) => {
-                own.iter().map(|it| &it.versions).eq(its.iter().map(|it| &it.versions))
+                own.iter().map(|subject| &subject.versions).eq(its.iter().map(|subject| &subject.versions))
             }
             (Scope::Any, Scope::Any) => {
                 Arc::ptr_eq(&self.registry, &other.registry)
@@ -220,7 +221,10 @@ impl Decoder {
         header: Option<&[u8]>,
         out: &mut Vec<u8>,
     ) -> Result<Option<Decoded<'_>>, SchemaFault> {
-        let Some(framed) = Framed::of(bytes, header).filter(|_| self.decodes(part)) else { return Ok(None) };
+        let Some(framed) = Framed::of(bytes, header) else { return Ok(None) };
+        if !self.decodes(part) {
+            return Ok(None);
+        }
         match self.read(part, framed, SchemaRules::Ignored, out) {
             Ok((index, message)) => {
                 let Found { id, schema, .. } = &self.found[part as usize][index];

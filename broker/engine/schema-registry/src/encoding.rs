@@ -215,7 +215,10 @@ impl Encoder {
         let mut faults = Vec::new();
         for (index, record) in section.read().flatten().enumerate() {
             let checked = RecordPart::BOTH.into_iter().zip([record.key, record.value]).try_for_each(|(part, bytes)| {
-                let Some(bytes) = bytes.filter(|_| self.required.has(part)) else { return Ok(()) };
+                let Some(bytes) = bytes else { return Ok(()) };
+                if !self.required.has(part) {
+                    return Ok(());
+                }
                 let framed = Framed::of(bytes, record.last_header(part.frame_header())).ok_or(SchemaCause::NoFrame);
                 framed.and_then(|framed| self.check(part, framed)).map_err(|cause| SchemaFault { part, cause })
             });

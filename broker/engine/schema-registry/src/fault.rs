@@ -22,11 +22,7 @@ pub enum SchemaCause {
     Unknown(SchemaKey),
     /// The topic does not decode this schema.
     #[error("names schema {key}, which is not in the subject {subject}: register it there, or set schema.decode=any")]
-    NotInSubject {
-        key: SchemaKey,
-        /// The topic's subject.
-        subject: Subject,
-    },
+    NotInSubject { key: SchemaKey, subject: Subject },
     /// There is no latest version to encode with.
     #[error("needs a schema, and the subject {0} has none: register one")]
     NoVersion(Subject),
@@ -38,11 +34,7 @@ pub enum SchemaCause {
     NoFrame,
     /// The stored schema does not compile.
     #[error("names schema {id}, which cannot be used: {error}")]
-    Invalid {
-        id: SchemaId,
-        /// Why not.
-        error: InvalidSchema,
-    },
+    Invalid { id: SchemaId, error: InvalidSchema },
     /// The bytes or the JSON do not fit the schema.
     #[error("does not fit schema {id}: {mismatch}")]
     Mismatch {

@@ -93,7 +93,7 @@ impl Purpose {
     /// The versions that count, from the newest.
     pub fn versions(self, registry: &RegistryImage, subject: &Subject) -> Vec<(u32, SchemaId)> {
         let all = registry.subjects.get(subject).into_iter().flat_map(|row| row.versions.iter().rev());
-        let counted = all.filter(|(_, it)| !it.is_deleted || self == Self::LookUp { with_deleted: true });
-        counted.map(|(number, it)| (*number, it.id)).collect()
+        let counted = all.filter(|(_, version)| !version.is_deleted || self == Self::LookUp { with_deleted: true });
+        counted.map(|(number, version)| (*number, version.id)).collect()
     }
 }

@@ -61,12 +61,12 @@ impl Schemas {
             InvalidSchema(format!("it refers to version {version} of {subject}, which does not exist"))
         })?;
         let references = references.into_iter();
-        let references =
-            references.map(|(it, used)| Reference { name: it.name.clone(), text: text_for(source, &used.text) });
+        let references = references
+            .map(|(reference, used)| Reference { name: reference.name.clone(), text: text_for(source, &used.text) });
         let schema = Schema::parse(
             source.kind,
             text_for(source, &source.text),
-            &Vec::from_iter(references),
+            &references.collect::<Vec<_>>(),
             Strictness::Stored,
         )?;
         let schema = Arc::new(if source.checks_unevaluated {

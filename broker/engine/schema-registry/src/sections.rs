@@ -61,8 +61,8 @@ impl Schemas {
         for part in RecordPart::BOTH {
             let Some(decoder) = decoder.filter(|decoder| decoder.decodes(part)) else {
                 let frames = sections.iter().filter_map(|section| frame_of(&section.read().next()?.ok()?, part));
-                let new =
-                    frames.filter(|it| it.is_in_header() || matches!(it.key, SchemaKey::Id(id) if id.0 <= newest));
+                let new = frames
+                    .filter(|frame| frame.is_in_header() || matches!(frame.key, SchemaKey::Id(id) if id.0 <= newest));
                 first.extend(new.map(|framed| Some(framed.key)));
                 continue;
             };
@@ -94,7 +94,10 @@ impl Decoder {
             let mut fault = None;
             let mut removed = Vec::new();
             for ((part, bytes), text) in RecordPart::BOTH.into_iter().zip(&mut parts).zip(&mut texts) {
-                let Some(stored) = bytes.filter(|_| self.decodes(part)) else { continue };
+                let Some(stored) = *bytes else { continue };
+                if !self.decodes(part) {
+                    continue;
+                }
                 text.clear();
                 let header = record.last_header(part.frame_header());
                 match self.decode(part, stored, header, text) {

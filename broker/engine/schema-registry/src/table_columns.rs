@@ -21,7 +21,6 @@ pub struct TableColumns {
     pub warning: Option<String>,
 }
 
-/// The columns so far.
 struct Columns<'a> {
     setting: &'a TableSchema,
     all: Vec<TableColumn>,

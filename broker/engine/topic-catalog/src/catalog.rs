@@ -49,7 +49,6 @@ pub struct Catalog {
     pub passes: PassQueue,
 }
 
-/// A topic that runs.
 pub struct Topic {
     name: TopicName,
     id: TopicId,
@@ -73,7 +72,6 @@ pub struct Topic {
 pub struct TopicState {
     /// What the metadata say of it.
     pub image: Arc<TopicImage>,
-    /// Its settings.
     pub config: TopicConfig,
     /// `min.insync.replicas`, if it is set.
     pub min_insync_replicas: Option<u32>,
@@ -153,7 +151,6 @@ impl Catalog {
         self.note_change(topic.id);
     }
 
-    /// Removes a topic.
     pub fn remove(&self, topic: &Topic) {
         self.topics.rcu(|topics| {
             let mut topics = Topics::clone(topics);
@@ -252,7 +249,6 @@ impl Topics {
         self.by_id.changes(&old.by_id).map(|(id, _, new)| (*id, new))
     }
 
-    /// How many.
     pub fn count(&self) -> usize {
         self.by_name.len()
     }

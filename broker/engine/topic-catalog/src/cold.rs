@@ -158,7 +158,10 @@ impl PartitionHandle {
         if let Some(cached) = objects.tier.load(&objects.manifest, from).now_or_never() {
             return cached.map(|_| true).map_err(|error| self.store_error(&error));
         }
-        let Some(this) = self.this.upgrade().filter(|_| loads.len() < LOADS_MAX) else { return Ok(true) };
+        let Some(this) = self.this.upgrade() else { return Ok(true) };
+        if loads.len() >= LOADS_MAX {
+            return Ok(true);
+        }
         loads.push(Load { from, result: None });
         self.routes.spawn(this.run_load(objects, from));
         Ok(false)

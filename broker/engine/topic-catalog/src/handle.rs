@@ -91,7 +91,6 @@ pub(crate) struct Watch {
 /// The leader of a partition in this node's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// The node that leads.
     pub node: NodeId,
     /// The epoch in which it leads.
     pub epoch: LeaderEpoch,
@@ -175,7 +174,10 @@ impl PartitionHandle {
     fn change(&self, change: impl FnOnce(&mut View) -> bool) {
         let mut view = self.view.write();
         // The marks must not fall when this replica is no longer read.
-        if let Some(marks) = view.current().filter(|_| view.is_replicated()).map(|replica| Marks::of(replica)) {
+        if let Some(replica) = view.current()
+            && view.is_replicated()
+        {
+            let marks = Marks::of(replica);
             view.reported.raise(marks);
         }
         if change(&mut view) {
@@ -494,7 +496,7 @@ impl View {
     }
 
     pub(crate) fn leading(&self) -> Option<&Arc<Partition>> {
-        self.replica.as_ref().filter(|_| self.is_led_here())
+        if self.is_led_here() { self.replica.as_ref() } else { None }
     }
 
     /// The replica on this node, if readers may use it. One that is not in sync can be far behind, or have records that an

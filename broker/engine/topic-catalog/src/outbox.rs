@@ -160,11 +160,11 @@ impl PartitionHandle {
 
     /// Waits for all appends that this node or the leader has accepted. None if all have results.
     pub fn append_barrier(&self) -> Option<AcceptedAppend> {
-        match self.leading().filter(|_| self.outbox.lock().count == 0) {
-            Some(replica) => replica
+        match self.leading() {
+            Some(replica) if self.outbox.lock().count == 0 => replica
                 .append_barrier()
                 .map(|pending| AcceptedAppend { wait: self.wait_here(pending, 0), replicated: None }),
-            None => self.push(NewAppend::new(Vec::new(), SequenceCheck::Producer)).ok(),
+            _ => self.push(NewAppend::new(Vec::new(), SequenceCheck::Producer)).ok(),
         }
     }
 
@@ -281,7 +281,9 @@ impl PartitionHandle {
         outbox.unsent += usize::from(queued.is_unsent);
         outbox.count += 1;
         outbox.waiting.push_back(queued);
-        if let Some(this) = self.this.upgrade().filter(|_| outbox.count == 1) {
+        if outbox.count == 1
+            && let Some(this) = self.this.upgrade()
+        {
             self.routes.spawn(this.deliver());
         }
     }
@@ -387,7 +389,9 @@ impl PartitionHandle {
             error = self.replaced(leader) => return Err(error),
         };
         match answer {
-            Ok(Answer::Appended(results)) if results.iter().map(Vec::len).eq(group.iter().map(|it| it.batches)) => {
+            Ok(Answer::Appended(results))
+                if results.iter().map(Vec::len).eq(group.iter().map(|append| append.batches)) =>
+            {
                 Ok(results)
             }
             _ => Err(ClusterError::unreachable(leader.node, &"its answer does not fit the appends").or_possible(true)),
@@ -408,7 +412,8 @@ impl PartitionHandle {
             Some(PartitionError::Cluster(cause)) => Some(cause.clone().or_possible(is_partly_stored)),
             _ => None,
         };
-        if let Some(cause) = cause.filter(|it| may_retry(it, queued.is_idempotent) && Instant::now() < queued.deadline)
+        if let Some(cause) =
+            cause.filter(|cause| may_retry(cause, queued.is_idempotent) && Instant::now() < queued.deadline)
         {
             queued.doubt = Some(cause).filter(|cause| cause.possible).or(queued.doubt.take());
             return None;

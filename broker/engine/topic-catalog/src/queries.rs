@@ -154,7 +154,10 @@ impl PartitionHandle {
 
     /// `beginning` is what the replica on this node has of the read. It is returned if the leader does not answer at once.
     async fn read_elsewhere(&self, query: Query, beginning: Option<ReadChunk>) -> Result<ReadChunk, QueryError> {
-        let leader = self.leader().filter(|_| !self.is_led_here());
+        let leader = match self.leader() {
+            Some(_) if self.is_led_here() => None,
+            leader => leader,
+        };
         if let Some(node) = if beginning.is_some() { leader } else { self.follower_in_rack() } {
             let asked = self.ask_node(node, self.leader_epoch(), query.clone(), Vec::new());
             if let Ok(Ok(answered)) = timeout(FIRST_CHOICE_WAIT, asked).await

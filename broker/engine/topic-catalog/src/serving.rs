@@ -263,7 +263,9 @@ impl PartitionHandle {
     fn hold_keys(self: &Arc<Self>, replica: &Partition, hold: Uuid, required: bool) -> Offset {
         if let Some(holds) = &mut self.view.write().key_holds {
             holds.retain(|other| *other != hold);
-            holds.extend(required.then_some(hold));
+            if required {
+                holds.push(hold);
+            }
         }
         if required {
             self.routes.spawn(Self::end_hold_later(self.this.clone(), hold));
@@ -276,7 +278,7 @@ impl PartitionHandle {
         sleep_until(Instant::now() + KEY_HOLD).await;
         let Some(this) = this.upgrade() else { return };
         let is_held = this.view.read().key_holds.as_ref().is_some_and(|holds| holds.contains(&hold));
-        if let Some(replica) = this.replica().filter(|_| is_held) {
+        if is_held && let Some(replica) = this.replica() {
             run_blocking(move || this.hold_keys(&replica, hold, false)).await;
         }
     }

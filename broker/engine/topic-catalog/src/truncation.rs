@@ -47,7 +47,9 @@ impl PartitionHandle {
     async fn raise_start(&self, replica: Arc<Partition>, before: Offset) -> Result<Offset, PartitionError> {
         replica.check_available()?;
         let directory = &self.routes.directory;
-        if let Some(reason) = directory.fenced().filter(|_| !directory.is_full()) {
+        if let Some(reason) = directory.fenced()
+            && !directory.is_full()
+        {
             return Err(PartitionError::Fenced(FenceError { reason, possible: false }));
         }
         self.raise_stored_start(&replica, before).await?;
@@ -65,7 +67,10 @@ impl PartitionHandle {
         let image = self.routes.metadata.image();
         let (topic, partition) = replica.key();
         self.follow_tier(replica, &image);
-        let Some(row) = image.tier(topic, partition).filter(|_| replica.tier().is_tiered) else { return Ok(()) };
+        let Some(row) = image.tier(topic, partition) else { return Ok(()) };
+        if !replica.tier().is_tiered {
+            return Ok(());
+        }
         if before <= row.start.unwrap_or_else(|| replica.local_start()) {
             return Ok(());
         }

@@ -44,10 +44,11 @@ impl PeerCall for WatchMarks {
 impl PartitionHandle {
     /// Keeps the marks moving for a while, and for as long as readers wait.
     pub fn watch(&self) {
+        let Some(node) = self.view.read().node_to_watch() else { return };
         // A partition that is being opened has no readers.
-        let Some(node) = self.view.read().node_to_watch().filter(|_| self.topic_readers.get().is_some()) else {
+        if self.topic_readers.get().is_none() {
             return;
-        };
+        }
         let before = self.view.write().watched.replace((node, Instant::now()));
         if before.is_some_and(|(watched, _)| watched == node) {
             return;

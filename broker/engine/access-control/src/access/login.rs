@@ -128,7 +128,7 @@ impl Access {
     /// The id of the operator token, if `who` has logged in with it.
     pub fn operator_token_of(&self, who: &Principal) -> Option<CredentialId> {
         let is_unstored = *who == Principal::operator() && who.read_login(|login| login.credential.is_none());
-        self.operator.as_ref().map(|(id, _)| *id).filter(|_| is_unstored)
+        if is_unstored { self.operator.as_ref().map(|(id, _)| *id) } else { None }
     }
 
     fn find(&self, presented: Presented<'_>) -> Result<Found, LoginError> {
@@ -161,7 +161,7 @@ impl Access {
                 if let Some(identity) = &identity {
                     self.remember_groups(identity);
                 }
-                Ok(self.note_login(who, &identity.and_then(|it| it.display_name).unwrap_or_default()))
+                Ok(self.note_login(who, &identity.and_then(|identity| identity.display_name).unwrap_or_default()))
             }
             Err(cause) => Err(self.note_failed_login(who.source().clone(), cause.into())),
         }
@@ -227,7 +227,7 @@ impl Access {
     /// It names only a user that exists: any other text may be a secret in the wrong field.
     fn wrong_password(&self, user: &str, mechanism: ScramMechanism) -> LoginError {
         let mut all = [mechanism].into_iter().chain(ScramMechanism::ALL);
-        let cause = match all.find(|it| self.scram_credential(user, *it).is_some()) {
+        let cause = match all.find(|other| self.scram_credential(user, *other).is_some()) {
             Some(own) if own == mechanism => format!("the user {user} has another password"),
             Some(other) => format!("the user {user} has a password only for {}", other.as_str()),
             None if self.image().subject(user).is_some() => format!("the principal {user} has no password"),

@@ -112,7 +112,8 @@ impl Meter {
 
     /// The bytes that one read may return: at most those of one second. A larger debt would stop the principal's other readers.
     pub fn limit_read(&self, max_bytes: usize) -> usize {
-        let limit = self.subject.as_ref().or(self.principal.as_ref()).and_then(|it| it.quotas.get(Quota::BytesOut));
+        let limit =
+            self.subject.as_ref().or(self.principal.as_ref()).and_then(|account| account.quotas.get(Quota::BytesOut));
         limit.and_then(|limit| usize::try_from(limit.get()).ok()).map_or(max_bytes, |limit| limit.min(max_bytes))
     }
 

@@ -60,7 +60,10 @@ impl Access {
         loop {
             self.pending_logins.wait_for(|all| (!all.is_empty()).then_some(())).await;
             let batch: Vec<(Subject, Arc<LastLogin>)> = self.pending_logins.read(|all| {
-                all.iter().take(ACCESS_CHANGES_MAX).map(|(name, it)| (name.clone(), it.login.clone())).collect()
+                all.iter()
+                    .take(ACCESS_CHANGES_MAX)
+                    .map(|(name, pending)| (name.clone(), pending.login.clone()))
+                    .collect()
             });
             let changes = batch.iter().cloned().map(|(name, login)| AccessChange::RememberLogin(name, login)).collect();
             if self.metadata.propose(Command::ChangeAccess(changes)).await.is_ok() {
@@ -112,9 +115,9 @@ impl Access {
         self.pending_logins.modify(|all| {
             let image = self.image();
             let pending = all.get(name);
-            let old = pending.map(|it| &it.login).or(image.last_logins.get(name));
+            let old = pending.map(|pending| &pending.login).or(image.last_logins.get(name));
             if let Some(login) = new.replacing(old.map(Arc::as_ref), RENEWAL_MS_MAX.min(lifetime_ms / 10)) {
-                let wait_end = pending.map_or_else(|| Instant::now() + STORE_WAIT_MAX, |it| it.wait_end);
+                let wait_end = pending.map_or_else(|| Instant::now() + STORE_WAIT_MAX, |pending| pending.wait_end);
                 all.insert(name.clone(), PendingLogin { login: Arc::new(login), wait_end });
             }
         });

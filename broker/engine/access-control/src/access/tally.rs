@@ -23,7 +23,6 @@ pub enum TallyKind {
     Change,
     /// A change that consumers make all the time.
     FrequentChange,
-    /// A successful login.
     Login,
     FailedLogin,
     /// An operation that was not allowed.

@@ -143,7 +143,7 @@ impl Coordinator {
         acknowledgements: &[ReceiptAcknowledgement],
     ) -> QueueStep<Vec<(QueueReceipt, LockRefusal)>> {
         self.at_queue(now, name, |queue| {
-            Ok(acknowledgements.iter().flat_map(|it| queue.acknowledge(now, it)).collect())
+            Ok(acknowledgements.iter().flat_map(|acknowledgement| queue.acknowledge(now, acknowledgement)).collect())
         })
     }
 
@@ -157,7 +157,7 @@ impl Coordinator {
         partitions: &[RangeAcknowledgements],
     ) -> QueueStep<Vec<Result<(), LockRefusal>>> {
         self.at_queue(now, name, |queue| {
-            Ok(partitions.iter().map(|it| queue.acknowledge_ranges(now, lock, it)).collect())
+            Ok(partitions.iter().map(|ranges| queue.acknowledge_ranges(now, lock, ranges)).collect())
         })
     }
 
@@ -230,7 +230,7 @@ impl Coordinator {
         lock: Option<LockId>,
         missing: &[MissingRecords],
     ) -> Step<()> {
-        self.at_existing(now, name, |queue| missing.iter().for_each(|it| queue.finish_missing(lock, it)))
+        self.at_existing(now, name, |queue| missing.iter().for_each(|range| queue.finish_missing(lock, range)))
     }
 
     /// Only the offsets below `end` have survived an unclean election: the queue drops the others, and reads them again. If it
@@ -342,7 +342,11 @@ impl Coordinator {
         if queue.is_unused() {
             self.queues.remove(name);
         }
-        Step { records, queues: BTreeSet::from_iter(has_changed.then(|| name.clone())), ..Step::empty(result) }
+        let mut queues = BTreeSet::new();
+        if has_changed {
+            queues.insert(name.clone());
+        }
+        Step { records, queues, ..Step::empty(result) }
     }
 
     fn existing_queue(&self, name: &GroupName) -> Option<&Queue> {

@@ -190,7 +190,10 @@ impl Group {
 
     /// A consumer names the same topics for each of its protocols.
     fn topics_of(&self, member: &ClassicMemberRecord) -> Option<BTreeSet<TopicName>> {
-        let protocol = member.protocols.first().filter(|_| self.has_classic_consumers())?;
+        let protocol = member.protocols.first()?;
+        if !self.has_classic_consumers() {
+            return None;
+        }
         consumer_protocol::subscribed_topics(&protocol.metadata)
     }
 

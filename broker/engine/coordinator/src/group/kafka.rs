@@ -112,9 +112,8 @@ impl Group {
         // An empty group keeps the assignor of its last members, and classic members have none.
         let is_native = !self.members.is_empty() || (self.active() == 0 && self.head.assignor.is_some());
         let (protocol_type, protocol) = match &self.head.classic {
-            Some(classic) => {
-                (&*classic.protocol_type, classic.protocol.as_deref().filter(|_| state == GroupState::Stable))
-            }
+            Some(classic) if state == GroupState::Stable => (&*classic.protocol_type, classic.protocol.as_deref()),
+            Some(classic) => (&*classic.protocol_type, None),
             // Without the assignor's config.
             None if is_native => ("consumer", self.head.assignor.as_ref().and_then(|vote| vote.split(' ').next())),
             None if generation == Generation::default() => ("", None),

@@ -283,7 +283,9 @@ impl Group {
         let now = ctx.now.tick;
         let record = self.members.get(member).expect("only members have timers");
         // A Kafka client fetches without its coordinator. It stops reading late partitions only when it is fenced.
-        if self.activities[member].end(record) <= now || record.consumer.as_ref().is_some_and(|it| !it.is_paused) {
+        if self.activities[member].end(record) <= now
+            || record.consumer.as_ref().is_some_and(|consumer| !consumer.is_paused)
+        {
             self.remove_member(ctx, member);
             return;
         }

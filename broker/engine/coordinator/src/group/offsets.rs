@@ -290,7 +290,6 @@ impl Group {
         self.start_retention(ctx);
     }
 
-    /// Starts the retention time.
     pub(super) fn start_retention(&mut self, ctx: &Context<'_>) {
         if self.name.is_internal() {
             return;

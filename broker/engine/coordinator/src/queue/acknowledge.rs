@@ -155,8 +155,12 @@ impl Queue {
     /// Finishes the dead records if the settings have no topic for their letters.
     pub(super) fn discard_dead(&mut self) {
         if self.config().dead_letter_topic.is_none() {
-            for place in
-                self.runs.dead_partitions().flat_map(|it| self.runs.dead_in(it)).map(Run::place).collect::<Vec<_>>()
+            for place in self
+                .runs
+                .dead_partitions()
+                .flat_map(|partition| self.runs.dead_in(partition))
+                .map(Run::place)
+                .collect::<Vec<_>>()
             {
                 self.head.counts.discarded += self.runs.finish(place);
             }

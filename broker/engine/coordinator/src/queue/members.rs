@@ -35,7 +35,9 @@ impl Queue {
             }
             (ConsumerAction::Join, _) => None,
             (_, None) => return Err(KafkaMemberError::UnknownMember(id).into()),
-            (ConsumerAction::Stay(epoch), Some(it)) if [it.epoch, it.previous_epoch].contains(&epoch) => Some(epoch),
+            (ConsumerAction::Stay(epoch), Some(known)) if [known.epoch, known.previous_epoch].contains(&epoch) => {
+                Some(epoch)
+            }
             (ConsumerAction::Stay(_), _) => return Err(KafkaMemberError::FencedEpoch.into()),
             (ConsumerAction::Leave | ConsumerAction::Pause, _) => {
                 self.remove_member(&id);

@@ -255,7 +255,8 @@ impl Runs {
         };
         self.count(&run.record, u64::strict_add);
         let joined = &mut self.runs.get_mut(&place).expect("it was found").record;
-        let size_bytes = [&*joined, &run.record].map(|it| it.count() * u64::from(it.record_bytes)).iter().sum::<u64>();
+        let size_bytes =
+            [&*joined, &run.record].map(|record| record.count() * u64::from(record.record_bytes)).iter().sum::<u64>();
         joined.offsets.end = run.record.offsets.end;
         joined.record_bytes = size_bytes.div_ceil(joined.count()).try_into().expect("an average of such numbers");
         joined.keys.extend(run.record.keys);

@@ -58,10 +58,8 @@ pub enum QueueScope {
     Retries,
 }
 
-/// A request for records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueReceive {
-    /// The partitions.
     pub scope: QueueScope,
     /// The holder of the new locks.
     pub lock: LockId,
@@ -262,7 +260,6 @@ pub struct ShareHeartbeat {
     pub action: ConsumerAction,
     /// The client's own name.
     pub client: String,
-    /// The client's address.
     pub host: String,
     /// The name of the principal that may use the member. The engine sets it; none: any principal.
     pub principal: Option<Arc<str>>,
@@ -288,7 +285,6 @@ pub struct ShareMember {
     pub epoch: Generation,
     /// The client's own name.
     pub client: String,
-    /// The client's address.
     pub host: String,
     /// The subscription, in order.
     pub topics: Vec<TopicName>,
@@ -300,7 +296,6 @@ pub struct QueueView {
     pub name: GroupName,
     /// The topic of its HTTP workers; none if only Kafka clients use it.
     pub topic: Option<TopicName>,
-    /// Its settings.
     pub config: QueueConfig,
     /// None without a topic for dead letters, and if that topic was named before queues had owners.
     #[serde(default)]

@@ -37,7 +37,6 @@ pub(crate) struct ClassicMemberRecord {
 }
 
 impl ClassicMemberKey {
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         member_key(KEY_VERSION, &self.group, &self.member)
     }
@@ -49,7 +48,6 @@ impl ClassicMemberKey {
 }
 
 impl ClassicMemberRecord {
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = vec![if self.principal.is_some() { WITH_PRINCIPAL } else { WITH_HOST }];
         put_text(&mut bytes, self.instance_id.as_ref().map_or("", InstanceId::as_str));

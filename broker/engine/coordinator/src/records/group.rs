@@ -65,7 +65,6 @@ impl GroupRecord {
         encode_key(group)
     }
 
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let flags = (u8::from(self.rebalance_due) * DUE)
             | (u8::from(self.empty_since.is_some()) * EMPTY)

@@ -98,7 +98,6 @@ impl Ownership {
 }
 
 impl MemberKey {
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         member_key(KEY_VERSION, &self.group, &self.member)
     }
@@ -116,7 +115,6 @@ impl MemberRecord {
         self.topics.split_at(named.min(self.topics.len()))
     }
 
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let version = if self.consumer.is_some() { OF_CONSUMER } else { VERSION };
         let mut bytes = vec![if self.principal.is_some() { version + WITH_PRINCIPAL } else { version }];

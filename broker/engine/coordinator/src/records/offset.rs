@@ -28,7 +28,6 @@ pub(crate) enum OffsetRecord {
 }
 
 impl OffsetKey {
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = vec![KEY_VERSION];
         put_text(&mut bytes, self.group.as_str());
@@ -48,7 +47,6 @@ impl OffsetKey {
 }
 
 impl OffsetRecord {
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         match self {
@@ -97,7 +95,6 @@ impl OffsetRecord {
         }
     }
 
-    /// When it was written.
     pub(crate) fn written_at(&self) -> Timestamp {
         match self {
             Self::Committed(committed) => committed.committed_at,

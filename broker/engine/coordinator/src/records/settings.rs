@@ -36,7 +36,6 @@ impl SettingsRecord {
         bytes.into()
     }
 
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = vec![if self.assignor.is_some() { ASSIGNOR_VERSION } else { VERSION }];
         bytes.put_u64(self.session_timeout_ms.unwrap_or(0));

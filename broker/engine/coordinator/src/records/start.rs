@@ -30,7 +30,6 @@ pub(crate) struct StartRecord {
 }
 
 impl StartKey {
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = vec![KEY_VERSION];
         put_text(&mut bytes, self.group.as_str());
@@ -58,7 +57,6 @@ impl StartRecord {
         })
     }
 
-    /// The stored form.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = vec![VERSION];
         bytes.put_u8(self.start.is_some().into());
@@ -79,7 +77,8 @@ impl StartRecord {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::open(bytes, VERSION)?;
         let is_set = reader.u8()? != 0;
-        let start = Some(read_start(&mut reader)?).filter(|_| is_set);
+        let start = read_start(&mut reader)?;
+        let start = is_set.then_some(start);
         let fixed_at = Timestamp(reader.i64()?);
         let mut ends = Vec::new();
         for _ in 0..reader.u32()? {

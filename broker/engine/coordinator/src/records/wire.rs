@@ -42,7 +42,6 @@ impl<'a> Reader<'a> {
     number!(i32, try_get_i32, i32);
     number!(i64, try_get_i64, i64);
 
-    /// `len` bytes.
     pub(crate) fn bytes(&mut self, len: usize) -> Result<&'a [u8], String> {
         let (bytes, rest) = self.0.split_at_checked(len).ok_or(CUT)?;
         self.0 = rest;

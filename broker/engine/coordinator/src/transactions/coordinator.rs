@@ -381,7 +381,10 @@ impl TransactionCoordinator {
 
     fn owner(&self, transaction: TransactionHandle) -> Option<(TransactionalId, Producer)> {
         let TransactionHandle { coordinator, producer_id, producer_epoch } = transaction;
-        let id = self.producers.get(&producer_id).filter(|_| coordinator == self.options.partition)?;
+        if coordinator != self.options.partition {
+            return None;
+        }
+        let id = self.producers.get(&producer_id)?;
         Some((id.clone(), Producer { id: producer_id, epoch: producer_epoch }))
     }
 
@@ -438,7 +441,7 @@ impl TransactionCoordinator {
     fn store_change(&mut self, now: Now, id: &TransactionalId, records: &mut Vec<CoordinatorRecord>) {
         let entry = self.entries.get_mut(id).expect("the caller has checked");
         records.extend(entry.take_record(now.time.latest));
-        let due = entry.next_due().filter(|_| !entry.is_deleted());
+        let due = if entry.is_deleted() { None } else { entry.next_due() };
         self.due.set(id, due);
         self.responses.set(id, entry.stored_bytes());
         if entry.is_deleted() {

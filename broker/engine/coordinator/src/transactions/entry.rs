@@ -26,7 +26,6 @@ use crate::{
 };
 use epochs::EpochStatus;
 
-/// A transactional id.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     id: TransactionalId,

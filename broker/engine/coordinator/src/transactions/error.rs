@@ -8,12 +8,7 @@ use thiserror::Error;
 pub enum InitError {
     /// The time-out is out of range.
     #[error("invalid transaction time-out: expected {min} to {max} ms")]
-    InvalidTimeout {
-        /// The minimum.
-        min: u64,
-        /// The maximum.
-        max: u64,
-    },
+    InvalidTimeout { min: u64, max: u64 },
     #[error("transactional ids that begin with __ are reserved for the broker")]
     ReservedId,
     /// The producer that wants a new epoch is not the newest one.
@@ -21,9 +16,7 @@ pub enum InitError {
     ProducerFenced,
     /// There are too many ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
-    TooManyIds {
-        limit: usize,
-    },
+    TooManyIds { limit: usize },
     /// Call again with an unused producer id.
     #[error("a new producer id is needed")]
     NeedsProducerId,
@@ -57,9 +50,7 @@ pub enum TransactionError {
     ProducerFenced,
     /// The transaction has ended or is ending.
     #[error("the transaction was {}", .outcome)]
-    TransactionEnded {
-        outcome: TransactionOutcome,
-    },
+    TransactionEnded { outcome: TransactionOutcome },
 }
 
 /// Why a partition or group was not added to a transaction; nothing was changed.
@@ -70,14 +61,10 @@ pub enum AddError {
     Transaction(#[from] TransactionError),
     /// It has too many partitions.
     #[error("a transaction has at most {limit} partitions")]
-    TooManyPartitions {
-        limit: usize,
-    },
+    TooManyPartitions { limit: usize },
     /// It has too many groups.
     #[error("a transaction has the offsets of at most {limit} groups")]
-    TooManyGroups {
-        limit: usize,
-    },
+    TooManyGroups { limit: usize },
 }
 
 /// Why a transaction could not end with this outcome; nothing was changed.
@@ -88,9 +75,7 @@ pub enum EndError {
     Transaction(#[from] TransactionError),
     /// The response is too large to be stored.
     #[error("a stored response has at most {limit} bytes")]
-    AnswerTooLarge {
-        limit: usize,
-    },
+    AnswerTooLarge { limit: usize },
 }
 
 /// Why a transaction of one request could not begin; nothing was changed.
@@ -101,9 +86,7 @@ pub enum ExecuteError {
     KeyReused,
     /// There are too many ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
-    TooManyIds {
-        limit: usize,
-    },
+    TooManyIds { limit: usize },
     /// Call again with an unused producer id.
     #[error("a new producer id is needed")]
     NeedsProducerId,

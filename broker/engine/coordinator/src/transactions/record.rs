@@ -36,7 +36,6 @@ const RESERVED: u8 = 128;
 const COMMITTED: u8 = 0;
 const ABORTED: u8 = 1;
 
-/// A transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TransactionRecord {
     /// The producer of the open or ending transaction, else of the next one.
@@ -132,7 +131,6 @@ impl TransactionRecord {
         self.pairs.as_deref().copied().unwrap_or_default()
     }
 
-    /// The stored form.
     pub(super) fn encode(&self) -> Bytes {
         let phase = match &self.phase {
             Phase::Idle => IDLE,

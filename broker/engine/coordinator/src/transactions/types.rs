@@ -84,7 +84,6 @@ pub struct TransactionCounts {
 /// A result, or the request to wait for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress<T> {
-    /// The result.
     Done(T),
     /// The markers of a transaction are being written. The caller must call again when the `completed` of a step names this id.
     /// It must register before the step that returns this.
@@ -140,9 +139,7 @@ pub struct TransactionView {
     pub transactional_id: TransactionalId,
     pub transaction: TransactionHandle,
     pub state: TransactionState,
-    /// When it began.
     pub started_at: Timestamp,
-    /// Its time-out.
     pub timeout_ms: u64,
     /// The first of its partitions, and all its groups.
     pub participants: Participants,
@@ -213,7 +210,6 @@ impl AddAssign for TransactionCounts {
 }
 
 impl Participants {
-    /// Their number.
     pub fn len(&self) -> usize {
         self.partitions.len() + self.groups.len()
     }
@@ -237,7 +233,6 @@ impl Participants {
         self.groups.extend(others.groups.iter().cloned());
     }
 
-    /// Removes all of `others`.
     pub(super) fn remove_all(&mut self, others: &Self) {
         for partition in &others.partitions {
             self.partitions.remove(partition);

@@ -24,7 +24,6 @@ pub struct ClassicJoin {
     pub instance_id: Option<InstanceId>,
     /// The client's own name.
     pub client: String,
-    /// The client's address.
     pub host: String,
     /// The name of the principal that may use the member. The engine sets it; none: any principal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -108,7 +107,6 @@ pub struct KafkaCommit {
     pub partition: TopicPartition,
     /// The next offset to read, which may be beyond the end. None deletes the offset, except in a transaction.
     pub offset: Option<Offset>,
-    /// The partition's leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The member's own metadata.
     pub metadata: String,
@@ -119,13 +117,11 @@ pub struct KafkaCommit {
 pub struct ConsumerHeartbeat {
     /// The member's id, which the client chooses.
     pub member_id: MemberId,
-    /// What the member does.
     pub action: ConsumerAction,
     /// Its fixed id, which survives restarts (KIP-345).
     pub instance_id: Option<InstanceId>,
     /// The client's own name.
     pub client: String,
-    /// The client's address.
     pub host: String,
     /// The name of the principal that may use the member. The engine sets it; none: any principal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -203,11 +199,9 @@ pub struct KafkaMember {
     pub client: String,
     /// The client's address; empty for a member over HTTP.
     pub host: String,
-    /// What it reads.
     pub subscription: KafkaSubscription,
 }
 
-/// What a member reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KafkaSubscription {
     /// A classic member. Both fields are empty during a rebalance.
@@ -221,7 +215,6 @@ pub enum KafkaSubscription {
     },
     /// A member over HTTP, or with KIP-848.
     Native {
-        /// Its member epoch.
         epoch: Generation,
         /// The topics that it names.
         topics: Vec<TopicName>,

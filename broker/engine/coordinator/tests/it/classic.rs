@@ -371,7 +371,7 @@ impl Clients {
         match event {
             Event::Join { who, fresh, named, other_words } => {
                 let new = (member(&format!("m{token}")), named.then_some(["i0", "i1", "i2", "i3"][*who]));
-                let known = self.ids[*who].clone().filter(|_| !fresh);
+                let known = if *fresh { None } else { self.ids[*who].clone() };
                 let words = if *other_words { "other" } else { "usual" };
                 let (id, name) = known.clone().unwrap_or(new);
                 self.ids[*who] = Some((id.clone(), name));

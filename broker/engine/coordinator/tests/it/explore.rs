@@ -34,7 +34,6 @@ struct Small {
     all: bool,
 }
 
-/// An event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Join(usize),
@@ -249,7 +248,9 @@ impl Model for Small {
     fn actions(&self, state: &Printed<State>, actions: &mut Vec<Action>) {
         for client in 0..self.clients {
             if state.clients[client].id.is_none() {
-                actions.extend((state.joins < self.joins).then_some(Action::Join(client)));
+                if state.joins < self.joins {
+                    actions.push(Action::Join(client));
+                }
                 continue;
             }
             actions.push(Action::Fetch(client, false));
@@ -262,8 +263,12 @@ impl Model for Small {
             actions.push(Action::Leave(client));
         }
         actions.push(Action::Answer);
-        actions.extend((state.tick < self.ticks).then_some(Action::Pass));
-        actions.extend((state.restarts < self.restarts).then_some(Action::Restart));
+        if state.tick < self.ticks {
+            actions.push(Action::Pass);
+        }
+        if state.restarts < self.restarts {
+            actions.push(Action::Restart);
+        }
     }
 
     fn next_state(&self, before: &Printed<State>, action: Action) -> Option<Printed<State>> {

@@ -301,7 +301,9 @@ fn a_coordinator_measures_commits_and_the_next_one_reads_them_from_the_log() {
         let committed_at = now.time.latest;
         let committed = Committed { offset, leader_epoch, committed_at, metadata: String::new() };
         let step = world.coordinator.commit_standalone(now, &world.topics, &group(), vec![(partition(0), committed)]);
-        step.records.iter().for_each(|it| next.replay(&it.key, it.value.as_deref()).expect("it can be read"));
+        step.records
+            .iter()
+            .for_each(|record| next.replay(&record.key, record.value.as_deref()).expect("it can be read"));
         world.take(step).expect("it has no members");
     }
     let readings = world.coordinator.readings(&group(), world.now().time.latest);
@@ -318,7 +320,7 @@ proptest! {
     ) {
         let [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p] = numbers.map(|(number, shift)| number >> (shift % 64));
         let mut meter = RateMeter::default();
-        [(a, b), (a.wrapping_add(10_000), c)].iter().for_each(|it| meter.note(Timestamp(it.0.cast_signed()), Offset(it.1)));
+        [(a, b), (a.wrapping_add(10_000), c)].iter().for_each(|sample| meter.note(Timestamp(sample.0.cast_signed()), Offset(sample.1)));
         let piece = Piece { base: Offset(d), end: Offset(e), bytes: f, newest: Timestamp(g.cast_signed()) };
         let retention = Retention {
             ms: Some(h.cast_signed()),

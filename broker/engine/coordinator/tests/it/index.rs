@@ -21,7 +21,7 @@ impl TopicsView for Counting<'_> {
     }
 
     fn changed_since(&self, version: u64) -> Option<Vec<TopicId>> {
-        self.topics.changed_since(version).filter(|_| self.knows_changes)
+        if self.knows_changes { self.topics.changed_since(version) } else { None }
     }
 
     fn topic(&self, name: &TopicName) -> Option<TopicInfo> {

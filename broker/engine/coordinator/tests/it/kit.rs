@@ -295,8 +295,13 @@ impl World {
     /// Compares the coordinator's index with a visit of all groups.
     fn check_index(&self) {
         let all = self.coordinator.groups();
-        assert_eq!(self.coordinator.group_count(), all.iter().filter(|it| !it.group.is_internal()).count());
-        assert!(all.iter().filter(|it| it.members > 0).map(|it| &it.group).eq(&self.coordinator.groups_with_members()));
+        assert_eq!(self.coordinator.group_count(), all.iter().filter(|summary| !summary.group.is_internal()).count());
+        assert!(
+            all.iter()
+                .filter(|summary| summary.members > 0)
+                .map(|summary| &summary.group)
+                .eq(&self.coordinator.groups_with_members())
+        );
         for GroupSummary { group, .. } in &all {
             let view = self.coordinator.group(group).expect("it is listed");
             for (name, TopicInfo { id, .. }) in &self.topics.topics {

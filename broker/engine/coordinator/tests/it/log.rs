@@ -17,7 +17,6 @@ pub(crate) enum Entry {
     Marker(OffsetsMarker),
 }
 
-/// All entries.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log(pub(crate) Vec<Entry>);
 

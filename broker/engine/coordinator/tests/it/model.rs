@@ -46,13 +46,11 @@ enum Due {
 /// The partitions of all topics.
 pub(crate) type World = BTreeMap<TopicName, Vec<TopicPartition>>;
 
-/// The group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
     pub(crate) members: BTreeMap<MemberId, Member>,
     /// The owner of each partition, with its generation.
     pub(crate) hold: BTreeMap<TopicPartition, (MemberId, u32)>,
-    /// The target assignment.
     pub(crate) target: BTreeMap<TopicPartition, MemberId>,
     pub(crate) notified: BTreeSet<TopicPartition>,
     pub(crate) deadline: BTreeMap<TopicPartition, u64>,

@@ -148,9 +148,9 @@ impl Both {
     fn commit_some(&mut self, who: usize, place: usize, offset: u64, epoch: Epoch) {
         let Some(partition) = self.partition(place) else { return };
         let holder = self.model.hold.get(&partition).map(|(holder, _)| holder.clone());
-        match holder.filter(|_| who < 4) {
-            Some(holder) => self.commit(&holder, partition, offset, epoch),
-            None => self.each(who, |both, id| both.commit(id, partition, offset, epoch)),
+        match holder {
+            Some(holder) if who < 4 => self.commit(&holder, partition, offset, epoch),
+            _ => self.each(who, |both, id| both.commit(id, partition, offset, epoch)),
         }
     }
 

@@ -29,7 +29,6 @@ const FLUSH_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Most entries in one batch.
 const BATCH_ENTRIES_MAX: usize = 1_000;
 
-/// Writes the audit topic.
 pub(crate) struct AuditTopic {
     context: Arc<Context>,
     topics: Arc<TopicChanges>,
@@ -135,7 +134,7 @@ impl AuditTopic {
         if end > partition.log_start() {
             let reader = PartitionReader::new(context, &topic, &partition, Isolation::ReadUncommitted);
             let key =
-                reader.read(Offset(end.0 - 1), 1, 1).await?.records().flatten().last().and_then(|it| it.record.key);
+                reader.read(Offset(end.0 - 1), 1, 1).await?.records().flatten().last().and_then(|last| last.record.key);
             last = key.and_then(|key| str::from_utf8(&key).ok()?.parse::<u64>().ok());
         }
         context.metadata.catch_up().await?;

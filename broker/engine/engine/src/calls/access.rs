@@ -29,7 +29,6 @@ pub struct OwnAccess {
     pub groups: Vec<Subject>,
     /// Its grants, each with the subject that has it.
     pub grants: Vec<(Subject, Grant)>,
-    /// Its limits.
     pub quotas: Quotas,
     /// When its login ends by itself.
     pub expires: Option<Timestamp>,

@@ -59,8 +59,8 @@ impl Engine {
         group: &GroupName,
         caller: Option<&KafkaCaller>,
     ) -> Result<(), GroupError> {
-        let member = caller.map(|it| &it.member_id);
-        let instance = caller.and_then(|it| it.instance_id.as_ref());
+        let member = caller.map(|caller| &caller.member_id);
+        let instance = caller.and_then(|caller| caller.instance_id.as_ref());
         self.authorize_member(who, group, member, instance).await?;
         refuse_internal(group)
     }

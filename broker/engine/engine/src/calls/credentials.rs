@@ -34,7 +34,6 @@ pub struct TokenInfo {
     pub principal: String,
     /// What it is for.
     pub description: String,
-    /// When it was created.
     pub created_at: Timestamp,
     /// When it ends; none: never.
     pub expires: Option<Timestamp>,
@@ -56,7 +55,7 @@ impl Engine {
     /// When the caller may not, or a limit is reached.
     #[boxed]
     pub async fn create_token(&self, who: &Principal, new: NewToken) -> Result<(TokenInfo, Secret), AccessError> {
-        self.authorize_tokens_of(who, Some(new.principal.as_str()).filter(|_| new.groups.is_none()))?;
+        self.authorize_tokens_of(who, new.groups.is_none().then_some(new.principal.as_str()))?;
         let NewToken { principal, lifetime_ms, description, groups } = new;
         if description.chars().count() > TOKEN_DESCRIPTION_CHARS_MAX || description.chars().any(char::is_control) {
             let rule = format!("at most {TOKEN_DESCRIPTION_CHARS_MAX} characters, none of them a control character");
@@ -243,14 +242,15 @@ impl Engine {
         let own = image.credentials.iter().filter(|(_, own)| own.is_token() && own.principal == principal);
         let own: Vec<_> = own.map(|(id, own)| (own.expires, *id)).collect();
         let expired = own.iter().filter(|(end, id)| end.is_some_and(|end| end <= now) && Some(*id) != except);
-        expired.min().filter(|_| own.len() >= TOKENS_MAX).map(|(_, id)| *id)
+        if own.len() >= TOKENS_MAX { expired.min().map(|(_, id)| *id) } else { None }
     }
 
     /// A principal can renew its token, but not make one that lives longer than the operator has allowed.
     fn lifetime_ms_max(&self, who: &Principal) -> Option<u64> {
         let image = self.parts.context.access.image();
         let id = self.token_of(&who.read_login(Login::clone))?;
-        image.credentials.get(&id).filter(|_| !self.may_manage(who))?.lifetime_ms()
+        let credential = image.credentials.get(&id)?;
+        if self.may_manage(who) { None } else { credential.lifetime_ms() }
     }
 
     /// The token of a login, or that with which its session was made.

@@ -285,8 +285,8 @@ impl Engine {
             return Ok(BTreeSet::new());
         }
         let members = self.parts.groups.view(group).await?.0.members.into_iter();
-        let hidden = members.filter(|it| {
-            it.topics.iter().chain(it.classic_assignment.keys()).any(|topic| !self.sees_topic(who, topic))
+        let hidden = members.filter(|member| {
+            member.topics.iter().chain(member.classic_assignment.keys()).any(|topic| !self.sees_topic(who, topic))
         });
         Ok(hidden.map(|member| member.view.member_id).collect())
     }

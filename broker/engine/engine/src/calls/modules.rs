@@ -55,7 +55,6 @@ impl Engine {
         Ok(all.into_iter().map(|module| self.as_seen_by(who, module)).collect())
     }
 
-    /// Describes a module.
     #[boxed]
     pub async fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
         self.authorize(who, Operation::Describe, Resource::Module(name))?;

@@ -45,7 +45,8 @@ impl Engine {
             return Ok(None);
         }
         let mut id = choice.and_then(|choice| choice.id);
-        for subject in Vec::from_iter(Subject::all_of(topic, RecordPart::Value)) {
+        let subjects: Vec<_> = Subject::all_of(topic, RecordPart::Value).collect();
+        for subject in subjects {
             if id.is_none() {
                 id = self.schema_version(who, &subject, None, false).await.ok().map(|latest| latest.id);
             }

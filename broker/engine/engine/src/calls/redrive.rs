@@ -176,7 +176,8 @@ impl<'a> Run<'a> {
 
     fn checked_ranges(&self) -> Result<Vec<RedriveRange>, RedriveError> {
         let partitions = self.topic.partitions.iter();
-        let mut ends: BTreeMap<_, _> = partitions.map(|it| (it.partition.0, it.high_watermark.0)).collect();
+        let mut ends: BTreeMap<_, _> =
+            partitions.map(|partition| (partition.partition.0, partition.high_watermark.0)).collect();
         for (index, range) in self.request.remaining.iter().enumerate() {
             if range.from > range.to || ends.remove(&range.partition).is_none_or(|end| range.to > end) {
                 return Err(RedriveError::Range(index));

@@ -27,7 +27,6 @@ pub struct FoundSchema {
 /// Some versions of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {
-    /// All of them.
     All,
     /// The one with this number; the latest one without a number.
     One(Option<u32>),
@@ -40,13 +39,11 @@ pub enum SettingsChange {
     Config(RegistrySettings),
     /// Removes all settings except the mode.
     DeleteConfig,
-    /// Sets the mode.
     Mode {
         mode: RegistryMode,
         /// Whether [`RegistryMode::Import`] is also for a subject or a registry with schemas.
         force: bool,
     },
-    /// Removes the mode.
     DeleteMode,
 }
 
@@ -62,7 +59,8 @@ impl Engine {
         self.check_login(who)?;
         let registry = self.registry();
         let subjects = registry.subjects.keys();
-        let subjects = subjects.filter(|it| it.as_str().starts_with(prefix) && self.subjects().sees_subject(who, it));
+        let subjects = subjects
+            .filter(|subject| subject.as_str().starts_with(prefix) && self.subjects().sees_subject(who, subject));
         Ok(subjects.flat_map(|subject| versions_of(&registry, subject, with_deleted)).collect())
     }
 
@@ -92,8 +90,9 @@ impl Engine {
         with_deleted: bool,
     ) -> Result<FoundVersion, RegistryError> {
         let read = self.subjects().read_registry(|registry| async move {
-            self.subjects()
-                .check_describe(who, &registry, subject, &|it| it.subject == *subject && Some(it.version) == version)?;
+            self.subjects().check_describe(who, &registry, subject, &|reference| {
+                reference.subject == *subject && Some(reference.version) == version
+            })?;
             version_of(&registry, subject, version, false)
                 .or_else(|_| version_of(&registry, subject, version, with_deleted))
         });
@@ -259,10 +258,10 @@ impl Engine {
             let subjects = registry.subjects.iter().filter(|(_, row)| row.has(id));
             let all = subjects.flat_map(|(subject, _)| versions_of(registry, subject, true));
             let (versions, hidden): (Vec<_>, Vec<_>) =
-                all.filter(|it| it.id == id).partition(|it| self.subjects().sees_subject(who, &it.subject));
+                all.filter(|found| found.id == id).partition(|found| self.subjects().sees_subject(who, &found.subject));
             let Some(first) = versions.first().or(hidden.first()) else { continue };
             let checked = self.subjects().check_describe(who, registry, &first.subject, &|reference| {
-                registry.version(&reference.subject, reference.version).is_some_and(|it| it.id == id)
+                registry.version(&reference.subject, reference.version).is_some_and(|found| found.id == id)
             });
             match checked {
                 Ok(()) => {

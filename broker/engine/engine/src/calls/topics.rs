@@ -149,7 +149,10 @@ impl Engine {
     #[boxed]
     pub async fn schema_notes(&self, who: &Principal, name: &TopicName) -> Vec<String> {
         let context = &self.parts.context;
-        let Some(topic) = context.catalog.get(name).filter(|_| self.sees_topic(who, name)) else { return Vec::new() };
+        let Some(topic) = context.catalog.get(name) else { return Vec::new() };
+        if !self.sees_topic(who, name) {
+            return Vec::new();
+        }
         context.schemas.notes(who, name, &topic.state_full().config).await
     }
 

@@ -45,7 +45,6 @@ pub trait StorePlanner: Sync {
 /// The steps that store a request.
 #[derive(Default)]
 pub struct StorePlan {
-    /// The dead letters.
     pub letters: Vec<RefusedRecord>,
     /// How a retry of the letters is recognized.
     pub letters_once: Idempotence,
@@ -69,7 +68,6 @@ pub struct InvalidRecord {
     pub position: usize,
     /// The record, with its bytes as they were sent.
     pub record: Record,
-    /// Why.
     pub cause: InvalidCause,
 }
 

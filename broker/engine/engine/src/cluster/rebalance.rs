@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 pub struct RebalanceDescription {
     /// None before the first one.
     pub rebalance: Option<Arc<Rebalance>>,
-    /// How far it is.
     pub progress: RebalanceProgress,
     /// Why no further move begins.
     pub waits_for: Option<String>,
@@ -53,7 +52,9 @@ impl ReplicaSizes {
         for topic in context.catalog.topics().iter() {
             let state = topic.state();
             let wanted = state.partitions().filter(|partition| !self.only_moving || partition.row().is_reassigning());
-            sizes.extend(wanted.filter_map(|it| it.replica()).map(|replica| (replica.key(), replica.size_bytes())));
+            sizes.extend(
+                wanted.filter_map(|partition| partition.replica()).map(|replica| (replica.key(), replica.size_bytes())),
+            );
         }
         sizes
     }
@@ -86,7 +87,10 @@ impl Sizes {
 /// The nodes that get no copies from a rebalance.
 pub(super) fn full_nodes(context: &Context) -> Vec<NodeId> {
     let nodes = context.metadata.image().nodes.clone();
-    nodes.working().filter(|node| context.disks.report_of(*node).is_some_and(|it| it.state != DiskState::Ok)).collect()
+    nodes
+        .working()
+        .filter(|node| context.disks.report_of(*node).is_some_and(|report| report.state != DiskState::Ok))
+        .collect()
 }
 
 /// Plans a rebalance of this image.
@@ -123,8 +127,9 @@ pub(crate) async fn describe(context: &Context) -> RebalanceDescription {
         running = running_moves(&image, &Sizes::read(context, ReplicaSizes { only_moving: true }).await);
     }
     let progress = image.rebalance_progress(&|planned| {
-        let place =
-            running.binary_search_by_key(&(&planned.topic, planned.partition), |(it, _)| (&it.topic, it.partition));
+        let place = running.binary_search_by_key(&(&planned.topic, planned.partition), |(started, _)| {
+            (&started.topic, started.partition)
+        });
         place.map_or(0, |place| running[place].1)
     });
     running.truncate(limits::REBALANCE_MOVES_LISTED_MAX);

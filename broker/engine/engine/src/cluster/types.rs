@@ -11,7 +11,6 @@ use levada_replication::{NodeDetails, PartitionImage};
 /// The cluster at one moment. It is cheap to get; only its methods visit the partitions.
 #[derive(Clone, Debug)]
 pub struct ClusterDescription {
-    /// The cluster's identity.
     pub cluster_id: ClusterId,
     /// The node that describes it.
     pub node: NodeId,
@@ -42,7 +41,6 @@ pub struct NodeDescription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReplicas {
     pub topic: TopicName,
-    /// The topic's identity.
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     /// Its epoch and its lists of replicas.
@@ -103,7 +101,6 @@ impl ClusterDescription {
         self.image.nodes.feature_level().number()
     }
 
-    /// Whether a rebalance runs.
     pub fn is_rebalancing(&self) -> bool {
         self.image.running_rebalance().is_some()
     }

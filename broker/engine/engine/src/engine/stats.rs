@@ -50,7 +50,6 @@ pub struct Stats {
     pub clock_doubted_ms: u64,
     /// The difference between the clock and those of the voters, if it is far from them; else 0.
     pub clock_skew_ms: u64,
-    /// Segments that retention removed.
     pub segments_removed: u64,
     /// Successful passes of compaction.
     pub compaction_passes: u64,
@@ -58,7 +57,6 @@ pub struct Stats {
     pub compaction_read_bytes: u64,
     /// Bytes of segments that they wrote.
     pub compaction_written_bytes: u64,
-    /// Passes that failed.
     pub compaction_failures: u64,
     /// Partitions whose last pass failed.
     pub compaction_failing: u64,
@@ -78,7 +76,6 @@ pub struct Stats {
     pub transactions_open: u64,
     /// Transactions that began. One without records before a restart counts again.
     pub transactions_begun: u64,
-    /// Transactions that were committed.
     pub transactions_committed: u64,
     /// Transactions that were aborted, for whatever reason.
     pub transactions_aborted: u64,
@@ -179,7 +176,9 @@ impl Engine {
             for partition in topic.state().partitions() {
                 stats.partitions += 1;
                 stats.waiting_appends += partition.waiting_appends() as u64;
-                if let Some(tier) = describe_tier(partition, &metadata).filter(|_| partition.is_led_here()) {
+                if let Some(tier) = describe_tier(partition, &metadata)
+                    && partition.is_led_here()
+                {
                     stats.store_bytes += tier.bytes;
                     stats.store_pending_bytes += tier.pending_bytes;
                 }

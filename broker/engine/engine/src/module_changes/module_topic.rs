@@ -139,7 +139,9 @@ impl ModuleTopic {
         while let Some(from) = (next.0..end.0).map(Offset).find(|offset| !named.contains(offset)) {
             let fetched = log.read(from).await?;
             next = fetched.next_offset.max(from.advance(1));
-            for found in fetched.records().flatten().filter(|it| it.offset < end && !named.contains(&it.offset)) {
+            for found in
+                fetched.records().flatten().filter(|record| record.offset < end && !named.contains(&record.offset))
+            {
                 // A copy, so that the key does not keep its chunk in memory.
                 let key = found.record.key.as_deref().map(Bytes::copy_from_slice);
                 _ = if found.record.value.is_some() { keys.insert(key) } else { keys.remove(&key) };

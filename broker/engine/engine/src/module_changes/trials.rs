@@ -55,7 +55,8 @@ impl ModuleChanges {
         loop {
             for (name, (trial, cause)) in pending.wait_for(|all| (!all.is_empty()).then(|| all.clone())).await {
                 match self.roll_back(&name, &trial, cause).await {
-                    Ok(()) => pending.modify(|all| all.retain(|other, (it, _)| (other, &*it) != (&name, &trial))),
+                    Ok(()) => pending
+                        .modify(|all| all.retain(|other, (other_trial, _)| (other, &*other_trial) != (&name, &trial))),
                     Err(error) => {
                         tracing::warn!(module = %name, %error, "a trial is not rolled back yet");
                         sleep_until(Instant::now() + RETRY_WAIT).await;
@@ -130,7 +131,7 @@ fn proven_version(module: &ModuleImage, now: Timestamp) -> u32 {
 
 /// Why the old version cannot repeat the calls of the new one, if there is a reason.
 fn find_obstacle(new: &ModuleDescription, (old, number): (&ModuleDescription, u32)) -> Option<String> {
-    let mut worlds = REPEATED.into_iter().filter(|it| new.worlds.contains(it));
+    let mut worlds = REPEATED.into_iter().filter(|world| new.worlds.contains(world));
     let has_state = new.worlds.iter().any(|world| matches!(world, ModuleWorld::Stateful | ModuleWorld::Aggregator));
     if worlds.clone().next().is_none() {
         Some("only transforms and stateful modules can; activate it without a trial".to_owned())

@@ -57,7 +57,7 @@ impl EngineHandle {
         self.context.check_shared_store("a restored topic")?;
         let mut warnings = Vec::new();
         let nodes = self.image().nodes.members().count();
-        if let Some(factor) = set.get_mut("replication.factor").filter(|it| it.as_u64() > Some(nodes as u64)) {
+        if let Some(factor) = set.get_mut("replication.factor").filter(|factor| factor.as_u64() > Some(nodes as u64)) {
             warnings.push(format!("replication.factor is {nodes}, the number of nodes; in the backup it is {factor}"));
             *factor = nodes.into();
         }

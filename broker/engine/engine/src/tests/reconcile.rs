@@ -80,7 +80,8 @@ async fn a_topic_matches_commands_that_nothing_on_this_node_has_proposed() {
     produce(&engine, 1).await;
 
     follow(&engine, [resize(1)]).await;
-    let states: Vec<_> = describe(&engine).partitions.iter().map(|it| (it.partition.0, it.state)).collect();
+    let states: Vec<_> =
+        describe(&engine).partitions.iter().map(|partition| (partition.partition.0, partition.state)).collect();
     assert_eq!(states, [(0, PartitionState::Active), (1, PartitionState::Retiring)], "the empty one is dropped");
     assert_eq!(logs(&disk), ["1/0", "1/1"]);
 

@@ -78,7 +78,7 @@ pub(crate) async fn inspect_partitions(context: &Context, topic: &Topic) -> Vec<
     for (result, partition) in refreshed {
         if let Err(error) = result
             && !partition.row().has_committed(context.node())
-            && let Ok(at) = partitions.binary_search_by_key(&partition.index(), |it| it.partition)
+            && let Ok(at) = partitions.binary_search_by_key(&partition.index(), |described| described.partition)
         {
             partitions[at].unavailable.get_or_insert(error.message);
         }
@@ -95,7 +95,7 @@ pub(crate) async fn try_catch_up(context: &Context) {
 
 fn describe_partitions(context: &Context, state: &TopicState) -> Vec<PartitionDescription> {
     let image = context.metadata.image();
-    state.partitions().map(|it| describe_partition(it, &image, state.active_count)).collect()
+    state.partitions().map(|partition| describe_partition(partition, &image, state.active_count)).collect()
 }
 
 fn describe_partition(partition: &PartitionHandle, image: &Image, active_count: u32) -> PartitionDescription {

@@ -23,7 +23,6 @@ const NEW_FILE: &str = "reserve.new";
 /// Much more than a change of the metadata and some checkpoints need.
 const RESERVE_BYTES: usize = 1 << 20;
 
-/// The reserved space.
 pub(crate) struct Reserve {
     storage: Arc<dyn Storage>,
     data_dir: PathBuf,

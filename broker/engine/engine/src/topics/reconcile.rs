@@ -177,7 +177,9 @@ impl Reconciler {
         if let Some(topic) = renamed.filter(|topic| topic.name() != name) {
             self.catalog.insert(&Arc::new(topic.with_name(name.clone())));
         }
-        if let Some(wanted) = wanted.filter(|_| running.is_none_or(|topic| !self.matches(&topic, &image))) {
+        if let Some(wanted) = wanted
+            && running.is_none_or(|topic| !self.matches(&topic, &image))
+        {
             self.follow_difference(self.difference(name, wanted, &image)?)?;
         }
         Ok(deleted)

@@ -62,7 +62,7 @@ fn tiered_logs(context: &Context, image: &Image) -> Vec<TieredLog> {
         let state = topic.state();
         let limits = RetentionLimits { bytes: state.config.retention_bytes, ms: state.config.retention_ms };
         // With older settings than the row's, the command would not be refused.
-        let is_current = image.topics.get(topic.name()).is_some_and(|it| it.version == state.image.version);
+        let is_current = image.topics.get(topic.name()).is_some_and(|stored| stored.version == state.image.version);
         if !is_current || state.config.cleanup.compact || limits == RetentionLimits::default() {
             continue;
         }

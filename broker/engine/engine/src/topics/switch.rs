@@ -91,8 +91,9 @@ impl TopicChanges {
                 checked_ends.ends.insert(partition.index(), end);
             }
             refresh_marks(state.partitions()).await?;
-            if state.partitions().all(|it| it.high_watermark() <= checked_ends.ends[&it.index()].advance(REST_OFFSETS))
-            {
+            if state.partitions().all(|partition| {
+                partition.high_watermark() <= checked_ends.ends[&partition.index()].advance(REST_OFFSETS)
+            }) {
                 break;
             }
         }
@@ -115,7 +116,10 @@ impl TopicChanges {
         let is_same = checked_ends.topic == Some(topic.id());
         for partition in state.partitions() {
             switch.partitions.push(partition.clone());
-            let from = checked_ends.ends.get(&partition.index()).copied().filter(|_| is_same).unwrap_or_default();
+            let from = match checked_ends.ends.get(&partition.index()) {
+                Some(end) if is_same => *end,
+                _ => Offset::default(),
+            };
             let checked = match partition.require_keys(switch.hold, true).await {
                 Ok(end) => self.keys_within(topic, partition, from, end).await,
                 Err(error) => unless_out_of_range(error),

@@ -7,7 +7,6 @@ use levada_api::{PartitionState, Tier};
 use levada_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use serde_json::Value;
 
-/// A topic to be.
 #[derive(Clone, Debug)]
 pub struct CreateTopic {
     pub name: TopicName,
@@ -48,7 +47,6 @@ impl AlterTopic {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicDescription {
     pub name: TopicName,
-    /// Its identity.
     pub id: TopicId,
     /// Whether it is the broker's own.
     pub internal: bool,
@@ -73,17 +71,14 @@ pub struct TopicDescription {
 /// A partition as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionDescription {
-    /// Its number.
     pub partition: PartitionIndex,
     /// The node that leads it, if a live one does.
     pub leader: Option<NodeId>,
     /// The leader's term.
     pub leader_epoch: LeaderEpoch,
-    /// Nodes that hold it.
     pub replicas: Vec<NodeId>,
     /// Those that are in sync.
     pub isr: Vec<NodeId>,
-    /// First readable offset.
     pub log_start_offset: Offset,
     /// The offset before which readers may read.
     pub high_watermark: Offset,
@@ -108,7 +103,6 @@ pub struct TopicPage {
     pub next_after: Option<TopicName>,
 }
 
-/// What a truncation left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncated {
     pub partition: PartitionIndex,

@@ -44,7 +44,6 @@ pub use source::{Origin, RecordLocation};
 /// Bytes of letters that are built and stored at once, except a single larger one.
 const PORTION_BYTES: usize = 4 << 20;
 
-/// Stores dead letters.
 pub(crate) struct DeadLetters {
     context: Arc<Context>,
     topics: Arc<TopicChanges>,
@@ -67,11 +66,7 @@ pub enum DeadLetterError {
     Keyless(TopicName),
     /// The size limit, the schemas or the validator of the topic refuse it.
     #[error("{topic} refuses a dead letter: {reason}; change that rule, or name another topic for the dead letters")]
-    Refused {
-        topic: TopicName,
-        /// Why.
-        reason: String,
-    },
+    Refused { topic: TopicName, reason: String },
     /// The transaction does not accept it.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
@@ -168,7 +163,7 @@ impl DeadLetters {
             let at = TopicPartition { topic: topic.id(), partition: partition.index() };
             self.transactions.add_partitions(transaction, &[at]).await?;
         }
-        let producer = transaction.map(|it| (it.producer_id, it.producer_epoch, Sequence(0)));
+        let producer = transaction.map(|handle| (handle.producer_id, handle.producer_epoch, Sequence(0)));
         let new = NewBatch { producer, transactional: transaction.is_some(), ..NewBatch::default() };
         let check = if transaction.is_some() { SequenceCheck::Assigned } else { SequenceCheck::Producer };
         let mut append = NewAppend::new(Vec::new(), check);
@@ -297,9 +292,9 @@ fn portions(letters: Vec<Letter>) -> Vec<Vec<Letter>> {
     let mut size_bytes = 0;
     for letter in letters {
         size_bytes += letter.record.size_bytes();
-        match portions.last_mut().filter(|_| size_bytes <= PORTION_BYTES) {
-            Some(portion) => portion.push(letter),
-            None => {
+        match portions.last_mut() {
+            Some(portion) if size_bytes <= PORTION_BYTES => portion.push(letter),
+            _ => {
                 size_bytes = letter.record.size_bytes();
                 portions.push(vec![letter]);
             }

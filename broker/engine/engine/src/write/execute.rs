@@ -140,7 +140,10 @@ impl Executor {
         key: Option<(String, [u8; 32])>,
         refusal: TransactionError,
     ) -> Result<Executed, TransactionError> {
-        let (Some((key, digest)), false) = (key, refusal.is_denied()) else { return Err(refusal) };
+        if refusal.is_denied() {
+            return Err(refusal);
+        }
+        let Some((key, digest)) = key else { return Err(refusal) };
         let id = self.take_id(who, Some(&key)).await;
         let Some(coordinator) = self.transactions.shards().route(id.as_str()).await? else { return Err(refusal) };
         let executed = coordinator.executed(id.clone(), BodyDigest(digest)).await?;
@@ -177,7 +180,9 @@ impl Executor {
             part.request.is_erasure = is_erasure;
             part.request.records.push(new.record);
         }
-        if let Some(topic) = parts.keys().next().filter(|_| count > limits::REQUEST_RECORDS_MAX) {
+        if count > limits::REQUEST_RECORDS_MAX
+            && let Some(topic) = parts.keys().next()
+        {
             return Err(produce_error(topic, &[0], ProduceError::TooManyRecords));
         }
         let mut partition_counts = Vec::with_capacity(parts.len());

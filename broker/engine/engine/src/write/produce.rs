@@ -41,7 +41,6 @@ pub(crate) use lasting_keys::{has_key, has_lasting_key};
 pub(crate) use transaction::{TransactionErrors, add_partitions};
 pub use types::{Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
 
-/// Stores records.
 pub(crate) struct RecordWriter {
     context: Arc<Context>,
     topics: Arc<TopicChanges>,
@@ -137,7 +136,7 @@ impl RecordWriter {
         let stored = StoredParts::default();
         let (request, partitions) = modules::place(&self.context, who, topic, &state, request, &stored, now).await?;
         let producer = producer_of(who, topic, &request.once);
-        let bytes = request.records.iter().map(|it| it.record.size_bytes()).sum();
+        let bytes = request.records.iter().map(|new| new.record.size_bytes()).sum();
         let owner = who.clone();
         let appended = run_for(who, CpuWork::Parse, bytes, move || {
             append::append(owner, &state, request, &partitions, &stored, producer, now)

@@ -107,8 +107,9 @@ async fn create(engine: &Engine, topic: &str, config: &[(&str, Value)]) {
 fn grants(text: &str) -> Vec<Grant> {
     let grants = text.split(", ").filter(|grant| !grant.is_empty()).map(|grant| {
         let words: Vec<_> = grant.split(' ').collect();
-        let operation = Operation::ALL.into_iter().find(|it| it.as_str() == words[0]).expect("an operation");
-        let kind = ResourceKind::ALL.into_iter().find(|it| it.as_str().ends_with(words[1])).expect("a kind");
+        let operation =
+            Operation::ALL.into_iter().find(|operation| operation.as_str() == words[0]).expect("an operation");
+        let kind = ResourceKind::ALL.into_iter().find(|kind| kind.as_str().ends_with(words[1])).expect("a kind");
         match words.get(2).map(|name| (name, name.strip_suffix('*'))) {
             None => Grant::on_cluster(&[operation]),
             Some((_, Some(prefix))) => Grant::new(kind, Pattern::Prefix, prefix, &[operation]),
@@ -144,7 +145,6 @@ fn log_in(engine: &Engine, secret: &Secret) -> Result<Principal, LoginError> {
     engine.authenticate(Presented::Bearer(secret.expose()), RequestSource::default())
 }
 
-/// Stores one record.
 async fn send(engine: &Engine, who: &Principal, topic: &str, value: &str) -> Result<(), ProduceError> {
     let produced = engine.produce(who, &name(topic), request(vec![record("k", value)])).await?;
     assert!(produced.records[0].is_ok(), "{produced:?}");

@@ -35,7 +35,7 @@ async fn decoded(engine: &Engine, topic: &str) -> Vec<Option<Bytes>> {
 
 async fn produce_batch(engine: &Engine, records: &[ProduceRecord]) -> Result<(), ProduceError> {
     let mut builder = BatchBuilder::new(NewBatch::default(), 0);
-    records.iter().for_each(|it| builder.push(START, &it.record));
+    records.iter().for_each(|new| builder.push(START, &new.record));
     let bytes = builder.finish().expect("it is not compressed").stamp(Offset(0), LeaderEpoch(0)).bytes()[..].into();
     let request = BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction: None };
     engine.produce_batches(&me(), &name("t"), request).await.map(drop)
@@ -169,7 +169,7 @@ async fn a_small_request_that_would_grow_beyond_the_limit_is_refused() {
     let schema = json!({ "type": "record", "name": "Large", "fields": [field] });
     register(&engine, "t-value", SchemaType::Avro, &schema.to_string()).await;
     let error = engine.produce(&me(), &name("t"), request(vec![record("k", "{}"); 10_000])).await.expect_err("10 GB");
-    assert_eq!(causes(error), Vec::from_iter((134..10_000).map(|index| (index, SchemaCause::TooLarge))));
+    assert_eq!(causes(error), (134..10_000).map(|index| (index, SchemaCause::TooLarge)).collect::<Vec<_>>());
 }
 
 #[test]

@@ -36,7 +36,6 @@ impl PeerCall for ReadGroupActivity {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupSelection {
-    /// Every group.
     All,
     /// Those that may be in a sample.
     Sampled,
@@ -111,7 +110,9 @@ impl Groups {
     /// The selected groups whose coordinator is on this node, without the broker's own.
     pub fn activity_here(&self, selection: &GroupSelection) -> SelectedGroups {
         let names = match selection {
-            GroupSelection::All => self.shards.read_loaded(Coordinator::groups).flatten().map(|it| it.group).collect(),
+            GroupSelection::All => {
+                self.shards.read_loaded(Coordinator::groups).flatten().map(|summary| summary.group).collect()
+            }
             GroupSelection::Sampled => {
                 let highest = self.ranking.lock().highest.clone();
                 self.shards.read_loaded(Coordinator::groups_with_members).flatten().chain(highest).collect()
@@ -141,7 +142,8 @@ impl Groups {
         for _ in 0..=limits::CONSUMER_OFFSETS_PARTITIONS {
             let room = limits::IDLE_GROUPS_VISITED_MAX - names.len();
             let coordinator = self.shards.by_index(PartitionIndex(*index));
-            let found = coordinator.and_then(|it| it.read_loaded(|machine| machine.groups_after(last.as_ref(), room)));
+            let found = coordinator
+                .and_then(|coordinator| coordinator.read_loaded(|machine| machine.groups_after(last.as_ref(), room)));
             let found = found.unwrap_or_default();
             *last = found.get(room - 1).map(|summary| summary.group.clone());
             names.extend(found.into_iter().map(|summary| summary.group));

@@ -151,12 +151,14 @@ impl GroupCoordinator {
             if machine.member_view(&group, &member.member_id).is_some() {
                 return with_time(
                     now,
-                    machine.heartbeat(now, &group, &member.member_id).map(|it| it.map_err(member_error)),
+                    machine.heartbeat(now, &group, &member.member_id).map(|result| result.map_err(member_error)),
                 );
             }
             with_time(
                 now,
-                machine.join(now, topics, &group, member).map(|it| it.map_err(|error| join_error(error, &names))),
+                machine
+                    .join(now, topics, &group, member)
+                    .map(|result| result.map_err(|error| join_error(error, &names))),
             )
         });
         let (now, view) = step.await?;

@@ -75,7 +75,9 @@ impl Groups {
                 let topic = topics.by_id(at.topic);
                 let partition = topic.and_then(|topic| topic.state().partition(at.partition).cloned());
                 let next = delivered.get(&(at.topic, at.partition, *epoch));
-                next.zip(partition).is_some_and(|(next, it)| (it.log_start()..=it.high_watermark()).contains(next))
+                next.zip(partition).is_some_and(|(next, partition)| {
+                    (partition.log_start()..=partition.high_watermark()).contains(next)
+                })
             }))
     }
 
@@ -124,7 +126,7 @@ impl MemberFetch<'_> {
                 read => read?,
             };
             // Records that come from the store exist already, so the fetch waits for them after its deadline too.
-            let deadline = deadline.filter(|_| !reader.is_loading());
+            let deadline = if deadline.is_some() && reader.is_loading() { None } else { deadline };
             rounds_left = rounds_left.saturating_sub(1);
             // The fetch also ends if there is always news, but never a record that counts.
             let is_late =
@@ -194,7 +196,10 @@ impl MemberFetch<'_> {
 
     /// The partition, if it had an unclean election after the group's commit.
     fn unclean_partition(&self, holding: &OwnedPartition) -> Option<Arc<PartitionHandle>> {
-        let epoch = holding.committed_in.filter(|_| !holding.revoked)?;
+        if holding.revoked {
+            return None;
+        }
+        let epoch = holding.committed_in?;
         self.context.partition_at(holding.partition).filter(|partition| partition.is_unclean_since(epoch))
     }
 

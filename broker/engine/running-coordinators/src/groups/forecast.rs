@@ -27,7 +27,6 @@ const CALL_READINGS_MAX: usize = 10_000;
 pub struct Lag {
     /// The lag in each topic, by name.
     pub topics: Vec<(TopicName, u64)>,
-    /// What becomes of it.
     pub forecast: Forecast,
 }
 

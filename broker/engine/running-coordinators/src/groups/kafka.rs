@@ -54,7 +54,6 @@ pub enum KafkaGroupError {
         of: &'static str,
         /// The number in the request.
         count: usize,
-        /// The largest number.
         limit: usize,
     },
 }
@@ -190,7 +189,7 @@ impl Groups {
             coordinator => coordinator?.kafka_offsets(group.clone()).await?,
         };
         self.context.learn_partitions(&committed, |(at, _)| *at).await?;
-        self.context.learn_partitions(&Vec::from_iter(pending.iter().copied()), |at| *at).await?;
+        self.context.learn_partitions(&pending.iter().copied().collect::<Vec<_>>(), |at| *at).await?;
         Ok(KafkaOffsets { committed: committed.into_iter().collect(), pending })
     }
 

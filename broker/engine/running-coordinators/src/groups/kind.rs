@@ -177,7 +177,8 @@ fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
     let modules = shard.set().kind().modules.clone();
     shard.spawn(async move {
         refresh_soon(partitions).await;
-        let Some(input) = catalog.upgrade().map(|it| assignors::with_lags(input, &committed, &it.topics())) else {
+        let Some(input) = catalog.upgrade().map(|catalog| assignors::with_lags(input, &committed, &catalog.topics()))
+        else {
             return;
         };
         let assignment = assignors::assign(&modules, &who, &assignor, input).await;

@@ -70,7 +70,7 @@ impl MemberReader {
             let key = (holding.partition.topic, holding.partition.partition);
             let is_known = self.held.get(&key).is_some_and(|known| known.epoch == holding.epoch);
             if holding.revoked {
-                if let Some(next) = self.set.position(key).filter(|_| is_known) {
+                if is_known && let Some(next) = self.set.position(key) {
                     self.cursor.insert(key, (holding.epoch, next));
                 }
             } else if (is_known && self.set.position(key).is_some()) || self.begin(key, holding, has_ends).await? {
@@ -143,7 +143,8 @@ impl MemberReader {
     /// Asks the leaders whether the partitions have records that this node does not know yet.
     pub(super) async fn refresh(&self) {
         let keys = self.set.positions().map(|((topic, partition), _)| TopicPartition { topic, partition });
-        let stale = keys.filter_map(|at| self.context.partition_at(at)).filter(|it| !it.is_fresh()).collect();
+        let stale =
+            keys.filter_map(|at| self.context.partition_at(at)).filter(|partition| !partition.is_fresh()).collect();
         refresh_soon(stale).await;
     }
 
@@ -235,7 +236,9 @@ impl MemberReader {
                 cause: ResetCause::BelowStart,
             };
             let mut noted = self.resets.iter();
-            if !noted.any(|it| it.topic == reset.topic && it.partition == reset.partition && it.to == reset.to) {
+            if !noted.any(|earlier| {
+                earlier.topic == reset.topic && earlier.partition == reset.partition && earlier.to == reset.to
+            }) {
                 self.resets.push(reset);
             }
         }

@@ -179,7 +179,6 @@ impl Groups {
     }
 }
 
-/// A random member id.
 pub fn new_member_id() -> MemberId {
     MemberId::new(&random_id().simple().to_string()).expect("32 digits are a valid id")
 }

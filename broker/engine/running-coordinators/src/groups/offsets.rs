@@ -60,7 +60,7 @@ impl Groups {
         learned.await?;
         // `latest` and the lags in the results need the ends of all partitions.
         let named: Vec<_> =
-            offsets.iter().filter_map(|it| self.context.partition_named(&it.topic, it.partition)).collect();
+            offsets.iter().filter_map(|offset| self.context.partition_named(&offset.topic, offset.partition)).collect();
         refresh_marks(&named).await?;
         let now = self.context.directory.time_range().latest;
         let mut commits = Vec::with_capacity(offsets.len());
@@ -155,7 +155,9 @@ impl Groups {
         refresh_soon(committed.iter().filter_map(|(at, _)| self.context.partition_at(*at)).collect()).await;
         let mut lookups = Vec::new();
         for (at, Committed { offset, leader_epoch, .. }) in &mut committed {
-            if let Some(partition) = self.context.partition_at(*at).filter(|it| it.is_unclean_since(*leader_epoch)) {
+            if let Some(partition) =
+                self.context.partition_at(*at).filter(|partition| partition.is_unclean_since(*leader_epoch))
+            {
                 lookups.push(async move {
                     *offset = surviving_soon(&partition, *offset, *leader_epoch).await.unwrap_or(*offset);
                 });

@@ -48,7 +48,8 @@ impl Groups {
         let context = &self.context;
         let at = readings[0].at;
         let topic = context.catalog.topics().by_id(at.topic)?.state_full();
-        let partition = topic.partition(at.partition).filter(|it| it.is_fresh() && it.is_available())?;
+        let partition =
+            topic.partition(at.partition).filter(|partition| partition.is_fresh() && partition.is_available())?;
         let replica = partition.leading()?;
         let log = LogEnd {
             now: context.directory.time_range().latest,
@@ -65,7 +66,10 @@ impl Groups {
         let has_retention = options.retains
             && !(is_tiered && topic.config.cleanup.compact)
             && (options.retention_ms.is_some() || options.retention_bytes.is_some());
-        let Some(from) = from.filter(|_| has_retention) else { return Some(outlooks) };
+        if !has_retention {
+            return Some(outlooks);
+        }
+        let Some(from) = from else { return Some(outlooks) };
         // Local retention loses nothing: only the objects count.
         let objects = if is_tiered { Some(objects_from(partition, from).await?) } else { None };
         // So a disk that hangs keeps few threads, however many calls give up.
@@ -95,8 +99,9 @@ fn read_retention(
 ) -> Option<Retention> {
     let piece_bytes_max = if objects.is_some() { limits::TIER_OBJECT_BYTES_MAX as u64 } else { u64::MAX };
     let objects = objects.into_iter().flatten();
-    let mut pieces: Vec<_> =
-        objects.map(|it| Piece { base: it.base, end: it.end, bytes: it.bytes, newest: it.newest(now) }).collect();
+    let mut pieces: Vec<_> = objects
+        .map(|object| Piece { base: object.base, end: object.end, bytes: object.bytes, newest: object.newest(now) })
+        .collect();
     let stored_end = pieces.last().map_or(Offset(0), |last| last.end);
     let extents = replica.extents(from.max(stored_end), now);
     let (segments, active_since) =

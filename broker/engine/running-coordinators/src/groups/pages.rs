@@ -47,9 +47,11 @@ pub(crate) async fn page_of<T, F: Future<Output = Result<FirstEntries<T>, GroupE
     let mut count = limit / limits::CONSUMER_OFFSETS_PARTITIONS as usize * 2 + SPARE_GROUPS;
     loop {
         let (mut found, end) = first(after.clone(), count).await?;
-        found.retain(|it| Some(name_of(it)) > after.as_ref() && end.as_ref().is_none_or(|end| name_of(it) <= end));
+        found.retain(|entry| {
+            Some(name_of(entry)) > after.as_ref() && end.as_ref().is_none_or(|end| name_of(entry) <= end)
+        });
         found.sort_by(|a, b| name_of(a).cmp(name_of(b)));
-        page.extend(found.into_iter().filter(|it| is_visible(name_of(it))).take(limit - page.len()));
+        page.extend(found.into_iter().filter(|entry| is_visible(name_of(entry))).take(limit - page.len()));
         if end.is_none() || page.len() == limit {
             return Ok(page);
         }

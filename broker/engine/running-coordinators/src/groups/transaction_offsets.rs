@@ -38,7 +38,6 @@ pub enum PendingOffsetsError {
     /// The producer's previous transaction has not ended in this group.
     #[error("the producer's previous transaction is still being ended")]
     TransactionOpen,
-    /// The group rejected them.
     #[error(transparent)]
     Group(#[from] GroupError),
 }
@@ -84,9 +83,9 @@ impl Groups {
     pub async fn check_pending(&self, offsets: TransactionOffsets) -> Result<PendingOffsets, GroupError> {
         let TransactionOffsets { group, member_id, offsets: list } = &offsets;
         refuse_internal(group)?;
-        let learned = self
-            .context
-            .learn_offsets(list, |context, it| Some((context.partition_named(&it.topic, it.partition)?, it.offset)));
+        let learned = self.context.learn_offsets(list, |context, commit| {
+            Some((context.partition_named(&commit.topic, commit.partition)?, commit.offset))
+        });
         learned.await?;
         let mut named = BTreeSet::new();
         let mut commits = Vec::with_capacity(list.len());

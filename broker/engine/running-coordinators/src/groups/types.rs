@@ -67,18 +67,15 @@ pub struct CommittedOffset {
     pub partition: PartitionIndex,
     /// Next to read.
     pub committed: Offset,
-    /// The partition's high watermark.
     pub high_watermark: Offset,
     /// Offsets between the committed one, or the log start if that is higher, and the last stable one.
     pub lag: u64,
-    /// When it was committed.
     pub committed_at: Timestamp,
 }
 
 /// The positions of a member, as in a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCursor {
-    /// The member's group.
     pub group: GroupName,
     /// By topic and partition, each at most once.
     pub positions: Vec<GroupPosition>,
@@ -108,7 +105,6 @@ pub enum AssignorName {
     #[default]
     CooperativeSticky,
     Module {
-        /// Which.
         module: ModuleRef,
         /// Its config: JSON text of at most `ASSIGNOR_CONFIG_BYTES_MAX`; none: `{}`.
         config: Option<Box<str>>,
@@ -159,7 +155,6 @@ pub struct JoinGroup {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     pub member_id: MemberId,
-    /// The group's generation.
     pub generation: u32,
     /// The partitions that it holds and keeps, by topic and partition.
     pub assignment: Vec<(TopicName, PartitionIndex)>,
@@ -170,7 +165,6 @@ pub struct Membership {
     pub state: MemberState,
 }
 
-/// A member's fetch.
 #[derive(Clone, Debug)]
 pub struct GroupFetch {
     /// The member's positions; none: the committed offsets, or where the group started.
@@ -186,7 +180,6 @@ pub struct GroupFetch {
 /// The result of a member's fetch.
 #[derive(Clone, Debug)]
 pub struct GroupFetched {
-    /// The member's assignment.
     pub membership: Membership,
     /// One read for each partition with records or gaps.
     pub parts: Vec<GroupPart>,
@@ -196,13 +189,11 @@ pub struct GroupFetched {
     pub resets: Vec<OffsetReset>,
 }
 
-/// Records of one partition.
 #[derive(Clone, Debug)]
 pub struct GroupPart {
     pub topic: TopicName,
     /// Its id, as in cursors.
     pub topic_id: TopicId,
-    /// The records.
     pub fetched: Fetched,
 }
 
@@ -211,9 +202,7 @@ pub struct GroupPart {
 pub struct OffsetReset {
     pub topic: TopicName,
     pub partition: PartitionIndex,
-    /// The new position.
     pub to: Offset,
-    /// Why.
     pub cause: ResetCause,
 }
 

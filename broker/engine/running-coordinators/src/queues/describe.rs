@@ -65,7 +65,7 @@ impl Queues {
         let shards = self.groups.shards();
         let views: Vec<_> = shards.read_loaded(|machine| machine.queues_after(None, usize::MAX)).flatten().collect();
         let partitions = views.iter().flat_map(|view| &view.partitions);
-        partitions.filter_map(|it| self.context.partition_at(it.partition)).for_each(|partition| partition.watch());
+        partitions.filter_map(|part| self.context.partition_at(part.partition)).for_each(|partition| partition.watch());
         let broker = Principal::broker();
         views.into_iter().map(|view| self.describe_report(&broker, shards.kind().report(view))).collect()
     }
@@ -78,7 +78,7 @@ impl Queues {
 
     pub(super) async fn refresh_ends(&self, reports: &[QueueReport]) {
         let partitions = reports.iter().flat_map(|report| &report.view.partitions);
-        refresh_soon(partitions.filter_map(|it| self.context.partition_at(it.partition)).collect()).await;
+        refresh_soon(partitions.filter_map(|part| self.context.partition_at(part.partition)).collect()).await;
     }
 
     /// The offsets of a partition that are not finished.
@@ -94,9 +94,9 @@ impl Queues {
     fn describe_report(&self, who: &Principal, report: QueueReport) -> Queue {
         let QueueReport { mut view, mut letters_error, read_error, mut worker_wait } = report;
         // The sums include hidden topics. Otherwise a queue would seem to be finished.
-        let lag = view.partitions.iter().map(|it| self.lag(&view.config, it)).sum();
-        let locked = view.partitions.iter().map(|it| it.locked).sum();
-        let delayed = view.partitions.iter().map(|it| it.delayed).sum();
+        let lag = view.partitions.iter().map(|part| self.lag(&view.config, part)).sum();
+        let locked = view.partitions.iter().map(|part| part.locked).sum();
+        let delayed = view.partitions.iter().map(|part| part.delayed).sum();
         view.topic.take_if(|topic| !self.sees(who, topic));
         if view.topic.is_none() {
             worker_wait =
@@ -113,14 +113,14 @@ impl Queues {
                     letters_error.map(|_| "their topic does not accept them from the queue's owner".to_owned());
             }
         }
-        let partitions = view.partitions.iter().map(|it| QueuePartition {
-            topic: it.topic.to_string(),
-            partition: it.partition.partition.0,
-            start_offset: it.start.0,
-            next_offset: it.next.0,
-            lag: self.lag(&view.config, it),
-            locked: it.locked,
-            delayed: it.delayed,
+        let partitions = view.partitions.iter().map(|part| QueuePartition {
+            topic: part.topic.to_string(),
+            partition: part.partition.partition.0,
+            start_offset: part.start.0,
+            next_offset: part.next.0,
+            lag: self.lag(&view.config, part),
+            locked: part.locked,
+            delayed: part.delayed,
         });
         let partitions: Vec<_> = partitions.collect();
         let mut waiting = self.waiting(&view, letters_error, read_error);
@@ -161,14 +161,16 @@ impl Queues {
         if view.is_paused {
             return Some("the queue is paused".to_owned());
         }
-        if let Some(error) = letters_error.filter(|_| view.partitions.iter().any(|it| it.dead > 0)) {
+        if let Some(error) = letters_error
+            && view.partitions.iter().any(|part| part.dead > 0)
+        {
             return Some(format!("dead letters cannot be stored: {error}"));
         }
         if let Some(topic) = view.topic.as_ref().filter(|topic| self.context.catalog.get(topic).is_none()) {
             return Some(format!("there is no topic {topic}"));
         }
         if let Some((at, error)) = read_error
-            && let Some(failed) = view.partitions.iter().find(|it| it.partition == at)
+            && let Some(failed) = view.partitions.iter().find(|part| part.partition == at)
         {
             return Some(format!("partition {} of {} cannot be read: {error}", at.partition, failed.topic));
         }
@@ -178,13 +180,13 @@ impl Queues {
 
 /// The limit that stops a partition.
 fn limit_text(view: &QueueView) -> Option<String> {
-    let (stopped, limit) = view.partitions.iter().find_map(|it| Some((it, it.limit?)))?;
+    let (stopped, limit) = view.partitions.iter().find_map(|part| Some((part, part.limit?)))?;
     let reason = match limit {
         QueueLimit::Locks => "has as many locked records as share.partition.max.record.locks allows",
         QueueLimit::OpenRecords => "has as many open records as it may have; it continues when some are finished",
         QueueLimit::Memory => "opens no more records, because the memory for queues is full",
     };
-    let delay_end = view.first_delay_end.filter(|_| limit != QueueLimit::Locks);
+    let delay_end = if limit == QueueLimit::Locks { None } else { view.first_delay_end };
     let delay = delay_end.map(|end| format!("; the first delay ends at {}", end.to_iso())).unwrap_or_default();
     Some(format!("partition {} of {} {reason}{delay}", stopped.partition.partition, stopped.topic))
 }

@@ -170,7 +170,7 @@ impl Queues {
                 }
             };
             if !unread.is_empty() {
-                let ranges = unread.into_iter().map(|it| (it, Acknowledgement::ReleaseUncounted { delay_ms: 0 }));
+                let ranges = unread.into_iter().map(|range| (range, Acknowledgement::ReleaseUncounted { delay_ms: 0 }));
                 returned.push(RangeAcknowledgements { partition, ranges: ranges.collect() });
             }
         }

@@ -61,7 +61,7 @@ impl Queues {
             fetch;
         let route = self.route(queue).await?;
         self.context.learn_partitions(&partitions, |at| *at).await?;
-        self.context.learn_partitions(&acknowledgements, |it| it.partition).await?;
+        self.context.learn_partitions(&acknowledgements, |ranges| ranges.partition).await?;
         let mut checked = Vec::new();
         let mut ranges = Vec::new();
         for acknowledged in acknowledgements {
@@ -126,8 +126,8 @@ impl Queues {
         let view = self.report(queue).await?.view;
         let members = self.route(queue).await?.share_members(queue.clone()).await?.into_iter().map(|mut member| {
             member.topics.retain(|topic| self.sees(who, topic));
-            let partitions = view.partitions.iter().filter(|it| member.topics.binary_search(&it.topic).is_ok());
-            let partitions = partitions.map(|it| (it.topic.clone(), it.partition)).collect();
+            let partitions = view.partitions.iter().filter(|part| member.topics.binary_search(&part.topic).is_ok());
+            let partitions = partitions.map(|part| (part.topic.clone(), part.partition)).collect();
             (member, partitions)
         });
         Ok(ShareGroup { epoch: view.generation, members: members.collect() })
@@ -138,12 +138,12 @@ impl Queues {
     pub async fn share_offsets(&self, who: &Principal, queue: &GroupName) -> Result<Vec<ShareOffset>, QueueError> {
         let report = self.report(queue).await?;
         self.refresh_ends(std::slice::from_ref(&report)).await;
-        let visible = report.view.partitions.iter().filter(|it| self.sees(who, &it.topic));
-        let offsets = visible.map(|it| ShareOffset {
-            topic: it.topic.clone(),
-            partition: it.partition,
-            start: it.start,
-            lag: self.lag(&report.view.config, it),
+        let visible = report.view.partitions.iter().filter(|part| self.sees(who, &part.topic));
+        let offsets = visible.map(|part| ShareOffset {
+            topic: part.topic.clone(),
+            partition: part.partition,
+            start: part.start,
+            lag: self.lag(&report.view.config, part),
         });
         let mut offsets: Vec<_> = offsets.collect();
         offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));

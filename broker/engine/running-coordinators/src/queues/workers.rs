@@ -52,7 +52,9 @@ impl Queues {
         };
         let taken = self.take(worker, Outcomes::Receipts(vec![(accept, Acknowledgement::Accept)])).await?;
         let error = taken.error.or_else(|| taken.failed.into_iter().next().map(|(_, error)| error.into()));
-        if let Some(error) = error.filter(|_| taken.parts.is_empty()) {
+        if let Some(error) = error
+            && taken.parts.is_empty()
+        {
             return Err(error);
         }
         let mut parts: Vec<_> = taken.parts.into_iter().map(|part| self.received_part(part, lock)).collect();

@@ -17,7 +17,6 @@ pub enum ShardError {
     /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
     /// The queue of its partition is full, or no file can be opened for it; nothing was changed.

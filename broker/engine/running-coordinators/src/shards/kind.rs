@@ -24,7 +24,6 @@ pub trait Kind: Send + Sync + Sized + 'static {
     type Effects;
     /// What any node can ask of a coordinator.
     type Call: CoordinatorCall<Self>;
-    /// Why a call fails.
     type Error: CallError;
 
     /// For log events, and the name of its calls between nodes.

@@ -166,7 +166,7 @@ fn replay_batch<K: Kind>(machine: &mut K::Machine, partition: &Partition, batch:
             producer(header).zip(batch.control()).ok_or("it is a control batch of an unknown kind")?;
         return K::replay(machine, Stored::Marker { producer, marker });
     }
-    let transaction = producer(header).filter(|_| header.is_transactional());
+    let transaction = if header.is_transactional() { producer(header) } else { None };
     for record in batch.records().map_err(|error| error.to_string())? {
         let replayed = record.map_err(|error| error.to_string()).and_then(|record| {
             let record = record.record;

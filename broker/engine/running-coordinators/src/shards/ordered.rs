@@ -47,10 +47,10 @@ impl<K: Kind> Route<K> {
                 Ok(OrderedReply::RepeatAfter(other)) => (last, is_repeat) = (other, true),
                 Err(error) => {
                     // The try before may have run at an earlier coordinator.
-                    let Some(cause) = error.failover_cause(self.index(), true).filter(|_| is_repeat) else {
-                        return Err(error);
-                    };
-                    return Err(error.after(cause.or_possible(true)));
+                    if is_repeat && let Some(cause) = error.failover_cause(self.index(), true) {
+                        return Err(error.after(cause.or_possible(true)));
+                    }
+                    return Err(error);
                 }
             }
         }

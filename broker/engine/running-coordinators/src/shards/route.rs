@@ -119,9 +119,11 @@ impl<K: Kind> ShardSet<K> {
     /// Asks the coordinators of one node together. Those that have moved meanwhile are asked again, each by itself.
     async fn ask_node(self: Arc<Self>, node: Option<NodeId>, routes: Vec<Route<K>>, call: K::Call) -> NodeResults<K> {
         let targets = routes.iter().map(|route| (route.index(), route.partition.leader_epoch())).collect();
-        let first = match node.filter(|_| !self.context.is_alone()) {
-            Some(node) => self.send(node, targets, &call, Instant::now() + ATTEMPT_WAIT).await.unwrap_or_default(),
-            None => Vec::new(),
+        let first = match node {
+            Some(node) if !self.context.is_alone() => {
+                self.send(node, targets, &call, Instant::now() + ATTEMPT_WAIT).await.unwrap_or_default()
+            }
+            _ => Vec::new(),
         };
         let mut first = first.into_iter();
         let mut results = Vec::new();

@@ -157,7 +157,6 @@ impl WatchEntry {
 }
 
 impl<W: Ord> Watch<W> {
-    /// Whether there is news.
     pub(crate) fn has_news(&self) -> bool {
         self.entry.has_news.load(Ordering::Acquire)
     }

@@ -81,7 +81,7 @@ impl LeaderMarkers {
         for some in partitions.chunks(AT_ONCE_MAX) {
             let count = u32::try_from(some.len()).expect("a few");
             let _permits = self.permits.acquire_many(count).await.expect("it is never closed");
-            let last = some.last().filter(|_| markers.participants.groups.is_empty());
+            let last = if markers.participants.groups.is_empty() { some.last() } else { None };
             let appends: Vec<_> = some.iter().map(|at| (*at, self.push(*at, markers, Some(at) != last))).collect();
             for (at, append) in appends {
                 let result = match append {

@@ -22,7 +22,6 @@ use crate::shards::Watch;
 
 /// The reply of a coordinator to a request.
 pub(super) enum Reply<T> {
-    /// The result.
     Done(T),
     /// The result, which nothing else implies: the caller gets it when all state of the machine is durable.
     DoneWhenDurable(T),
@@ -42,7 +41,6 @@ pub(super) enum Durability {
     NotNeeded,
     /// Not after a wait: then the result follows from an outcome and markers that are durable.
     AfterWait,
-    /// Yes.
     Required,
 }
 

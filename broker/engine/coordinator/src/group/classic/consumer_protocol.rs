@@ -50,7 +50,7 @@ mod tests {
     fn a_subscription_of_any_version_is_read_and_a_cut_one_is_not() {
         let bytes = b"\0\x63\0\0\0\x03\0\x01b\0\x01?\0\x01a";
         let topics = subscribed_topics(&[&bytes[..], b"later fields"].concat()).expect("a subscription");
-        assert_eq!(Vec::from_iter(topics.iter().map(TopicName::as_str)), ["a", "b"]);
+        assert_eq!(topics.iter().map(TopicName::as_str).collect::<Vec<_>>(), ["a", "b"]);
         assert!((0..bytes.len()).all(|length| subscribed_topics(&bytes[..length]).is_none()));
     }
 

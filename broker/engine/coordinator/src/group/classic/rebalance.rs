@@ -119,9 +119,13 @@ impl Group {
         let old = old.expect("an instance id belongs to a member");
         let id = join.new_id.clone();
         // As in Kafka, the metadata may differ: that of a consumer contains the partitions that its process owned.
-        let same = old.protocols.iter().map(|it| &it.name).eq(join.protocols.iter().map(|it| &it.name));
+        let same = old
+            .protocols
+            .iter()
+            .map(|protocol| &protocol.name)
+            .eq(join.protocols.iter().map(|protocol| &protocol.name));
         self.insert_classic(ctx, &id, &join, old.assignment);
-        if let Some(classic) = self.head.classic.as_mut().filter(|_| led) {
+        if led && let Some(classic) = &mut self.head.classic {
             classic.leader = Some(id.clone());
         }
         if self.classic.phase == Phase::Stable && same {

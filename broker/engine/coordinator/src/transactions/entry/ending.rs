@@ -41,8 +41,10 @@ impl Entry {
         producer: Producer,
         written: &Participants,
     ) {
-        let is_ending = self.is_ending(producer);
-        let Some(missing_markers) = self.missing_markers.as_mut().filter(|_| is_ending) else { return };
+        if !self.is_ending(producer) {
+            return;
+        }
+        let Some(missing_markers) = &mut self.missing_markers else { return };
         missing_markers.all.remove_all(written);
         missing_markers.failed.remove_all(written);
         if missing_markers.all.is_empty() {
@@ -57,8 +59,10 @@ impl Entry {
         producer: Producer,
         failed: &Participants,
     ) {
-        let is_ending = self.is_ending(producer);
-        let Some(missing_markers) = self.missing_markers.as_mut().filter(|_| is_ending) else { return };
+        if !self.is_ending(producer) {
+            return;
+        }
+        let Some(missing_markers) = &mut self.missing_markers else { return };
         missing_markers.failed.add_among(&missing_markers.all, failed);
         if !missing_markers.failed.is_empty() {
             let again = after(ctx.now.tick, ctx.options.marker_retry_ms);

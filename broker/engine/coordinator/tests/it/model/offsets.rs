@@ -87,9 +87,10 @@ impl Model {
         let (of, others) = std::mem::take(&mut self.pending).into_iter().partition(|p| p.producer == producer);
         self.pending = others;
         let of: Vec<Pending> = of;
-        for Pending { at, partition, offset, wall, .. } in
-            of.into_iter().filter(|_| outcome == TransactionOutcome::Commit)
-        {
+        if outcome != TransactionOutcome::Commit {
+            return;
+        }
+        for Pending { at, partition, offset, wall, .. } in of {
             let since = self.counts_since.entry(partition).or_default();
             if *since < at {
                 *since = at;

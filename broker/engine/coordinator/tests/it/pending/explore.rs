@@ -183,15 +183,15 @@ impl Model for Small {
     fn actions(&self, state: &Printed<State>, actions: &mut Vec<Action>) {
         for (of, (epoch, adds)) in state.producers.iter().enumerate() {
             if *epoch < self.transactions[of] {
-                actions.extend((*adds < self.adds).then_some(Action::Add(of)));
+                if *adds < self.adds {
+                    actions.push(Action::Add(of));
+                }
                 // An empty transaction is explored for one producer only, and once.
                 let is_end = *adds > 0 || (of == 0 && *epoch == 0);
-                actions.extend(
-                    [TransactionOutcome::Commit, TransactionOutcome::Abort]
-                        .into_iter()
-                        .filter(|_| is_end)
-                        .map(|outcome| Action::End(of, outcome)),
-                );
+                if is_end {
+                    actions.push(Action::End(of, TransactionOutcome::Commit));
+                    actions.push(Action::End(of, TransactionOutcome::Abort));
+                }
             }
             if *epoch > 0 && state.lates < self.lates {
                 actions.push(Action::LateAdd(of));
@@ -200,8 +200,12 @@ impl Model for Small {
                 );
             }
         }
-        actions.extend((state.plain < self.plain).then_some(Action::Plain));
-        actions.extend((state.deletes < self.deletes).then_some(Action::Delete));
+        if state.plain < self.plain {
+            actions.push(Action::Plain);
+        }
+        if state.deletes < self.deletes {
+            actions.push(Action::Delete);
+        }
         if state.restarts < self.restarts {
             actions.extend((0..=COMPACTIONS.len()).map(Action::Restart));
         }

@@ -23,7 +23,10 @@ fn receive_after(world: &mut World, ms: u64) -> Vec<QueueReceipt> {
 fn by_ranges(world: &mut World, lock: LockId, ranges: &[(Range<u64>, Acknowledgement)]) -> Result<(), LockRefusal> {
     let ranges = ranges.iter().map(|(offsets, how)| (range(offsets.clone()), how.clone())).collect();
     let all = [RangeAcknowledgements { partition: partition(0), ranges }];
-    world.step(|it, now, _| it.acknowledge_ranges(now, &group(), lock, &all)).expect("the queue exists").remove(0)
+    world
+        .step(|coordinator, now, _| coordinator.acknowledge_ranges(now, &group(), lock, &all))
+        .expect("the queue exists")
+        .remove(0)
 }
 
 #[test]
@@ -130,8 +133,8 @@ fn the_end_of_a_session_expires_only_its_locks() {
     world.receive_with(&session);
     world.receive(1);
     world.receive_with(&session);
-    world.step(|it, now, _| it.expire_locks(now, &group(), session.lock));
-    let again: Vec<_> = world.receive(9).iter().map(|it| (it.offset.0, it.delivery_count)).collect();
+    world.step(|coordinator, now, _| coordinator.expire_locks(now, &group(), session.lock));
+    let again: Vec<_> = world.receive(9).iter().map(|receipt| (receipt.offset.0, receipt.delivery_count)).collect();
     assert_eq!(again, [(0, 2), (2, 2), (3, 1)]);
 }
 

@@ -76,16 +76,18 @@ impl World {
 
     pub(super) fn put(&mut self, name: &str, settings: &[(&str, &str)]) -> Result<bool, QueueRefusal> {
         let start = self.start(&topic(name), 0);
-        self.step(|it, now, topics| it.put_queue(now, topics, &group(), new_queue(), config(settings), &start))
+        self.step(|coordinator, now, topics| {
+            coordinator.put_queue(now, topics, &group(), new_queue(), config(settings), &start)
+        })
     }
 
     pub(super) fn reset(&mut self, offset: u64) -> Result<(), QueueRefusal> {
         let start = self.start(&topic("t"), offset);
-        self.step(|it, now, topics| it.reset_queue(now, topics, &group(), None, &[start]))
+        self.step(|coordinator, now, topics| coordinator.reset_queue(now, topics, &group(), None, &[start]))
     }
 
     pub(super) fn delete(&mut self) -> Result<(), QueueRefusal> {
-        self.step(|it, now, _| it.delete_queue(now, &group()))
+        self.step(|coordinator, now, _| coordinator.delete_queue(now, &group()))
     }
 
     /// The same offset in each partition of a topic.
@@ -123,9 +125,10 @@ impl World {
 
     /// Gives the queue the outlines that it wants.
     pub(super) fn read_ahead(&mut self, scope: &QueueScope) {
-        for request in self.coordinator.wanted_outlines(&group(), scope).iter().filter(|it| it.spans_max > 0) {
+        for request in self.coordinator.wanted_outlines(&group(), scope).iter().filter(|request| request.spans_max > 0)
+        {
             let outline = self.outline(request);
-            self.step(|it, now, _| it.add_outline(now, &group(), request, outline));
+            self.step(|coordinator, now, _| coordinator.add_outline(now, &group(), request, outline));
         }
     }
 
@@ -150,7 +153,8 @@ impl World {
 
     pub(super) fn receive_with(&mut self, request: &QueueReceive) -> Vec<QueueReceipt> {
         self.read_ahead(&request.scope);
-        let delivery = self.step(|it, now, _| it.receive(now, &group(), request)).expect("the queue exists");
+        let delivery =
+            self.step(|coordinator, now, _| coordinator.receive(now, &group(), request)).expect("the queue exists");
         let receipts = delivery.runs.iter().flat_map(|run| {
             (run.offsets.start.0..run.offsets.end.0).map(|offset| QueueReceipt {
                 partition: run.partition.partition,
@@ -170,7 +174,8 @@ impl World {
 
     /// Returns the reasons for the refused receipts.
     pub(super) fn acknowledge(&mut self, receipts: &[QueueReceipt], how: Acknowledgement) -> Vec<LockRefusal> {
-        let refused = self.step(|it, now, _| it.acknowledge(now, &group(), &[(receipts.to_vec(), how)]));
+        let refused =
+            self.step(|coordinator, now, _| coordinator.acknowledge(now, &group(), &[(receipts.to_vec(), how)]));
         refused.expect("the queue exists").into_iter().map(|(_, refusal)| refusal).collect()
     }
 
@@ -179,12 +184,12 @@ impl World {
     }
 
     pub(super) fn accept_in(&mut self, producer: Producer, receipts: &[QueueReceipt]) -> Result<(), QueueRefusal> {
-        self.step(|it, _, _| it.accept_in_transaction(&group(), producer, receipts))
+        self.step(|coordinator, _, _| coordinator.accept_in_transaction(&group(), producer, receipts))
     }
 
     pub(super) fn end(&mut self, producer: Producer, outcome: TransactionOutcome) {
         let marker = OffsetsMarker { producer: next(producer), coordinator_epoch: 1, outcome };
-        self.step(|it, now, _| it.end_transaction(now, marker)).expect("the marker is new");
+        self.step(|coordinator, now, _| coordinator.end_transaction(now, marker)).expect("the marker is new");
     }
 
     /// Stores all dead letters. Returns the partition, offset, delivery count and reason of each.
@@ -192,7 +197,7 @@ impl World {
         let mut letters = Vec::new();
         while let Some(dead) = self.coordinator.dead_records(&group(), 2) {
             let stored: Vec<_> = dead.runs.iter().map(|run| (run.partition, run.offsets.clone())).collect();
-            self.step(|it, now, _| it.finish_dead(now, &group(), dead.epoch, &stored));
+            self.step(|coordinator, now, _| coordinator.finish_dead(now, &group(), dead.epoch, &stored));
             for run in dead.runs {
                 let offsets = run.offsets.start.0..run.offsets.end.0;
                 letters.extend(
@@ -217,12 +222,12 @@ impl World {
             self.log = self.log.compacted(*how);
         }
         self.coordinator = self.log.replayed(&OPTIONS);
-        self.step(|it, now, _| it.loaded(now));
+        self.step(|coordinator, now, _| coordinator.loaded(now));
     }
 
     /// Checks that the log has exactly the coordinator's state, after a plain step.
     pub(super) fn check_log(&mut self) {
-        self.step(|it, now, _| it.expire_locks(now, &group(), LockId(0)));
+        self.step(|coordinator, now, _| coordinator.expire_locks(now, &group(), LockId(0)));
         let known = self.coordinator.records().into_iter().map(|record| (record.key, record.value.expect("a value")));
         assert_eq!(known.collect::<BTreeMap<_, _>>(), self.log.visible());
     }

@@ -11,7 +11,8 @@ use crate::kit::{OPTIONS, committed, group, member, new_member, partition, produ
 use crate::log::Entry;
 
 fn configure(world: &mut World, settings: &[(&str, &str)]) -> Result<(), QueueRefusal> {
-    world.step(|it, now, _| it.configure_queue(now, &group(), &"alice".into(), None, config(settings)))
+    world
+        .step(|coordinator, now, _| coordinator.configure_queue(now, &group(), &"alice".into(), None, config(settings)))
 }
 
 #[test]
@@ -47,13 +48,16 @@ fn a_refused_put_leaves_no_state() {
 fn consumers_cannot_use_the_name_of_a_queue() {
     let mut world = World::new(1, &[]);
     let commits = vec![(partition(0), committed(1, world.now()))];
-    let joined = world.step(|it, now, topics| it.join(now, topics, &group(), new_member("a")));
+    let joined = world.step(|coordinator, now, topics| coordinator.join(now, topics, &group(), new_member("a")));
     assert_eq!(joined, Err(JoinError::InconsistentProtocol));
-    let alone = world.step(|it, now, topics| it.commit_standalone(now, topics, &group(), commits.clone()));
+    let alone =
+        world.step(|coordinator, now, topics| coordinator.commit_standalone(now, topics, &group(), commits.clone()));
     assert_eq!(alone, Err(StandaloneError::Queue));
-    let pending = world.step(|it, now, _| it.add_transaction_offsets(now, &group(), None, producer(1, 0), commits));
+    let pending = world
+        .step(|coordinator, now, _| coordinator.add_transaction_offsets(now, &group(), None, producer(1, 0), commits));
     assert_eq!(pending, Err(AddOffsetsError::Standalone(StandaloneError::Queue)));
-    let kafka = world.step(|it, now, topics| it.kafka_commit(now, topics, &group(), None, Vec::new()));
+    let kafka =
+        world.step(|coordinator, now, topics| coordinator.kafka_commit(now, topics, &group(), None, Vec::new()));
     assert_eq!(kafka, Err(KafkaMemberError::InconsistentProtocol));
     let join = ClassicJoin {
         token: 1,
@@ -76,7 +80,9 @@ fn consumers_cannot_use_the_name_of_a_queue() {
 #[test]
 fn the_name_of_a_consumer_group_can_have_the_settings_of_a_queue_but_no_queue() {
     let mut world = World::without_queue(1);
-    world.step(|it, now, topics| it.join(now, topics, &group(), new_member("a"))).expect("the name is free");
+    world
+        .step(|coordinator, now, topics| coordinator.join(now, topics, &group(), new_member("a")))
+        .expect("the name is free");
     let due = world.coordinator.next_due();
     assert_eq!(configure(&mut world, &[ORDERED]), Ok(()));
     assert_eq!(world.put("t", &[]), Err(QueueRefusal::ConsumerGroup));
@@ -89,12 +95,12 @@ fn the_name_of_a_consumer_group_can_have_the_settings_of_a_queue_but_no_queue() 
 fn a_paused_queue_delivers_nothing_and_takes_acknowledgements() {
     let mut world = World::with_records(2, &[]);
     let receipts = world.receive(1);
-    world.step(|it, now, _| it.pause_queue(now, &group(), true)).expect("it exists");
+    world.step(|coordinator, now, _| coordinator.pause_queue(now, &group(), true)).expect("it exists");
     assert_eq!(world.receive(1), []);
     world.restart();
     assert_eq!(world.coordinator.wanted_outlines(&group(), &QueueScope::Topic)[0].spans_max, 0);
     world.accept(&receipts);
-    world.step(|it, now, _| it.pause_queue(now, &group(), false)).expect("it exists");
+    world.step(|coordinator, now, _| coordinator.pause_queue(now, &group(), false)).expect("it exists");
     assert!(world.has_notified);
     assert_eq!(world.receive_offsets(9), [1]);
 }
@@ -107,10 +113,15 @@ fn a_reset_drops_open_records_and_invalidates_receipts_and_dead_letters() {
     let dead = world.coordinator.dead_records(&group(), 9).expect("one is dead");
     assert_eq!(world.reset(1), Ok(()));
     let new = world.receive(9);
-    assert_eq!(new.iter().map(|it| (it.offset.0, it.delivery_count)).collect::<Vec<_>>(), [(1, 1), (2, 1), (3, 1)]);
+    assert_eq!(
+        new.iter().map(|receipt| (receipt.offset.0, receipt.delivery_count)).collect::<Vec<_>>(),
+        [(1, 1), (2, 1), (3, 1)]
+    );
     assert_eq!(world.acknowledge(&old, Acknowledgement::Accept), [LockRefusal::Unknown; 3]);
     world.acknowledge(&new[..1], reject("new"));
-    world.step(|it, now, _| it.finish_dead(now, &group(), dead.epoch, &[(partition(0), dead.runs[0].offsets.clone())]));
+    world.step(|coordinator, now, _| {
+        coordinator.finish_dead(now, &group(), dead.epoch, &[(partition(0), dead.runs[0].offsets.clone())])
+    });
     assert_eq!(world.store_dead_letters(), [(0, 1, 1, "new".to_owned())]);
 }
 
@@ -130,7 +141,7 @@ fn new_partitions_and_a_topic_that_is_created_again_are_read_from_their_start() 
     world.pass(0);
     world.topics.set("t", 1, 2);
     world.pass(0);
-    assert_eq!(world.view().partitions.iter().map(|it| it.next.0).collect::<Vec<_>>(), [7, 0]);
+    assert_eq!(world.view().partitions.iter().map(|partition| partition.next.0).collect::<Vec<_>>(), [7, 0]);
     let old = world.receive(1);
     world.topics.delete("t");
     world.pass(0);
@@ -174,7 +185,10 @@ fn a_restored_queue_is_paused_at_its_oldest_open_record_or_at_the_restored_end()
     }
     assert_eq!(world.coordinator.loaded(world.now()).records, []);
     let view = world.view();
-    assert_eq!(view.partitions.iter().map(|it| (it.next.0, it.open)).collect::<Vec<_>>(), [(2, 0), (4, 0)]);
+    assert_eq!(
+        view.partitions.iter().map(|partition| (partition.next.0, partition.open)).collect::<Vec<_>>(),
+        [(2, 0), (4, 0)]
+    );
     assert_eq!((view.is_paused, view.config.deliveries_max, view.topic), (true, 2, Some(topic("t"))));
     assert_eq!(world.acknowledge(&receipts[..1], Acknowledgement::Accept), [LockRefusal::Unknown]);
 }

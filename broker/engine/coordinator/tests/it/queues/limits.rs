@@ -52,7 +52,8 @@ fn partitions_count_as_memory_and_without_memory_no_queue_or_topic_is_added() {
     let starts = [world.start(&topic("other"), 0)];
     let second = GroupName::new("second").expect("a name");
     for name in [&group(), &second] {
-        let added = world.step(|it, now, topics| it.reset_queue(now, topics, name, Some(new_queue()), &starts));
+        let added = world
+            .step(|coordinator, now, topics| coordinator.reset_queue(now, topics, name, Some(new_queue()), &starts));
         assert_eq!(added, Err(QueueRefusal::MemoryFull));
     }
     assert_eq!((world.put("t", &[]), world.reset(0), world.delete()), (Ok(false), Ok(()), Ok(())));
@@ -90,7 +91,7 @@ fn a_principal_leaves_a_reserve_of_queues_to_others() {
     let created = ["alice", "bob", Principal::operator().as_str()].map(|creator| {
         let results = names.by_ref().map(|name| {
             let new = NewQueue { creator: creator.into(), ..new_queue() };
-            world.step(|it, now, topics| it.put_queue(now, topics, &name, new, config(&[]), &start))
+            world.step(|coordinator, now, topics| coordinator.put_queue(now, topics, &name, new, config(&[]), &start))
         });
         results.take_while(Result::is_ok).count()
     });

@@ -20,7 +20,9 @@ fn send(world: &mut World, action: ConsumerAction, topics: Option<&[&str]>, star
         principal: Some("bob".into()),
         topics: topics.map(|names| names.iter().copied().map(topic).collect()),
     };
-    world.step(|it, now, topics| it.share_heartbeat(now, topics, &group(), new_queue(), heartbeat, starts))
+    world.step(|coordinator, now, topics| {
+        coordinator.share_heartbeat(now, topics, &group(), new_queue(), heartbeat, starts)
+    })
 }
 
 /// Joins with these topics. The queue starts at offset 3 of `t`.
@@ -44,7 +46,10 @@ fn the_first_join_creates_the_queue_at_the_start_that_the_caller_finds() {
     let joined = join(&mut world, &["t", "later"]);
     assert_eq!(joined.partitions, Some([partition(0), partition(1)].into()));
     let request = world.request(9);
-    assert_eq!(world.step(|it, now, _| it.receive(now, &group(), &request)), Err(QueueRefusal::NoTopic));
+    assert_eq!(
+        world.step(|coordinator, now, _| coordinator.receive(now, &group(), &request)),
+        Err(QueueRefusal::NoTopic)
+    );
     assert_eq!(offsets(&world.receive_with(&QueueReceive { scope: scope(&[0, 7]), ..request })), [3, 4]);
     assert_eq!(world.put("t", &[]), Ok(false));
     assert_eq!(world.view().partitions[0].next, Offset(5), "HTTP workers continue there");
@@ -74,7 +79,9 @@ fn a_member_gets_its_partitions_again_when_they_change_and_when_a_response_was_l
 fn a_silent_member_is_removed_after_the_session_time_out_of_the_settings() {
     let mut world = World::without_queue(1);
     let settings = config(&[("share.session.timeout.ms", "900")]);
-    world.step(|it, now, _| it.configure_queue(now, &group(), &"alice".into(), None, settings)).expect("there is room");
+    world
+        .step(|coordinator, now, _| coordinator.configure_queue(now, &group(), &"alice".into(), None, settings))
+        .expect("there is room");
     let joined = join(&mut world, &["t"]);
     assert_eq!(joined.heartbeat_interval_ms, 300);
     world.pass(899);
@@ -87,7 +94,11 @@ fn a_silent_member_is_removed_after_the_session_time_out_of_the_settings() {
     assert_eq!(stay(&mut world, joined.epoch), Err(KafkaMemberError::UnknownMember(member("a")).into()));
     assert_eq!(world.delete(), Ok(()));
     world.restart();
-    assert_eq!(world.coordinator.queue_config(&group()).map(|it| it.session_timeout_ms), Some(900), "as in Kafka");
+    assert_eq!(
+        world.coordinator.queue_config(&group()).map(|config| config.session_timeout_ms),
+        Some(900),
+        "as in Kafka"
+    );
 }
 
 #[test]
@@ -95,10 +106,10 @@ fn offsets_and_the_queue_can_be_changed_only_without_members() {
     let mut world = World::without_queue(1);
     join(&mut world, &["t"]);
     let ids = [partition(0).topic];
-    let forgotten = world.step(|it, now, _| it.delete_queue_offsets(now, &group(), &ids));
+    let forgotten = world.step(|coordinator, now, _| coordinator.delete_queue_offsets(now, &group(), &ids));
     assert_eq!([forgotten, world.reset(0), world.delete()], [const { Err(QueueRefusal::Active(1)) }; 3]);
     assert_eq!(send(&mut world, Leave, None, &[]), Ok(None));
-    assert_eq!(world.step(|it, now, _| it.delete_queue_offsets(now, &group(), &ids)), Ok(()));
+    assert_eq!(world.step(|coordinator, now, _| coordinator.delete_queue_offsets(now, &group(), &ids)), Ok(()));
     assert_eq!(send(&mut world, Join, Some(&["t"]), &[]), Err(QueueRefusal::StartsNeeded(vec![topic("t")])));
 }
 
@@ -108,7 +119,7 @@ fn a_change_of_offsets_by_kafka_creates_the_queue() {
     assert_eq!(world.reset(4), Err(QueueRefusal::NotFound));
     let start = world.start(&topic("t"), 4);
     world
-        .step(|it, now, topics| it.reset_queue(now, topics, &group(), Some(new_queue()), &[start]))
+        .step(|coordinator, now, topics| coordinator.reset_queue(now, topics, &group(), Some(new_queue()), &[start]))
         .expect("it is new");
     join(&mut world, &["t"]);
     assert_eq!(world.view().partitions[0].next, Offset(4));

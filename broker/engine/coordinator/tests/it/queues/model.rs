@@ -53,7 +53,12 @@ impl Model {
         let texts = [deliveries_max.to_string(), LOCKS_MAX.to_string(), BACKOFF_MS.to_string()];
         let names = [DELIVERIES, "share.partition.max.record.locks", "retry.backoff.ms"];
         let mut settings: Vec<_> = names.into_iter().zip(texts.iter().map(String::as_str)).collect();
-        settings.extend([(ORDERED, is_ordered), (DEAD_LETTERS, has_letters)].iter().filter(|it| it.1).map(|it| it.0));
+        settings.extend(
+            [(ORDERED, is_ordered), (DEAD_LETTERS, has_letters)]
+                .iter()
+                .filter(|setting| setting.1)
+                .map(|setting| setting.0),
+        );
         Self {
             world: World::new(2, &settings),
             partitions: [Vec::new(), Vec::new()],
@@ -118,7 +123,8 @@ impl Model {
         let expected = self.deliverable(&self.partitions[index as usize], max_records as usize);
         self.world.read_ahead(&scope(&[index]));
         if self.below(2) == 0 {
-            let ready = self.world.step(|it, now, _| it.count_ready(now, &group(), &scope(&[index]), 3));
+            let ready =
+                self.world.step(|coordinator, now, _| coordinator.count_ready(now, &group(), &scope(&[index]), 3));
             assert_eq!(ready.map(|count| count == 0), Ok(expected.is_empty()));
         }
         let request = self.world.request(max_records.into());
@@ -142,7 +148,8 @@ impl Model {
     fn deliverable(&self, records: &[Record], max_records: usize) -> Vec<usize> {
         let locked = records.iter().filter(|record| record.is_locked()).count();
         let ready = records.iter().enumerate().filter(|(offset, record)| {
-            let is_behind = records[..*offset].iter().any(|it| it.key == record.key && it.state != State::Finished);
+            let is_behind =
+                records[..*offset].iter().any(|earlier| earlier.key == record.key && earlier.state != State::Finished);
             let is_due = matches!(record.state, State::Waiting(until) if until <= self.world.ms);
             is_due && record.accepted_by.is_none() && !(record.key.is_some() && is_behind)
         });
@@ -196,7 +203,7 @@ impl Model {
                 _ => expected.push(*receipt),
             }
         }
-        let refused = self.world.step(|it, now, _| it.acknowledge(now, &group(), &[(receipts, how)]));
+        let refused = self.world.step(|coordinator, now, _| coordinator.acknowledge(now, &group(), &[(receipts, how)]));
         assert_eq!(refused.expect("it exists").into_iter().map(|(receipt, _)| receipt).collect::<Vec<_>>(), expected);
     }
 
@@ -211,7 +218,7 @@ impl Model {
             && (!needs_locks || open.len() == offsets.clone().count());
         let all =
             [RangeAcknowledgements { partition: partition(index.0), ranges: vec![(range(offsets), how.clone())] }];
-        let results = self.world.step(|it, now, _| it.acknowledge_ranges(now, &group(), lock, &all));
+        let results = self.world.step(|coordinator, now, _| coordinator.acknowledge_ranges(now, &group(), lock, &all));
         assert_eq!(results.expect("it exists")[0].is_ok(), has_locks);
         if has_locks {
             open.into_iter().for_each(|at| self.apply(index.0, at, &how));
@@ -273,7 +280,7 @@ impl Model {
 
     fn end_session(&mut self) {
         let lock = LockId((1 + self.below(3)).into());
-        self.world.step(|it, now, _| it.expire_locks(now, &group(), lock));
+        self.world.step(|coordinator, now, _| coordinator.expire_locks(now, &group(), lock));
         self.expire(|record| record.is_held_by(lock));
     }
 
@@ -319,7 +326,7 @@ impl Model {
             let oldest = opened.iter().take_while(|record| record.state == State::Finished).count();
             assert_eq!(
                 [view.open, view.locked, view.dead, view.start.0],
-                [open, locked, dead, oldest].map(|it| it as u64)
+                [open, locked, dead, oldest].map(|number| number as u64)
             );
             assert!(later.iter().all(|record| record.deliveries == 0));
         }

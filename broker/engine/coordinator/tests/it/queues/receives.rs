@@ -10,7 +10,9 @@ use crate::kit::{group, partition};
 
 fn count_ready(world: &mut World) -> u64 {
     world.read_ahead(&QueueScope::Topic);
-    world.step(|it, now, _| it.count_ready(now, &group(), &QueueScope::Topic, 100)).expect("the queue exists")
+    world
+        .step(|coordinator, now, _| coordinator.count_ready(now, &group(), &QueueScope::Topic, 100))
+        .expect("the queue exists")
 }
 
 #[test]
@@ -19,7 +21,7 @@ fn a_receive_takes_the_lowest_ready_offsets_and_counts_their_deliveries() {
     let first = world.receive(3);
     assert_eq!(offsets(&first), [0, 1, 2]);
     assert_eq!(world.acknowledge(&first[1..2], RELEASE), []);
-    let second: Vec<_> = world.receive(3).iter().map(|it| (it.offset.0, it.delivery_count)).collect();
+    let second: Vec<_> = world.receive(3).iter().map(|receipt| (receipt.offset.0, receipt.delivery_count)).collect();
     assert_eq!(second, [(1, 2), (3, 1), (4, 1)]);
     assert_eq!(world.open_locked_delayed(), [5, 5, 0]);
 }
@@ -180,7 +182,7 @@ fn a_read_finishes_the_missing_records_of_its_own_locks() {
         offsets: range(offsets),
         is_lost,
     });
-    world.step(|it, now, _| it.finish_missing(now, &group(), Some(own), &missing));
+    world.step(|coordinator, now, _| coordinator.finish_missing(now, &group(), Some(own), &missing));
     assert_eq!(world.view().counts.lost, 1);
     world.pass(LOCK_MS);
     assert_eq!(world.receive_offsets(9), [1, 2, 4, 5]);
@@ -198,8 +200,11 @@ fn an_outline_is_ignored_after_a_change_of_position_or_settings() {
         let request = world.coordinator.wanted_outlines(&group(), &QueueScope::Topic).remove(0);
         let outline = world.outline(&request);
         change(&mut world);
-        world.step(|it, now, _| it.add_outline(now, &group(), &request, outline));
-        assert_eq!(world.step(|it, now, _| it.count_ready(now, &group(), &QueueScope::Topic, 9)), Ok(0));
+        world.step(|coordinator, now, _| coordinator.add_outline(now, &group(), &request, outline));
+        assert_eq!(
+            world.step(|coordinator, now, _| coordinator.count_ready(now, &group(), &QueueScope::Topic, 9)),
+            Ok(0)
+        );
     }
 }
 
@@ -209,8 +214,8 @@ fn after_an_unclean_election_the_queue_reads_the_reused_offsets_once() {
     let old = world.receive(4);
     world.leader_epoch = LeaderEpoch(1);
     for expected in [vec![2, 3, 4, 5], vec![]] {
-        world.step(|it, now, _| {
-            it.truncate_queue(now, &group(), partition(0), LeaderEpoch(0), Offset(2), LeaderEpoch(1))
+        world.step(|coordinator, now, _| {
+            coordinator.truncate_queue(now, &group(), partition(0), LeaderEpoch(0), Offset(2), LeaderEpoch(1))
         });
         assert_eq!(world.receive_offsets(9), expected, "a repeated call is ignored");
     }
@@ -254,5 +259,5 @@ fn a_probe_takes_the_newest_record_that_has_come_and_otherwise_any_untried_one()
     }
     assert!(probes[0] == 99 && probes[1..10].iter().any(|offset| *offset < 50), "{probes:?}");
     probes.sort_unstable();
-    assert_eq!(probes, Vec::from_iter(0..100));
+    assert_eq!(probes, (0..100).collect::<Vec<_>>());
 }

@@ -74,7 +74,9 @@ fn a_commit_does_not_finish_new_records_that_reuse_its_offsets() {
     let mut world = World::with_records(1, &[]);
     let receipts = world.receive(1);
     world.accept_in(producer(1, 0), &receipts).expect("it has the lock");
-    world.step(|it, now, _| it.truncate_queue(now, &group(), partition(0), LeaderEpoch(0), Offset(0), LeaderEpoch(1)));
+    world.step(|coordinator, now, _| {
+        coordinator.truncate_queue(now, &group(), partition(0), LeaderEpoch(0), Offset(0), LeaderEpoch(1))
+    });
     assert_eq!(world.receive_offsets(1), [0]);
     world.end(producer(1, 0), Commit);
     world.restart();

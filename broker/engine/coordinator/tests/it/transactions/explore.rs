@@ -397,10 +397,10 @@ impl State {
         match (client.producer, client.transaction, client.wants) {
             // Both orders of the first two starts are equal.
             (None, ..) if index > 0 && self.starts == 0 => {}
-            (None, ..) => actions.extend((self.starts < small.starts).then_some(Action::Start(index))),
-            (Some(producer), None, _) => {
-                actions.extend((producer.epoch.0 < small.epochs).then_some(Action::Begin(index)));
-            }
+            (None, ..) if self.starts < small.starts => actions.push(Action::Start(index)),
+            (None, ..) => {}
+            (Some(producer), None, _) if producer.epoch.0 < small.epochs => actions.push(Action::Begin(index)),
+            (Some(_), None, _) => {}
             (Some(_), Some(_), None) => {
                 let new = (0..PARTITIONS).filter(|add| !client.added[*add as usize]);
                 actions.extend(new.map(|add| Action::Add(index, add)));
@@ -434,12 +434,16 @@ impl Model for Small {
         if state.on_the_way.len() < self.on_the_way {
             actions.extend((0..state.heard.len()).map(Action::Heard));
             let may_pass = self.task_commits.is_none() || reservations::has_timer(state);
-            actions.extend((state.time_outs < self.time_outs && may_pass).then_some(Action::TimeOut));
+            if state.time_outs < self.time_outs && may_pass {
+                actions.push(Action::TimeOut);
+            }
             if state.lates < self.lates {
                 actions.extend((0..state.ends.len()).map(Action::Late));
             }
         }
-        actions.extend((state.deaths < self.deaths).then_some(Action::Die));
+        if state.deaths < self.deaths {
+            actions.push(Action::Die);
+        }
     }
 
     fn next_state(&self, before: &Printed<State>, action: Action) -> Option<Printed<State>> {

@@ -14,17 +14,27 @@ pub(super) enum Fate {
     /// Its transaction may begin.
     Given,
     /// Its transaction has begun.
-    Open { since_wall: i64, participants: Participants, until: u64 },
+    Open {
+        since_wall: i64,
+        participants: Participants,
+        until: u64,
+    },
     /// Its outcome is decided.
-    Ending { outcome: TransactionOutcome, fences: bool, missing: Participants },
+    Ending {
+        outcome: TransactionOutcome,
+        fences: bool,
+        missing: Participants,
+    },
     /// It was the last transaction to end; `next` was returned.
-    Ended { outcome: TransactionOutcome, next: Producer },
+    Ended {
+        outcome: TransactionOutcome,
+        next: Producer,
+    },
     Fenced,
     /// Its id was deleted.
     Forgotten,
 }
 
-/// A transactional id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Named {
     pub(super) fates: BTreeMap<Producer, Fate>,

@@ -42,7 +42,7 @@ fn marked_after_a_load(world: &mut World, producer: Producer) -> Participants {
 
 #[test]
 fn a_task_stores_only_the_outcome_if_earlier_transactions_had_its_participants() {
-    let many = Vec::from_iter(0..129);
+    let many: Vec<_> = (0..129).collect();
     for (id, is_allowed, partitions, wanted) in [
         (TASK, true, &[0, 1][..], 1),
         (TASK, true, &many[..], 2),

@@ -67,13 +67,14 @@ impl Compaction {
             nodes.iter().map(|node| self.context.peers.call(*node, &call, deadline + RESPONSE_WAIT)).collect();
         let (here, others) = tokio::join!(self.compact_topic(name, wait, accept_loss), join_all(calls));
         let mut all = here?;
-        all.partitions.retain(|it| leads(&state, self.context.node(), it.partition));
+        all.partitions.retain(|result| leads(&state, self.context.node(), result.partition));
         for (node, response) in nodes.into_iter().zip(others) {
             let compacted = response.map_err(|error| error.at(node))?.map_err(|error| error.on(node, name))?;
             all.is_done &= compacted.is_done;
-            all.partitions.extend(compacted.partitions.into_iter().filter(|it| leads(&state, node, it.partition)));
+            all.partitions
+                .extend(compacted.partitions.into_iter().filter(|result| leads(&state, node, result.partition)));
         }
-        all.partitions.sort_by_key(|it| it.partition);
+        all.partitions.sort_by_key(|result| result.partition);
         Ok(all)
     }
 

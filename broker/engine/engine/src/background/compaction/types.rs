@@ -50,7 +50,6 @@ pub struct PartitionCompaction {
 /// A pass that failed; the log is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactionFailure {
-    /// What happened.
     pub reason: Arc<str>,
     /// When the first pass failed, without a successful one since.
     pub since: Timestamp,

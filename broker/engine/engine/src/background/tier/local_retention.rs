@@ -86,7 +86,7 @@ impl LocalRetention {
         let key = replica.key();
         let wanted_end = replica.uploaded_end();
         let mut found_end = replica.local_start();
-        let root = self.context.store.as_ref().map(|it| &it.root);
+        let root = self.context.store.as_ref().map(|store| &store.root);
         let manifest = image.tier(key.0, key.1).and_then(|row| row.manifest.as_ref());
         let (Some(root), Some(own), Some(manifest)) = (root, &image.store, manifest) else { return Ok(found_end) };
         let tier = root.store(own.id).tier(key.0, key.1);

@@ -138,8 +138,8 @@ impl Source {
         let mut aborted = reader.aborted(from, to)?;
         for open in self.open.iter().filter(|open| open.first_offset < to) {
             // It may have been aborted since.
-            aborted.retain(|it| it.first_offset != open.first_offset);
-            aborted.insert(aborted.partition_point(|it| it.first_offset < open.first_offset), *open);
+            aborted.retain(|transaction| transaction.first_offset != open.first_offset);
+            aborted.insert(aborted.partition_point(|transaction| transaction.first_offset < open.first_offset), *open);
         }
         Ok(ObjectFacts { aborted, first_append, last_append })
     }

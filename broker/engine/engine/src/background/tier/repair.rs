@@ -60,7 +60,7 @@ impl Uploader {
         let image = self.context().metadata.image();
         let row = image.topics.by_id(topic).and_then(|(_, topic)| topic.partitions.get(partition.0 as usize));
         let row = row.ok_or(RepairError::NotOnDisk)?;
-        let mut nodes = Vec::from_iter(row.leader);
+        let mut nodes: Vec<_> = row.leader.into_iter().collect();
         if matches!(repair, Repair::Object(_)) {
             nodes.extend(row.replicas.iter().filter(|node| Some(**node) != row.leader));
         }
@@ -104,7 +104,8 @@ impl Uploader {
         let (Some(store), Some(own)) = (&context.store, image.store.as_ref().filter(|own| !own.is_taken_over)) else {
             return Err(failed("it does not write to the store"));
         };
-        let replica = context.catalog.topics().by_id(topic).and_then(|it| it.state().partition(partition)?.replica());
+        let replica =
+            context.catalog.topics().by_id(topic).and_then(|topic| topic.state().partition(partition)?.replica());
         let source = replica.and_then(|replica| Source::of_object(replica, object)).ok_or(RepairError::NotOnDisk)?;
         let bytes = object.bytes.min(MemoryBudget::Uploads.bytes() as u64);
         let _held = self.memory.acquire_many(bytes as u32).await.expect("it is never closed");

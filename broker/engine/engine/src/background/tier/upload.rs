@@ -100,7 +100,7 @@ impl Upload {
     /// Whether the row must change, whatever the size of the log. It reads no file.
     pub(super) fn is_wanted(&self) -> bool {
         let start_has_moved =
-            self.topic.config.cleanup.compact && self.row.start.is_some_and(|it| it < self.replica.log_start());
+            self.topic.config.cleanup.compact && self.row.start.is_some_and(|start| start < self.replica.log_start());
         self.row.has_dead_entries
             || self.replaces_all
             || (self.copies()
@@ -144,9 +144,13 @@ impl Upload {
         if pause.is_some_and(|pause| !pause.is_intact()) {
             return Err(UploadError::Changing);
         }
-        let last_epoch = added.last().map_or(self.row.last_epoch, |last| Some(last.last_epoch).filter(|_| !ends_lost));
+        let last_epoch = match added.last() {
+            Some(_) if ends_lost => None,
+            Some(last) => Some(last.last_epoch),
+            None => self.row.last_epoch,
+        };
         let start = source.start;
-        let previous = self.row.manifest.as_deref().filter(|_| keeps_objects);
+        let previous = if keeps_objects { self.row.manifest.as_deref() } else { None };
         let mut tries = Tries::default();
         loop {
             return Ok(match self.tier.put_manifest(self.row.version, previous, start, added.clone()).await {
@@ -194,8 +198,8 @@ impl Upload {
         let intact_end = if self.replaces_all { self.row.end } else { stored_end };
         let source =
             Source { replica, start, stored_end, intact_end, local_start, first_stored, end, open, object_bytes_max };
-        let from = match last.filter(|_| keeps_objects && stored_end < end) {
-            Some(last) if self.may_replace(&last, &source)? => last.base,
+        let from = match last {
+            Some(last) if keeps_objects && stored_end < end && self.may_replace(&last, &source)? => last.base,
             _ if keeps_objects => stored_end,
             _ => start,
         };

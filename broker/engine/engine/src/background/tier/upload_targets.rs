@@ -51,7 +51,7 @@ impl Uploader {
         let context = self.context();
         let deadline = Instant::now() + wait;
         let diverged = join_all(targets.iter().map(|target| self.diverged_manifest(*target))).await;
-        let diverged: &[_] = &Vec::from_iter(diverged.into_iter().flatten());
+        let diverged: &[_] = &diverged.into_iter().flatten().collect::<Vec<_>>();
         let mut call = UploadTo { targets: targets.clone(), is_first: true };
         loop {
             let image = context.metadata.image();
@@ -74,9 +74,12 @@ impl Uploader {
     async fn diverged_manifest(&self, target: UploadTarget) -> Option<Arc<str>> {
         let row = self.context().metadata.image().tier(target.topic, target.partition)?.clone();
         let topic = self.context().catalog.topics().by_id(target.topic)?.state_full();
-        let partition = topic.partition(target.partition).filter(|_| topic.config.cleanup.compact)?;
+        if !topic.config.cleanup.compact {
+            return None;
+        }
+        let partition = topic.partition(target.partition)?;
         let surviving = partition.surviving_position(row.end, row.last_epoch?).await;
-        row.manifest.clone().filter(|_| !surviving.is_ok_and(|end| end == row.end))
+        if surviving.is_ok_and(|end| end == row.end) { None } else { row.manifest.clone() }
     }
 
     fn may_reach(&self, target: &UploadTarget, image: &Image) -> bool {

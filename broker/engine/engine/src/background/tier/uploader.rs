@@ -173,7 +173,9 @@ impl Uploader {
     }
 
     async fn wait_until_idle(&self) {
-        self.schedule.wait_for(|schedule| schedule.partitions.values().all(|it| !it.is_running).then_some(())).await;
+        self.schedule
+            .wait_for(|schedule| schedule.partitions.values().all(|progress| !progress.is_running).then_some(()))
+            .await;
     }
 
     #[boxed]
@@ -206,7 +208,9 @@ impl Uploader {
             for (key, upload) in visited {
                 let mut progress = schedule.partitions.remove(&key).unwrap_or_default();
                 let Some((mut upload, _)) = upload else {
-                    schedule.partitions.extend(progress.is_running.then_some((key, progress)));
+                    if progress.is_running {
+                        schedule.partitions.insert(key, progress);
+                    }
                     continue;
                 };
                 upload.wanted_end = upload.wanted_end.max(progress.requested_end);
@@ -220,7 +224,9 @@ impl Uploader {
                 schedule.partitions.insert(key, progress);
             }
             if forgets_deleted {
-                schedule.partitions.retain(|(topic, _), it| it.is_running || image.stored.contains_key(topic));
+                schedule
+                    .partitions
+                    .retain(|(topic, _), progress| progress.is_running || image.stored.contains_key(topic));
             }
         });
         due
@@ -239,7 +245,10 @@ impl Uploader {
         let running = self.context.catalog.topics().by_id(id)?.clone();
         let topic = running.state_full();
         let replica = topic.partition(index)?.leading()?;
-        let current = image.topics.get(running.name()).filter(|it| (it.id, it.version) == (id, topic.image.version))?;
+        let current = image
+            .topics
+            .get(running.name())
+            .filter(|stored| (stored.id, stored.version) == (id, topic.image.version))?;
         let tier_facts = image.tier_facts(current, index);
         let store_id = image.store.as_ref().filter(|store| !store.is_taken_over)?.id;
         let store = self.context.store.as_ref()?.root.store(store_id);
@@ -300,7 +309,8 @@ impl Uploader {
         if !replaces_all && self.schedule.read(|schedule| schedule.retry.is_waiting()) {
             return Ok(false);
         }
-        let requested_end = self.schedule.read(|schedule| schedule.partitions.get(&key).map(|it| it.requested_end));
+        let requested_end =
+            self.schedule.read(|schedule| schedule.partitions.get(&key).map(|progress| progress.requested_end));
         upload.wanted_end = upload.wanted_end.max(requested_end.unwrap_or_default());
         upload.replaces_all = replaces_all;
         let upload = Arc::new(upload);

@@ -33,7 +33,6 @@ pub enum CommandError {
     /// The disk failed or is full.
     #[error("{0}")]
     Fenced(FenceError),
-    /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
 }

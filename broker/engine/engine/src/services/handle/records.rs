@@ -126,7 +126,7 @@ impl EngineHandle {
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
         self.context.access.check(owner.principal(), Operation::Write, Resource::Topic(topic.name()))?;
-        let bytes = request.records.iter().map(|it| it.record.size_bytes()).sum();
+        let bytes = request.records.iter().map(|new| new.record.size_bytes()).sum();
         let accepted = self.writer.produce_to(owner.principal(), topic, request).await?;
         self.charge_write(owner, bytes);
         Ok(accepted)

@@ -91,12 +91,14 @@ impl Origins {
         if named.is_none() && !access.needs_login() {
             return Self::Any;
         }
-        let mut origins = BTreeSet::from_iter(named);
+        let mut origins: BTreeSet<_> = named.into_iter().collect();
         let rule = Then::DeadLetter(Some(topic.clone()));
         for processor in image.processors.values().filter(|processor| processor.spec.on_error.then == rule) {
             let owner = access.owner(&processor.owner);
             let sources = processor.spec.sources.iter().map(|source| source.topic.clone());
-            origins.extend(sources.filter(|it| access.check(&owner, Operation::Write, Resource::Topic(it)).is_ok()));
+            origins.extend(
+                sources.filter(|source| access.check(&owner, Operation::Write, Resource::Topic(source)).is_ok()),
+            );
         }
         Self::Only(origins)
     }

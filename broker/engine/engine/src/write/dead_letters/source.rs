@@ -24,15 +24,11 @@ pub type RecordLocation = (TopicName, PartitionIndex, Offset);
 pub struct Origin<'a> {
     /// The location of the record.
     pub location: &'a RecordLocation,
-    /// The record's timestamp.
     pub timestamp: Timestamp,
     /// The group that could not process it.
     pub group: &'a GroupName,
-    /// Why not.
     pub error: &'a str,
-    /// The module that failed.
     pub module: Option<&'a ModuleRef>,
-    /// The number of attempts.
     pub attempts: Option<u32>,
     /// The index of the step that failed.
     pub step: Option<usize>,
@@ -67,8 +63,10 @@ pub(super) async fn read_letters(
     let mut rest = &order[..];
     while let Some(first) = rest.first() {
         let (topic, partition, _) = &reject.records[*first];
-        let same_partition =
-            rest.iter().map(|i| &reject.records[*i]).take_while(|it| (&it.0, &it.1) == (topic, partition));
+        let same_partition = rest
+            .iter()
+            .map(|i| &reject.records[*i])
+            .take_while(|rejected| (&rejected.0, &rejected.1) == (topic, partition));
         let offsets: Vec<_> = same_partition.map(|record| record.2).collect();
         let (found, count) = read_batch(context, who, topics[topic], *partition, offsets).await?;
         let here;

@@ -24,7 +24,6 @@ pub(super) fn size_bytes_max<'a>(topics: impl Iterator<Item = (&'a TopicName, us
     COUNTS_BYTES + topics.sum::<usize>()
 }
 
-/// The stored result.
 pub(super) fn encode(records: &[ExecutedRecord]) -> Bytes {
     let mut topics: Vec<&TopicName> = Vec::new();
     let mut runs: Vec<(usize, PartitionIndex, Offset)> = Vec::new();

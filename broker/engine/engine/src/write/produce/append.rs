@@ -133,7 +133,7 @@ impl AppendedRequest {
 
 /// The sizes of the key and the value of each record.
 pub(super) fn part_bytes(request: &ProduceRequest) -> Vec<[usize; 2]> {
-    let parts = request.records.iter().map(|it| [&it.record.key, &it.record.value]);
+    let parts = request.records.iter().map(|new| [&new.record.key, &new.record.value]);
     parts.map(|parts| parts.map(|part| part.as_ref().map_or(0, |bytes| bytes.len()))).collect()
 }
 

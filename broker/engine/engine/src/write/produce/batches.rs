@@ -114,8 +114,8 @@ impl RecordWriter {
             }
             explained
         };
-        let duplicate =
-            !results.is_empty() && results.iter().all(|result| result.as_ref().is_ok_and(|it| it.duplicate));
+        let duplicate = !results.is_empty()
+            && results.iter().all(|result| result.as_ref().is_ok_and(|appended| appended.duplicate));
         let mut records = Vec::with_capacity(timestamps.iter().map(Vec::len).sum());
         for (batch, header) in headers.iter().enumerate() {
             // Without `acks`, there are no results.
@@ -179,7 +179,9 @@ impl RecordWriter {
         transaction: Option<TransactionHandle>,
     ) -> Result<Checked, ProduceError> {
         let first = BatchHeader::parse(&bytes).ok();
-        if let Some(id) = first.and_then(|header| header.producer_id).filter(|_| transaction.is_none()) {
+        if transaction.is_none()
+            && let Some(id) = first.and_then(|header| header.producer_id)
+        {
             self.context.producer_ids.learn(id).await?;
         }
         let is_compressed = first.is_some_and(|header| header.compression() != Compression::None);
@@ -202,7 +204,6 @@ fn check_target(state: &TopicState, request: &BatchesRequest) -> Result<(), Prod
     check_partition(state, request.partition).map_err(|error| ProduceError::Records(vec![(0, error)]))
 }
 
-/// Parsed batches.
 #[derive(Default)]
 struct Checked {
     batches: Vec<BatchBuf>,
@@ -345,7 +346,6 @@ pub(super) fn unpacked_bytes_max(config: &TopicConfig, header: &BatchHeader) -> 
     record_bytes_max.saturating_mul(count).min(batch_bytes_max)
 }
 
-/// Checks every record.
 fn check_batch(config: &TopicConfig, batch: &BatchBuf, now: Timestamp) -> Result<CheckedBatch, RecordsError> {
     let mut times = Vec::new();
     let mut keyless = None;

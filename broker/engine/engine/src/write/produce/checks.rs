@@ -38,13 +38,16 @@ impl RecordWriter {
             (request, partitions) = modules::place(context, who, topic, &state, request, &stored, now).await?;
             modules::validate(context, who, topic, &state, &mut request, (&partitions, &stored), now).await?;
         }
-        Ok(request.records.into_iter().map(|it| it.record).collect())
+        Ok(request.records.into_iter().map(|new| new.record).collect())
     }
 }
 
 /// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in sync.
 pub(crate) fn check_replicas(state: &TopicState, acks: Acks) -> Result<(), ProduceError> {
-    let Some(needed) = state.min_insync_replicas.filter(|_| acks == Acks::All) else { return Ok(()) };
+    if acks != Acks::All {
+        return Ok(());
+    }
+    let Some(needed) = state.min_insync_replicas else { return Ok(()) };
     if let Some(row) = state.image.partitions.first().filter(|row| row.replicas.len() < needed as usize) {
         return Err(ProduceError::NotEnoughReplicas { in_sync: row.isr.len() as u32, needed });
     }

@@ -92,7 +92,9 @@ impl RecordWriter {
         let state = topic.state_full();
         let partition = state.partition(index).ok_or(KafkaProduceError::NoPartition(index))?.clone();
         let header = BatchHeader::parse(&bytes)?;
-        if let Some(id) = header.producer_id.filter(|_| transaction.is_none()) {
+        if transaction.is_none()
+            && let Some(id) = header.producer_id
+        {
             self.context.producer_ids.learn(id).await.map_err(ProduceError::from)?;
         }
         self.check_kafka_producer(&header, transaction.is_some(), acks)?;
@@ -101,7 +103,7 @@ impl RecordWriter {
             Err(error @ KafkaProduceError::Format(_)) => return Err(error),
             // The topic may have changed since it stored the first attempt.
             Err(error) => {
-                let mut first = repeats::first_results(&partition, Vec::from_iter(numbers(&header)), true)
+                let mut first = repeats::first_results(&partition, numbers(&header).into_iter().collect(), true)
                     .await
                     .map_err(ProduceError::from)?;
                 return first.pop().map(|first| AcceptedBatch { partition, append: first.into() }).ok_or(error);

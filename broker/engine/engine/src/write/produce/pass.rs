@@ -168,8 +168,8 @@ impl<'a> Pass<'a> {
         let Placement { request, partitions, stored } = placement;
         let transaction = match &request.once {
             Idempotence::Transaction { transaction, .. } => {
-                let others = partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition));
-                let others = BTreeSet::from_iter(others);
+                let others: BTreeSet<_> =
+                    partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition)).collect();
                 // If all records are stored, the transaction may have ended since.
                 if others.is_empty() {
                     None

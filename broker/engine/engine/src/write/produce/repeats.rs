@@ -278,12 +278,12 @@ async fn search(
     let mut asked = Vec::new();
     for partition in partitions {
         let is_ready = partition.is_fresh() && (depth == SearchDepth::Committed || partition.row().replicas.len() == 1);
-        match partition.leading().filter(|_| is_ready) {
-            Some(replica) => {
+        match partition.leading() {
+            Some(replica) if is_ready => {
                 replica.check_searchable().map_err(SearchError::Cluster)?;
                 here.push(replica);
             }
-            None => asked.push(async move { (partition.index(), partition.find_repeats(vec![numbers], depth).await) }),
+            _ => asked.push(async move { (partition.index(), partition.find_repeats(vec![numbers], depth).await) }),
         }
     }
     let here = async move {
@@ -325,7 +325,9 @@ pub(super) async fn first_result(
             return Err(error);
         }
         // The append has waited for a leader already.
-        StoreError::Partition(PartitionError::Cluster(it)) if it.cause != ClusterCause::NotEnoughReplicas => {
+        StoreError::Partition(PartitionError::Cluster(cluster_error))
+            if cluster_error.cause != ClusterCause::NotEnoughReplicas =>
+        {
             return Err(error);
         }
         _ => SearchDepth::Committed,

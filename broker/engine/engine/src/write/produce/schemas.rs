@@ -18,7 +18,8 @@ use super::types::{ProduceRecord, ProduceRequest};
 /// Whether the bytes of keys depend on the latest version of a subject. Then another attempt may choose other partitions.
 pub(super) fn may_move_keys(config: &TopicConfig, request: &ProduceRequest) -> bool {
     let is_asked = request.encoding.as_ref().is_some_and(|encoding| encoding.names_schema(RecordPart::Key));
-    (is_asked || config.schema_required.has(RecordPart::Key)) && request.records.iter().any(|it| it.partition.is_none())
+    (is_asked || config.schema_required.has(RecordPart::Key))
+        && request.records.iter().any(|new| new.partition.is_none())
 }
 
 /// Checks that a retry chooses the partitions of the first attempt, which has stored an unknown part of the records.
@@ -46,7 +47,7 @@ pub(super) async fn encode(
     if !is_encoded(config, request) || request.records.len() > limits::REQUEST_RECORDS_MAX {
         return Ok(());
     }
-    let records = request.records.iter().map(|it| it.record.clone()).collect();
+    let records = request.records.iter().map(|new| new.record.clone()).collect();
     let encoding = request.encoding.clone().unwrap_or_default();
     let (records, faults) =
         while_logged_in(context, who, context.schemas.encode(who, topic, config, &encoding, records)).await??;
@@ -80,15 +81,19 @@ pub(super) async fn decoded_records(
     config: &TopicConfig,
     records: &Arc<Vec<ProduceRecord>>,
 ) -> Result<Arc<Vec<ProduceRecord>>, ProduceError> {
-    let framed = records.iter().filter(|it| RecordPart::BOTH.into_iter().any(|part| has_frame(&it.record, part)));
-    let framed: Vec<_> = framed.map(|it| (Timestamp(0), it.record.clone())).collect();
+    let framed = records.iter().filter(|new| RecordPart::BOTH.into_iter().any(|part| has_frame(&new.record, part)));
+    let framed: Vec<_> = framed.map(|new| (Timestamp(0), new.record.clone())).collect();
     let sections = [CallSection::unstored(topic.clone(), PartitionIndex(0), &framed)];
     let decoder = context.schemas.decoder_for(topic, config.schema_decode, &sections).await?;
-    let Some(mut decoder) = decoder.filter(|_| !framed.is_empty()) else { return Ok(records.clone()) };
-    let bytes = records.iter().map(|it| it.record.size_bytes()).sum();
+    let Some(mut decoder) = decoder else { return Ok(records.clone()) };
+    if framed.is_empty() {
+        return Ok(records.clone());
+    }
+    let bytes = records.iter().map(|new| new.record.size_bytes()).sum();
     let records = records.clone();
     let decoded = run_schema_work(who, bytes, move || {
-        let decoded = records.iter().map(|it| Ok(ProduceRecord { record: decode(&mut decoder, &it.record)?, ..*it }));
+        let decoded =
+            records.iter().map(|new| Ok(ProduceRecord { record: decode(&mut decoder, &new.record)?, ..*new }));
         decoded.collect::<Result<_, _>>().map(Arc::new)
     });
     while_logged_in(context, who, decoded).await?
@@ -107,7 +112,9 @@ pub(super) async fn decoded_sections(
     let bytes = sections.iter().map(|section| section.records.len()).sum();
     let decoded = run_schema_work(who, bytes, move || {
         let decoded = sections.iter().map(|section| decoder.decode_section(section, limits::CONVERTED_BYTES_MAX));
-        decoded.map(|it| if it.rest.is_none() { Ok(it.section) } else { Err(ProduceError::TooMuchText) }).collect()
+        decoded
+            .map(|front| if front.rest.is_none() { Ok(front.section) } else { Err(ProduceError::TooMuchText) })
+            .collect()
     });
     while_logged_in(context, who, decoded).await?
 }

@@ -35,7 +35,6 @@ pub enum Idempotence {
     },
     /// As part of a transaction.
     Transaction {
-        /// Which.
         transaction: TransactionHandle,
         /// The first record's sequence, counted from 0 in each partition and transaction. Then a retry is recognized,
         /// and all records name one partition. None: the partition assigns it, and a retry is stored again.
@@ -51,10 +50,8 @@ impl Idempotence {
     }
 }
 
-/// A record to store.
 #[derive(Clone, Debug, Default)]
 pub struct ProduceRecord {
-    /// Key, value, headers.
     pub record: Record,
     /// The producer's timestamp; none: the time now.
     pub timestamp: Option<Timestamp>,
@@ -119,7 +116,6 @@ pub struct BatchesRequest {
 /// The location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// The record's partition.
     pub partition: PartitionIndex,
     /// The record's offset; none with [`Acks::None`], and for the holder of a ticket.
     pub offset: Option<Offset>,

@@ -108,8 +108,9 @@ fn logins_and_rejections_are_summed_for_a_minute_and_written_at_the_close_too() 
         node.close().await.expect("it closes");
 
         let entries = audit(&Node::open(options(&bench)).expect("the engine opens")).await;
-        let sums =
-            entries[1..].iter().map(|it| (it.principal.as_deref(), &*it.action, &*it.resource, it.outcome, it.count));
+        let sums = entries[1..]
+            .iter()
+            .map(|entry| (entry.principal.as_deref(), &*entry.action, &*entry.resource, entry.outcome, entry.count));
         let expected = [
             (Some("a"), "log in", "", AuditOutcome::Done, 3),
             (None, "log in", "the token is incomplete or mistyped", AuditOutcome::Denied, 3),
@@ -130,7 +131,7 @@ fn a_flood_of_failed_logins_is_counted_in_few_entries_and_hides_no_other() {
         }
         log_in(&node, &secret).expect("a login");
         let (failed, done): (Vec<_>, Vec<_>) =
-            audit(&node).await.into_iter().partition(|it| it.outcome == AuditOutcome::Denied);
+            audit(&node).await.into_iter().partition(|entry| entry.outcome == AuditOutcome::Denied);
         assert_eq!((failed.len(), failed.iter().map(|entry| entry.count).sum::<u64>()), (501, 5_000));
         assert_eq!(done[1].principal.as_deref(), Some("a"));
     });

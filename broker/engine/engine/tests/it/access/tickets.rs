@@ -53,8 +53,11 @@ fn a_holder_writes_at_every_node_and_the_audit_topic_names_its_subject() {
         }
         let entries = audit(&cluster.node(1)).await;
         for subject in ["ana", "dan"] {
-            let mut actions: Vec<_> =
-                entries.iter().filter(|it| it.subject.as_deref() == Some(subject)).map(|it| &it.action).collect();
+            let mut actions: Vec<_> = entries
+                .iter()
+                .filter(|entry| entry.subject.as_deref() == Some(subject))
+                .map(|entry| &entry.action)
+                .collect();
             actions.sort();
             assert_eq!(actions, ["log in", "write"], "{entries:?}");
         }

@@ -121,7 +121,10 @@ fn a_keyed_request_needs_another_partition_only_if_an_earlier_attempt_can_be_the
         let cluster = Cluster::start(3).await;
         create_on(&cluster, &[&[2], &[3]], &[]).await;
         cluster.stop(3).await;
-        let key = (0..100).map(|it| it.to_string()).find(|it| partition_of_key(it.as_bytes(), 2) == 0).expect("a key");
+        let key = (0..100)
+            .map(|number| number.to_string())
+            .find(|key| partition_of_key(key.as_bytes(), 2) == 0)
+            .expect("a key");
         let engine = cluster.node(1);
         let placed = keyed("placed", vec![record(&key, "a")]);
         for is_repeat in [false, true] {

@@ -27,7 +27,8 @@ async fn grown(configure: fn(u32, &mut EngineOptions)) -> Cluster {
     let cluster = Cluster::start_with(3, configure).await;
     create(&cluster.node(1), "t", PARTITIONS, &[]).await;
     for _ in 0..RECORDS {
-        produce(&cluster.node(1), "t", (0..PARTITIONS).map(|it| to(it, &"x".repeat(RECORD_BYTES))).collect()).await;
+        produce(&cluster.node(1), "t", (0..PARTITIONS).map(|index| to(index, &"x".repeat(RECORD_BYTES))).collect())
+            .await;
     }
     cluster.add_node().await;
     cluster.in_sync().await;
@@ -37,10 +38,10 @@ async fn grown(configure: fn(u32, &mut EngineOptions)) -> Cluster {
 /// The replicas and the leaders of a topic on each node.
 fn loads(engine: &Engine, topic: &str) -> Vec<[usize; 2]> {
     let view = engine.describe_cluster();
-    let rows: Vec<_> = view.partitions().filter(|it| it.topic.as_str() == topic).collect();
+    let rows: Vec<_> = view.partitions().filter(|partition| partition.topic.as_str() == topic).collect();
     let loads = view.nodes.iter().map(|node| {
-        let replicas = rows.iter().filter(|it| it.row.replicas.contains(&node.id));
-        [replicas.clone().count(), replicas.filter(|it| it.leader == Some(node.id)).count()]
+        let replicas = rows.iter().filter(|partition| partition.row.replicas.contains(&node.id));
+        [replicas.clone().count(), replicas.filter(|partition| partition.leader == Some(node.id)).count()]
     });
     loads.collect()
 }
@@ -117,13 +118,16 @@ fn the_limit_of_a_rebalance_does_not_slow_a_replica_that_returns() {
         engine.begin_rebalance(&me(), NonZeroU64::new(1)).await.expect("it begins");
         cluster.stop(3).await;
         let refused = engine.plan_rebalance(&me()).await;
-        assert!(matches!(&refused, Err(AdminError::RebalanceBlocked(it)) if it.contains("node 3")), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(AdminError::RebalanceBlocked(reason)) if reason.contains("node 3")),
+            "{refused:?}"
+        );
         for _ in 0..3 {
             produce(&engine, "t", (0..PARTITIONS).map(|partition| to(partition, &"x".repeat(200))).collect()).await;
         }
         cluster.restart(3).await;
         eventually("it is in sync", async || {
-            !engine.describe_cluster().partitions().any(|it| it.is_under_replicated())
+            !engine.describe_cluster().partitions().any(|partition| partition.is_under_replicated())
         })
         .await;
         assert_eq!(state(&engine).await, Some(RebalanceState::Running));
@@ -205,7 +209,8 @@ async fn write(cluster: &Cluster, acknowledged: &mut Vec<(u32, (u64, String))>) 
         let value = number.to_string();
         let records = request((0..PARTITIONS).map(|partition| to(partition, &value)).collect());
         if let Ok(Ok(produced)) = timeout(Duration::from_secs(1), engine.produce(&me(), &name("t"), records)).await {
-            let placed = (0..).zip(&produced.records).filter_map(|(at, it)| Some((at, it.as_ref().ok()?.offset?.0)));
+            let placed =
+                (0..).zip(&produced.records).filter_map(|(at, result)| Some((at, result.as_ref().ok()?.offset?.0)));
             acknowledged.extend(placed.map(|(partition, offset)| (partition, (offset, value.clone()))));
         }
     }
@@ -231,7 +236,8 @@ async fn rebalance_under_faults(cluster: &Cluster) {
         pass(Duration::from_millis(dice.below(4_000) as u64)).await;
         cluster.heal();
         let down = cluster.machines().into_iter().filter(|node| !cluster.running().contains(node));
-        for started in Vec::from_iter(down.map(|node| cluster.launch(node))) {
+        let launches: Vec<_> = down.map(|node| cluster.launch(node)).collect();
+        for started in launches {
             started.await.expect("no panic").expect("it starts");
         }
     }
@@ -242,7 +248,7 @@ async fn rebalance_under_faults(cluster: &Cluster) {
         eventually("it begins", async || engine.begin_rebalance(&me(), NonZeroU64::new(1 << 20)).await.is_ok()).await;
         until_done(&engine).await;
     }
-    assert_eq!(Vec::from_iter(loads(&engine, "t").into_iter().map(|[replicas, _]| replicas)), [3; 4]);
+    assert_eq!(loads(&engine, "t").into_iter().map(|[replicas, _]| replicas).collect::<Vec<_>>(), [3; 4]);
 }
 
 #[test]
@@ -262,7 +268,7 @@ fn all_groups_of_an_upgraded_cluster_commit_after_two_failures_of_five_voters() 
         let (cluster, level) = start(5, Feature::Rebalances.level() - 1, 5).await;
         create(&cluster.node(1), "t", 1, &[("replication.factor", json!(5)), ("min.insync.replicas", json!(3))]).await;
         produce(&cluster.node(1), "t", vec![to(0, "x")]).await;
-        let groups = Vec::from_iter((0..20).map(|number| format!("g{number}")));
+        let groups: Vec<_> = (0..20).map(|number| format!("g{number}")).collect();
         for group in &groups {
             set_offset(&cluster.node(1), group, "t", 1).await.expect("it is committed");
         }
@@ -296,8 +302,10 @@ fn all_groups_of_an_upgraded_cluster_commit_after_two_failures_of_five_voters() 
 async fn until_offsets_have(engine: &Engine, replicas: usize, minimum: usize) {
     eventually("the offsets follow the voters", async || {
         let view = engine.describe_cluster();
-        let mut own = view.partitions().filter(|it| it.topic.as_str() == OFFSETS);
-        own.all(|it| (it.row.replicas.len(), it.row.isr.len(), it.minimum) == (replicas, replicas, minimum))
+        let mut own = view.partitions().filter(|partition| partition.topic.as_str() == OFFSETS);
+        own.all(|partition| {
+            (partition.row.replicas.len(), partition.row.isr.len(), partition.minimum) == (replicas, replicas, minimum)
+        })
     })
     .await;
 }

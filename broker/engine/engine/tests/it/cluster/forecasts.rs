@@ -68,7 +68,8 @@ impl Load {
             }
         }
         assert_eq!(reports, 1);
-        let losses = Vec::from_iter(all.iter().map(|it| it.loss.as_ref().map_or(u64::MAX, |loss| loss.in_ms)));
+        let losses: Vec<_> =
+            all.iter().map(|forecast| forecast.loss.as_ref().map_or(u64::MAX, |loss| loss.in_ms)).collect();
         for (other, loss_ms) in all.iter().zip(&losses) {
             assert_eq!((other.state, other.catch_up_ms), (all[0].state, all[0].catch_up_ms));
             assert!(loss_ms.abs_diff(losses[0]) < 500, "{all:?}");

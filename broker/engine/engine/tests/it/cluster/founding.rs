@@ -164,7 +164,13 @@ async fn strike(seed: u64) -> (Founding, Option<u32>) {
                 founding.lose_disk(*lost.insert(if dice.falls(60) { 1 } else { node }))
             }
             3 | 5 => founding.cluster.heal(),
-            _ => machines.iter().filter(|_| dice.falls(50)).for_each(|node| founding.start(*node)),
+            _ => {
+                for node in machines.iter() {
+                    if dice.falls(50) {
+                        founding.start(*node);
+                    }
+                }
+            }
         }
         founding.watch(*dice.pick(&[1, 100, 400, 2_000])).await;
     }
@@ -277,8 +283,12 @@ fn a_node_with_a_new_disk_takes_the_vote_and_the_replicas_at_once() {
             cluster.restart(node).await;
             pass(Duration::from_secs(5)).await;
             let view = cluster.node(node).describe_cluster();
-            assert!(view.nodes.len() == 3 && view.nodes.iter().all(|it| it.is_voter && it.is_live), "{:?}", view.nodes);
-            assert!(view.partitions().all(|it| it.row.isr.len() == 3));
+            assert!(
+                view.nodes.len() == 3 && view.nodes.iter().all(|node| node.is_voter && node.is_live),
+                "{:?}",
+                view.nodes
+            );
+            assert!(view.partitions().all(|partition| partition.row.isr.len() == 3));
         }
         assert_eq!(all(&cluster.node(1), "t", 0, 0).await.len(), 3);
         cluster.node(1).drain_node(&me(), NodeId(1), true).await.expect("the steps by hand still succeed");
@@ -306,7 +316,10 @@ fn a_replacement_keeps_the_last_whole_replica_until_its_disk_returns() {
             let waiting = cluster.replicas(1, "t", 0);
             assert!(waiting.leader.is_none() && waiting.row.has_committed(NodeId(3)), "{waiting:?}");
             let obstacles = cluster.node(1).describe_cluster().obstacles();
-            assert!(obstacles.iter().any(|it| it.contains("node 3 is dead, and only it may have")), "{obstacles:?}");
+            assert!(
+                obstacles.iter().any(|obstacle| obstacle.contains("node 3 is dead, and only it may have")),
+                "{obstacles:?}"
+            );
 
             cluster.set_disk(4, disk);
             cluster.restart(4).await;

@@ -83,7 +83,7 @@ fn a_group_works_at_every_node_also_without_a_replica_there() {
             assert_eq!(engine.group_activity(None).await.len(), 3);
             let described = engine.describe_group(&me(), &names[0]).await.expect("a group");
             assert!(described.members[0].last_fetch_ago_ms.is_some());
-            assert_eq!(described.offsets.iter().map(|it| it.offset.lag).collect::<Vec<_>>(), [7; 3]);
+            assert_eq!(described.offsets.iter().map(|partition| partition.offset.lag).collect::<Vec<_>>(), [7; 3]);
             assert!(matches!(engine.delete_group(&me(), &names[0]).await, Err(GroupError::Active(1))));
         }
     });
@@ -199,7 +199,10 @@ fn a_deposed_coordinator_answers_nothing_and_reloads_when_it_leads_again() {
             pass(2 * SECOND).await;
             cluster.heal();
         });
-        assert_eq!(read.expect("offsets").committed.values().map(|it| it.offset).collect::<Vec<_>>(), [Offset(2)]);
+        assert_eq!(
+            read.expect("offsets").committed.values().map(|committed| committed.offset).collect::<Vec<_>>(),
+            [Offset(2)]
+        );
         eventually("the preferred leader is back", async || coordinator(&cluster, &of).await == 3).await;
         assert_eq!(committed(&deposed, &of).await, [("t".to_owned(), 0, 2)]);
     });
@@ -307,7 +310,7 @@ fn members_of_both_kafka_protocols_work_at_other_nodes_and_after_a_failover() {
         }
         heartbeat.action = ConsumerAction::Stay(first.expect("it stays").epoch);
         let next = cluster.node(2).consumer_heartbeat(&me(), &consumer, heartbeat).await.expect("it is a member");
-        assert_eq!(next.and_then(|it| it.partitions).map(|it| it.len()), Some(2));
+        assert_eq!(next.and_then(|reply| reply.partitions).map(|partitions| partitions.len()), Some(2));
         assert_eq!(cluster.node(2).list_kafka_groups(&me()).await.expect("a list").len(), 2);
         assert_eq!(cluster.node(2).describe_kafka_group(&me(), &classic).await.expect("a group").1.len(), 1);
     });

@@ -99,7 +99,7 @@ fn a_sample_has_a_used_topic_at_once_and_the_size_of_an_idle_one_in_its_turn() {
         fill(&engine, "t", 1, 0..3).await;
         let after = engine.activity().await;
         let changed: Vec<_> = after.topics.changes(&before.topics).filter_map(|(_, _, new)| new).collect();
-        assert_eq!(changed.iter().map(|it| (it.name.as_str(), it.records_in)).collect::<Vec<_>>(), [("t", 3)]);
+        assert_eq!(changed.iter().map(|topic| (topic.name.as_str(), topic.records_in)).collect::<Vec<_>>(), [("t", 3)]);
         assert_eq!(after.log_bytes, engine.stats().log_bytes);
 
         for _ in 0..4 {

@@ -35,7 +35,9 @@ async fn settle(cluster: &Cluster, node: u32, is_done: impl Fn(&PartitionReplica
     cluster
         .wait(&|| {
             let view = cluster.node(node).describe_cluster();
-            let open = view.partitions().find(|it| it.row.is_reassigning() || it.is_under_replicated() || !is_done(it));
+            let open = view.partitions().find(|partition| {
+                partition.row.is_reassigning() || partition.is_under_replicated() || !is_done(partition)
+            });
             open.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
         })
         .await;
@@ -52,7 +54,7 @@ async fn elect(cluster: &Cluster, election: Election, partition: u32) -> Electio
 }
 
 fn is_live(cluster: &Cluster, node: u32) -> bool {
-    cluster.node(1).describe_cluster().nodes.iter().any(|it| it.id == NodeId(node) && it.is_live)
+    cluster.node(1).describe_cluster().nodes.iter().any(|member| member.id == NodeId(node) && member.is_live)
 }
 
 #[test]
@@ -62,7 +64,10 @@ fn the_topics_of_a_single_node_get_replicas_and_spread_leaders_when_nodes_join()
         fill(&cluster, &[]).await;
         for count in [2, 3] {
             cluster.add_node().await;
-            settle(&cluster, 1, |it| it.row.replicas.len() == count && it.leader == Some(it.row.replicas[0])).await;
+            settle(&cluster, 1, |partition| {
+                partition.row.replicas.len() == count && partition.leader == Some(partition.row.replicas[0])
+            })
+            .await;
         }
         let leaders: BTreeSet<_> =
             (0..PARTITIONS).map(|partition| cluster.replicas(1, "t", partition).leader).collect();
@@ -83,9 +88,9 @@ fn replicas_follow_the_factor_of_their_topic_and_stay_in_different_racks() {
             let config = [("replication.factor".to_owned(), Some(json!(factor)))].into();
             let change = AlterTopic { config, ..AlterTopic::default() };
             cluster.node(3).alter_topic(&me(), &name("t"), change).await.expect("there are enough nodes");
-            settle(&cluster, 3, |it| {
-                let racks: BTreeSet<_> = it.row.replicas.iter().map(|node| node.0.div_ceil(2)).collect();
-                (it.row.replicas.len(), racks.len()) == (factor, 2)
+            settle(&cluster, 3, |partition| {
+                let racks: BTreeSet<_> = partition.row.replicas.iter().map(|node| node.0.div_ceil(2)).collect();
+                (partition.row.replicas.len(), racks.len()) == (factor, 2)
             })
             .await;
         }
@@ -102,7 +107,7 @@ fn a_drained_controller_gives_away_even_single_copies_and_is_removed() {
         let first = NodeId(1);
         assert_eq!(engine.remove_node(&me(), first).await, Err(AdminError::NodeNeeded(NodeRefusal::NotDrained(first))));
         engine.drain_node(&me(), first, true).await.expect("other nodes are live");
-        settle(&cluster, 2, |it| !it.row.replicas.contains(&first)).await;
+        settle(&cluster, 2, |partition| !partition.row.replicas.contains(&first)).await;
         engine.remove_node(&me(), first).await.expect("it is drained");
         assert!(cluster.node(1).failed().await.to_string().contains("removed"));
         cluster.kill(1);
@@ -119,9 +124,9 @@ fn a_drain_without_a_spare_node_moves_only_leaders_and_can_be_undone() {
         fill(&cluster, &[]).await;
         cluster.node(1).drain_node(&me(), NodeId(2), true).await.expect("other nodes are live");
         pass(Duration::from_secs(3)).await;
-        settle(&cluster, 1, |it| it.leader != Some(NodeId(2)) && it.row.isr.len() == 3).await;
+        settle(&cluster, 1, |partition| partition.leader != Some(NodeId(2)) && partition.row.isr.len() == 3).await;
         cluster.node(1).drain_node(&me(), NodeId(2), false).await.expect("the node exists");
-        settle(&cluster, 1, |it| it.leader == Some(NodeId(it.partition.0 + 1))).await;
+        settle(&cluster, 1, |partition| partition.leader == Some(NodeId(partition.partition.0 + 1))).await;
         check_records(&cluster, 2).await;
     });
 }
@@ -166,10 +171,15 @@ fn a_reassignment_keeps_the_old_replica_until_the_new_one_is_in_sync_and_can_be_
         cluster.heal();
         for node in [3, 1, 3] {
             reassign(&cluster, Some(&[node])).await.expect("the node exists");
-            settle(&cluster, 2, |it| it.partition != p(0) || it.row.replicas == [NodeId(node)]).await;
+            settle(&cluster, 2, |partition| partition.partition != p(0) || partition.row.replicas == [NodeId(node)])
+                .await;
         }
-        let counted = (1..=3).flat_map(|node| cluster.node(node).topic_stats()).filter(|it| it.name == name("t"));
-        assert_eq!(counted.map(|it| it.records_in).sum::<u64>(), 3, "each record counts once, also after its move");
+        let counted = (1..=3).flat_map(|node| cluster.node(node).topic_stats()).filter(|topic| topic.name == name("t"));
+        assert_eq!(
+            counted.map(|topic| topic.records_in).sum::<u64>(),
+            3,
+            "each record counts once, also after its move"
+        );
         cluster.lose_disk(1);
         check_records(&cluster, 2).await;
     });
@@ -183,14 +193,14 @@ fn the_copies_of_a_dead_node_are_made_again_after_a_wait_or_its_removal() {
         cluster.kill(2);
         pass(Duration::from_secs(4)).await;
         assert!(cluster.replicas(1, "t", 1).is_under_replicated());
-        settle(&cluster, 1, |it| it.row.isr.len() == 3).await;
+        settle(&cluster, 1, |partition| partition.row.isr.len() == 3).await;
         eventually("node 4 votes", async || cluster.node(1).describe_cluster().nodes[3].is_voter).await;
         eventually("node 2 does not", async || !cluster.node(1).describe_cluster().nodes[1].is_voter).await;
         cluster.lose_disk(3);
         eventually("node 3 is dead", async || !is_live(&cluster, 3)).await;
         cluster.node(1).remove_node(&me(), NodeId(3)).await.expect("other replicas are in sync");
         cluster.restart(3).await;
-        settle(&cluster, 1, |it| it.row.isr.contains(&NodeId(5))).await;
+        settle(&cluster, 1, |partition| partition.row.isr.contains(&NodeId(5))).await;
         check_records(&cluster, 3).await;
     });
 }
@@ -292,7 +302,7 @@ fn a_partition_whose_only_replica_is_lost_starts_empty_on_another_node() {
         engine.reassign_partition(&me(), &name("t"), p(2), Some(&[NodeId(2)])).await.expect("the node exists");
         assert_eq!(elect(&cluster, Election::Unclean, 2).await, ElectionOutcome::Elected);
         engine.remove_node(&me(), NodeId(3)).await.expect("the loss is accepted");
-        settle(&cluster, 1, |it| it.row.replicas.len() == 1).await;
+        settle(&cluster, 1, |partition| partition.row.replicas.len() == 1).await;
         produce(&engine, "t", vec![to(2, "old")]).await;
         check_records(&cluster, 1).await;
     });
@@ -305,6 +315,6 @@ fn a_partition_with_fewer_replicas_than_its_setting_is_below_its_minimum() {
         create(&cluster.node(1), "t", 1, &[("min.insync.replicas", json!(2))]).await;
         assert!(cluster.replicas(1, "t", 0).is_below_minimum());
         cluster.add_node().await;
-        settle(&cluster, 1, |it| !it.is_below_minimum()).await;
+        settle(&cluster, 1, |partition| !partition.is_below_minimum()).await;
     });
 }

@@ -104,7 +104,7 @@ fn records_whose_only_replica_is_down_stay_in_the_queue_and_their_deliveries_do_
         let cluster = Cluster::start(3).await;
         create_on(&cluster, &[&[3], &[1]], &[]).await;
         let worker = queue_at(&cluster, 2, &[(LOCK_MS, "600000")]).await;
-        produce(&worker.engine, "t", ["a", "b"].map(|it| to(0, it)).into()).await;
+        produce(&worker.engine, "t", ["a", "b"].map(|text| to(0, text)).into()).await;
         worker.accept(&worker.receive(1).await).await;
         cluster.kill(3);
         cluster.in_sync().await;

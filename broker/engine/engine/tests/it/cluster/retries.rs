@@ -17,7 +17,8 @@ use super::planted::without_and_with;
 
 /// Its record goes to the second of two partitions.
 pub(super) fn request() -> ProduceRequest {
-    let key = (0..100).map(|it| it.to_string()).find(|it| partition_of_key(it.as_bytes(), 2) == 1).expect("a key");
+    let key =
+        (0..100).map(|number| number.to_string()).find(|key| partition_of_key(key.as_bytes(), 2) == 1).expect("a key");
     keyed("k", vec![record(&key, "once")])
 }
 

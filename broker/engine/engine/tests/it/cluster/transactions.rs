@@ -118,7 +118,7 @@ fn a_transaction_commits_once_after_a_failover_in_each_of_its_phases() {
             cluster.heal();
             pass(MOMENT).await;
             abort(&entry, next).await;
-            assert_eq!(read(&entry, "out").await, (0..=phase).map(|it| it.to_string()).collect::<Vec<_>>());
+            assert_eq!(read(&entry, "out").await, (0..=phase).map(|number| number.to_string()).collect::<Vec<_>>());
             assert_eq!(committed(&entry, &group).await, Some(phase));
             cluster.restart(victim).await;
             cluster.in_sync().await;
@@ -362,7 +362,8 @@ fn an_unclean_election_after_a_power_cut_aborts_and_is_counted_once() {
             create(&cluster.node(1), "out", 1, &[]).await;
             let transaction = open_in_both(&cluster.node(1), "p").await;
             (1..=nodes).for_each(|node| cluster.power_cut(node));
-            for started in Vec::from_iter((1..=nodes).map(|node| cluster.launch(node))) {
+            let launches: Vec<_> = (1..=nodes).map(|node| cluster.launch(node)).collect();
+            for started in launches {
                 started.await.expect("no panic").expect("it starts");
             }
             cluster.in_sync().await;
@@ -431,7 +432,7 @@ fn a_coordinator_that_has_lost_a_participant_in_an_unclean_election_aborts() {
         let next = begin(&engine, start(&engine, "p").await).await;
         let once = Idempotence::Transaction { transaction: next, sequence: None };
         let produced = engine.produce(&me(), &name("out"), ProduceRequest { once, ..request(vec![to(0, "b")]) }).await;
-        assert!(!produced.is_ok_and(|it| it.records[0].is_ok()), "the old transaction is open there");
+        assert!(!produced.is_ok_and(|produced| produced.records[0].is_ok()), "the old transaction is open there");
         abort(&engine, next).await;
         commit(&engine, open_in_both(&engine, "p").await).await;
         assert_eq!(read(&engine, "t").await, ["a"]);

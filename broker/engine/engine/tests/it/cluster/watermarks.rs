@@ -139,7 +139,7 @@ fn a_processor_waits_for_the_disk_of_its_sink_and_then_copies_each_record_once()
         processors::put(&engine, ProcessorSpec { sink: name("t"), ..processors::spec(Vec::new()) }).await;
         eventually("the task says why it waits", async || {
             let info = engine.processors.processor(&me(), &processors::called("p")).await.expect("it exists");
-            info.tasks.iter().flat_map(|task| &task.waiting).any(|it| it.reason.contains("disk of node 3"))
+            info.tasks.iter().flat_map(|task| &task.waiting).any(|wait| wait.reason.contains("disk of node 3"))
         })
         .await;
         assert_eq!(stored(&engine, 2).await, [""; 0]);

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use super::client::Engines;
 
-/// How an engine stops.
 #[derive(Clone, Debug)]
 pub(crate) enum End {
     /// Like kill -9: written data remains.

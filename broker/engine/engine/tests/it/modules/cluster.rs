@@ -267,7 +267,7 @@ fn a_deletion_frees_files_and_chunks_but_not_those_of_an_upload_at_the_same_time
         let who = me();
         put(&first, "old", large(0)).await;
         put(&first, "m", module(&["transform"], json!({}))).await;
-        let versions = Vec::from_iter((2..14).map(|mark| module(&["transform"], json!({ "mark": mark }))));
+        let versions: Vec<_> = (2..14).map(|mark| module(&["transform"], json!({ "mark": mark }))).collect();
         for (wasm, delay_ms) in versions.iter().zip((0..).step_by(3)) {
             put(&first, "old", wasm.clone()).await;
             tokio::join!(async { first.delete_module(&who, &named("old")).await.expect("deleted") }, async {

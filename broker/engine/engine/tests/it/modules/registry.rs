@@ -371,6 +371,6 @@ async fn only_a_version_that_nothing_needs_is_deleted_and_its_number_is_never_gi
     engine.close().await.expect("closed");
     let engine = open(&bench.with(disk.restart()), &host);
     let again = put(&engine, "m", module(&TRANSFORM, json!({"rev": 5}))).await;
-    assert_eq!(Vec::from_iter(again.module.versions.iter().map(|it| it.version)), [2, 3, 4, 6]);
+    assert_eq!(again.module.versions.iter().map(|info| info.version).collect::<Vec<_>>(), [2, 3, 4, 6]);
     assert_eq!(engine.module_wasm(&me(), &named("m"), 2).await.expect("there"), module(&TRANSFORM, json!({"rev": 2})));
 }

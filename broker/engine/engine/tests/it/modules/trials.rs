@@ -150,7 +150,7 @@ async fn a_second_trial_keeps_the_proven_version_and_a_plain_activation_ends_a_t
 
     let back = engine.activate_module(&me(), &named("m"), 1).await.expect("it is activated");
     assert_eq!(back.active_version, 1);
-    assert_eq!(back.trial.and_then(|it| it.reason).as_deref(), Some("version 1 was activated during the trial"));
+    assert_eq!(back.trial.and_then(|trial| trial.reason).as_deref(), Some("version 1 was activated during the trial"));
 
     try_version(&engine, 2).await.expect("it begins");
     let kept = engine.activate_module(&me(), &named("m"), 2).await.expect("it stays");

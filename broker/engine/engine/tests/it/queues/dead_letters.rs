@@ -54,7 +54,7 @@ fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_reaches_ev
         let received = worker.engine.receive(&me(), &worker.queue, receiving(10, SECOND)).await.expect("a receive");
         let again = received.parts[0].fetched.records().next().expect("a record").expect("it is sound").record;
         assert_eq!(again.key.as_deref(), Some(&b"k"[..]));
-        assert_eq!(again.headers.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["own", "redrive_count"]);
+        assert_eq!(again.headers.iter().map(|header| &*header.name).collect::<Vec<_>>(), ["own", "redrive_count"]);
         assert_eq!(other.finish_all().await, ["good", "bad", "bad"]);
     });
 }
@@ -115,7 +115,12 @@ fn a_last_delivery_comes_alone_and_its_release_or_expiry_gives_a_letter() {
 
         wait_for_letters(&worker, 2).await;
         assert_eq!(stored(&worker.engine, "failed").await, ["released", "crashes"]);
-        assert!(letters(&worker.engine, "failed").await.iter().all(|it| it.attempts == Some(3) && it.error.is_some()));
+        assert!(
+            letters(&worker.engine, "failed")
+                .await
+                .iter()
+                .all(|letter| letter.attempts == Some(3) && letter.error.is_some())
+        );
         assert_lock_lost(worker.acknowledge(extending(&crashed, None)).await);
         expect(&worker, "").await;
     });

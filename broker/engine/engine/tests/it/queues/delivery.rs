@@ -60,7 +60,10 @@ fn an_accept_counts_until_the_next_delivery_but_release_and_extend_need_the_lock
         let new = expect(&worker, "b:2").await;
         assert_lock_lost(worker.acknowledge(rejecting(&old[1..])).await);
         let refused = worker.acknowledge(accepting(&old)).await.expect("the first accept is repeated");
-        assert_eq!(refused.iter().map(|it| it.receipt.clone()).collect::<Vec<_>>(), [old[1].receipt.to_string()]);
+        assert_eq!(
+            refused.iter().map(|refusal| refusal.receipt.clone()).collect::<Vec<_>>(),
+            [old[1].receipt.to_string()]
+        );
         assert_eq!(worker.describe().await.locked, 1);
 
         worker.accept(&new).await;

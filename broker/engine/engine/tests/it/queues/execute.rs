@@ -51,7 +51,10 @@ fn one_refused_or_finished_receipt_aborts_everything_and_the_other_receipts_stay
         for (pair, lost) in [(&jobs[..2], &jobs[0]), (&jobs[1..], &jobs[2])] {
             let result = queue_error(worker.copy(pair, "out", Some("key")).await);
             let Err(QueueError::LockLost { refused }) = result else { panic!("{result:?}") };
-            assert_eq!(refused.iter().map(|it| it.receipt.clone()).collect::<Vec<_>>(), [lost.receipt.to_string()]);
+            assert_eq!(
+                refused.iter().map(|refusal| refusal.receipt.clone()).collect::<Vec<_>>(),
+                [lost.receipt.to_string()]
+            );
         }
         let twice = [jobs[1].clone(), jobs[1].clone()];
         assert!(matches!(queue_error(worker.copy(&twice, "out", None).await), Err(QueueError::Invalid(_))));

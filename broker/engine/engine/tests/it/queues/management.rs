@@ -54,7 +54,7 @@ fn queues_and_consumer_groups_share_their_names_but_not_their_lists() {
         let page = engine.list_queues(&me(), Some(&worker.queue), 1).await.expect("a page");
         assert_eq!(page.iter().map(|queue| &*queue.name).collect::<Vec<_>>(), ["r"]);
         let groups = engine.list_groups(&me(), None, 10).await.expect("a page");
-        assert_eq!(groups.iter().map(|it| it.group.as_str()).collect::<Vec<_>>(), ["g"]);
+        assert_eq!(groups.iter().map(|summary| summary.group.as_str()).collect::<Vec<_>>(), ["g"]);
     });
 }
 

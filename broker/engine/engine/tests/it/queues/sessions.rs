@@ -36,7 +36,7 @@ pub(crate) fn share_fetch(lock: LockId, partition: TopicPartition, max_records: 
 /// Joins, and returns the only partition of `t`.
 async fn join(worker: &Worker) -> TopicPartition {
     let joined = worker.engine.share_heartbeat(&me(), &worker.queue, share_join("t")).await.expect("it joins");
-    joined.and_then(|it| it.partitions?.pop_first()).expect("it has the partition")
+    joined.and_then(|reply| reply.partitions?.pop_first()).expect("it has the partition")
 }
 
 async fn run(worker: &Worker, request: ShareFetch) -> ShareFetched {
@@ -45,7 +45,7 @@ async fn run(worker: &Worker, request: ShareFetch) -> ShareFetched {
 
 /// The first and last offset and the delivery count of each range.
 fn acquired(fetched: &ShareFetched) -> Vec<(u64, u64, u32)> {
-    let ranges = fetched.partitions.iter().flat_map(|(_, it)| &it.as_ref().expect("records").acquired);
+    let ranges = fetched.partitions.iter().flat_map(|(_, part)| &part.as_ref().expect("records").acquired);
     ranges.map(|&Acquired { first, last, delivery_count }| (first.0, last.0, delivery_count)).collect()
 }
 

@@ -42,7 +42,9 @@ async fn group_reads(engine: &Engine, group: &str, max_records: usize) -> (Vec<S
         let fetched = engine.fetch_group(&me(), &group, &member, fetch).await.expect("a fetch");
         got.extend(fetched.parts.iter().flat_map(|part| texts(&part.fetched)));
         let next = fetched.cursor.positions.first().map(|position| position.next.0);
-        if let Some(next) = next.filter(|_| engine.group_lag(&fetched.cursor) == 0) {
+        if let Some(next) = next
+            && engine.group_lag(&fetched.cursor) == 0
+        {
             return (got, next);
         }
         cursor = Some(fetched.cursor);

@@ -126,7 +126,9 @@ impl GroupCoordinator {
         });
         let (ready, mut wanted) = step.await?.result;
         wanted.iter().for_each(|wanted| wanted.partition.watch());
-        wanted.retain(|it| it.had_unclean_election() || (it.has_more() && (it.is_exhausted() || ready < max_records)));
+        wanted.retain(|outline| {
+            outline.had_unclean_election() || (outline.has_more() && (outline.is_exhausted() || ready < max_records))
+        });
         Ok(wanted)
     }
 
@@ -168,7 +170,8 @@ impl GroupCoordinator {
     /// Drops the records that an unclean election has lost, since new records get their offsets.
     async fn truncate_queue(&self, queue: &GroupName, wanted: &WantedOutline) -> Result<Option<Obstacle>, GroupError> {
         let WantedOutline { request, partition } = wanted;
-        let (Some(since), epoch) = (request.leader_epoch, partition.leader_epoch()) else { return Ok(None) };
+        let Some(since) = request.leader_epoch else { return Ok(None) };
+        let epoch = partition.leader_epoch();
         let Some(end) = surviving_soon(partition, request.from, since).await else {
             return Ok(Some(Obstacle::without_leader(partition.index())));
         };

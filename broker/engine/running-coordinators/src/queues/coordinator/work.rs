@@ -28,11 +28,12 @@ impl Outcomes {
                 .map(|refused| Ok(Refusals { receipts: refused?, partitions: Vec::new(), lock_ms })),
             Self::Ranges(lock, ranges, missing) => {
                 let (allowed, forbidden): (Vec<_>, Vec<_>) =
-                    ranges.into_iter().partition(|it| allows_renew || !renews(it));
+                    ranges.into_iter().partition(|ranges| allows_renew || !renews(ranges));
                 let finished = machine.finish_missing(now, queue, Some(lock), &missing);
                 finished.and(machine.acknowledge_ranges(now, queue, lock, &allowed)).map(|((), results)| {
-                    let refused = allowed.iter().zip(results?).filter(|(_, result)| result.is_err()).map(|(it, _)| it);
-                    let partitions = refused.chain(&forbidden).map(|it| it.partition).collect();
+                    let refused =
+                        allowed.iter().zip(results?).filter(|(_, result)| result.is_err()).map(|(ranges, _)| ranges);
+                    let partitions = refused.chain(&forbidden).map(|ranges| ranges.partition).collect();
                     Ok(Refusals { receipts: Vec::new(), partitions, lock_ms })
                 })
             }
@@ -128,10 +129,18 @@ impl GroupCoordinator {
             wanted.retain(|wanted| wanted.request.spans_max > 0);
             let _waiters: Vec<_> = wanted
                 .iter()
-                .map(|it| it.partition.waiters().register(isolation_of(&it.request.form), it.request.from, &woken))
+                .map(|outline| {
+                    outline.partition.waiters().register(
+                        isolation_of(&outline.request.form),
+                        outline.request.from,
+                        &woken,
+                    )
+                })
                 .collect();
             let has_failed = obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::Failed(..)));
-            let can_read = wanted.iter().any(|it| it.has_more() && !it.partition.is_loading_at(it.request.from));
+            let can_read = wanted
+                .iter()
+                .any(|outline| outline.has_more() && !outline.partition.is_loading_at(outline.request.from));
             if has_failed || !can_read {
                 // The caller asks again with or without news.
                 let _ = timeout_at(deadline, woken.notified()).await;

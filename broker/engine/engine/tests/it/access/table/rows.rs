@@ -96,11 +96,11 @@ fn transactions() -> Vec<Row> {
         "write id x, write topic t" => w.begin_produce(who, &name("t"), in_transaction(w)).await;
         "write id x, read group g, read topic t" => w.add_transaction_offsets(who, w.transaction, offsets(w)).await;
         "describe id x, describe topic t, describe group g" => shows(w.transactions(who, None, 1).await, |page| {
-            page.transactions.iter().any(|it| it.participants.partitions.len() + it.participants.groups.len() == 2)
+            page.transactions.iter().any(|transaction| transaction.participants.partitions.len() + transaction.participants.groups.len() == 2)
         });
         "describe id x" => shows(w.list_transactional_ids(who, None).await, |ids| ids.len() == 1);
         "describe id x, describe topic t" => shows(w.describe_transactional_id(who, &id("x")).await, |found| {
-            found.iter().flat_map(|it| &it.open).any(|open| !open.participants.partitions.is_empty())
+            found.iter().flat_map(|producer| &producer.open).any(|open| !open.participants.partitions.is_empty())
         });
         "write id x" => w.end_transaction(who, w.transaction, TransactionOutcome::Commit).await;
         "alter cluster" => w.end_transaction(who, w.other_transaction, TransactionOutcome::Abort).await;
@@ -135,7 +135,7 @@ fn groups() -> Vec<Row> {
         "read topic t.dead-letter" => w.redrive::<RedriveFailed>(who, &name("t.dead-letter"), redrive(true), None).await;
         "describe group g" => shows(w.list_groups(who, None, 100).await, |groups| groups.len() == 1);
         "describe group g, describe topic t" =>
-            shows(w.describe_group(who, &group("g")).await, |it| format!("{it:?}").contains("\"t\""));
+            shows(w.describe_group(who, &group("g")).await, |group| format!("{group:?}").contains("\"t\""));
         "describe group g, describe topic t" => shows(w.group_topics(who, &group("g")).await, |topics| !topics.is_empty());
         "describe group g, describe topic t" => shows(w.group_offsets(who, &group("g")).await, |offsets| !offsets.is_empty());
         "read group empty, read topic t" => w.commit_group_offsets(who, &group("empty"), to_end(), false).await;
@@ -157,7 +157,7 @@ fn kafka_groups() -> Vec<Row> {
             matches!(&members[0].subscription, KafkaSubscription::Native { topics, owned, .. } if topics.len() + owned.len() > 0)
         });
         "read group other, alter group other" => w.remove_instance(who, &group("other"), &instance(&w.other_member)).await;
-        "describe group empty, describe topic t" => shows(w.kafka_offsets(who, &group("empty")).await, |it| !it.committed.is_empty());
+        "describe group empty, describe topic t" => shows(w.kafka_offsets(who, &group("empty")).await, |offsets| !offsets.committed.is_empty());
         "delete group empty, read topic t" => w.delete_group_offsets(who, &group("empty"), &[(name("t"), w.partition)]).await;
         "alter group empty" => w.set_group_session_timeout(who, &group("empty"), Some(50_000), false).await;
         "alter group empty, read module m" => w.set_group_assignor(who, &group("empty"), Some("module:m"), true).await;
@@ -176,7 +176,7 @@ fn queues() -> Vec<Row> {
         "alter group made, read topic t, write topic late" =>
             w.alter_queue_settings(who, &group("made"), [(LETTERS_TOPIC.into(), Some("late".into()))].into(), false).await;
         "describe group made" => w.queue_settings(who, &group("made")).await;
-        "describe group q, describe topic t" => shows(w.describe_queue(who, &group("q")).await, |it| it.topic.is_some());
+        "describe group q, describe topic t" => shows(w.describe_queue(who, &group("q")).await, |queue| queue.topic.is_some());
         "describe group q, describe topic t" =>
             shows(w.list_queues(who, None, 10).await, |all| all.len() == 1 && all[0].topic.is_some());
         "read group made, read topic t" => w.receive(who, &group("made"), receiving(1, Duration::ZERO)).await;
@@ -195,8 +195,8 @@ fn queues() -> Vec<Row> {
         "delete group made, read topic t" => w.delete_share_offsets(who, &group("made"), vec![w.partition.topic]).await;
         "read group share, read topic t" => w.share_heartbeat(who, &group("share"), share_join("t")).await;
         "describe group share" => shows(w.list_share_groups(who).await, |all| all.len() == 1);
-        "describe group share, describe topic t" => shows(w.describe_share_group(who, &group("share")).await, |it| {
-            it.members.iter().any(|(member, partitions)| member.topics.len() + partitions.len() > 0)
+        "describe group share, describe topic t" => shows(w.describe_share_group(who, &group("share")).await, |group| {
+            group.members.iter().any(|(member, partitions)| member.topics.len() + partitions.len() > 0)
         });
     }
 }
@@ -212,7 +212,7 @@ fn modules() -> Vec<Row> {
         "alter module old" => w.try_module(who, &named("old"), 1, 1).await;
         "describe module m, describe topic checked, describe processor p, describe group new" =>
             shows(w.modules(who).await, |all| all.len() == 1 && all[0].used_by.len() == 3);
-        "describe module m, describe processor p" => shows(w.module(who, &named("m")).await, |it| !it.used_by.is_empty());
+        "describe module m, describe processor p" => shows(w.module(who, &named("m")).await, |module| !module.used_by.is_empty());
         "read module m" => w.module_wasm(who, &named("m"), 1).await;
         "read module m" => w.record_filter(who, &of("m"), "{}").await;
         "describe module m" => w.node.processors.module_stats(who, &of("m")).await;
@@ -296,7 +296,7 @@ fn topics() -> Vec<Row> {
         "create topic b" => w.create_topic_on(who, new_topic("b", &[]), vec![vec![NodeId(1)]]).await;
         "describe topic c, create topic c" => w.describe_or_create_topic(who, &name("c")).await;
         "describe topic t" => shows(w.list_topics(who, None, 1), |page| page.topics.len() == 1);
-        "describe topic t" => shows(Ok::<_, GroupError>(w.inspect_partitions(who, &|it| *it == name("t")).await), |all| all.len() == 1);
+        "describe topic t" => shows(Ok::<_, GroupError>(w.inspect_partitions(who, &|topic| *topic == name("t")).await), |all| all.len() == 1);
         "describe topic t" => shows(Ok::<_, GroupError>(w.inspect_topics(who, None, 1).await), |page| page.topics.len() == 1);
         "describe topic t" => w.inspect_topic(who, &name("t")).await;
         "describe topic t" => w.describe_topic(who, &name("t"));
@@ -365,7 +365,7 @@ fn in_transaction(w: &World) -> ProduceRequest {
 
 fn batches(w: &World, transactional: bool) -> BatchesRequest {
     let transaction = transactional.then_some(w.transaction);
-    let producer = transaction.map(|it| (it.producer_id, it.producer_epoch, Sequence(0)));
+    let producer = transaction.map(|handle| (handle.producer_id, handle.producer_epoch, Sequence(0)));
     let bytes = batch(NewBatch { producer, transactional, ..NewBatch::default() }, &["{}"]);
     BatchesRequest { partition: p(0), bytes, acks: Acks::All, expected_offset: None, transaction }
 }

@@ -136,7 +136,7 @@ fn all_nodes_describe_a_topic_alike_and_say_what_is_missing() {
         let topic = cluster.node(1).inspect_topic(&me(), &name("t")).await.expect("described");
         for partition in &topic.partitions {
             assert_eq!(
-                (partition.high_watermark, Vec::from_iter(partition.leader)),
+                (partition.high_watermark, partition.leader.into_iter().collect::<Vec<_>>()),
                 (Offset(1), partition.isr.clone())
             );
             assert!(partition.size_bytes > 0);

@@ -125,8 +125,11 @@ impl Deliveries {
             }
         }
         let all = self.records.values().flat_map(BTreeMap::values);
-        let mut copied: Vec<_> =
-            all.clone().filter(|it| it.is_confirmed(End::Copy)).map(|it| it.value.clone()).collect();
+        let mut copied: Vec<_> = all
+            .clone()
+            .filter(|delivery| delivery.is_confirmed(End::Copy))
+            .map(|delivery| delivery.value.clone())
+            .collect();
         copied.sort();
         outputs.sort();
         assert_eq!(outputs, copied, "exactly the confirmed outputs are stored");
@@ -144,12 +147,13 @@ impl Deliveries {
     ) -> Result<(), &'static str> {
         let last = deliveries.keys().last().copied().max(attempts);
         let is_accepted = deliveries.values().last().is_some_and(Delivery::is_accepted);
-        let was_rejected = deliveries.get(&attempts.unwrap_or(0)).is_some_and(|it| it.was_ended_by(End::Reject));
-        if deliveries.values().any(|it| it.value != value) {
+        let was_rejected =
+            deliveries.get(&attempts.unwrap_or(0)).is_some_and(|delivery| delivery.was_ended_by(End::Reject));
+        if deliveries.values().any(|delivery| delivery.value != value) {
             Err("was delivered with another value")
         } else if deliveries
             .iter()
-            .any(|(count, it)| it.is_confirmed(End::Copy) && (Some(*count) != last || attempts.is_some()))
+            .any(|(count, delivery)| delivery.is_confirmed(End::Copy) && (Some(*count) != last || attempts.is_some()))
         {
             Err("was still open after its transaction")
         } else if attempts.is_none() && !is_accepted {
@@ -165,7 +169,7 @@ impl Deliveries {
 
     fn delivery(&mut self, job: &Job) -> &mut Delivery {
         let deliveries = self.records.get_mut(&(job.partition, job.offset));
-        deliveries.and_then(|it| it.get_mut(&job.delivery_count)).expect("it was received")
+        deliveries.and_then(|by_count| by_count.get_mut(&job.delivery_count)).expect("it was received")
     }
 }
 
@@ -191,7 +195,7 @@ fn check_locks(deliveries: &BTreeMap<u32, Delivery>) -> Result<(), &'static str>
                 return Err("had two locks at once");
             }
         }
-        let accepted = earlier.confirmed.filter(|_| earlier.is_accepted());
+        let accepted = if earlier.is_accepted() { earlier.confirmed } else { None };
         if accepted.is_some_and(|accepted| deliveries.values().any(|other| other.requested > accepted)) {
             return Err("was delivered after its accept");
         }
@@ -203,8 +207,12 @@ fn check_order(
     (earlier, attempts): (&BTreeMap<u32, Delivery>, Option<u32>),
     later: &BTreeMap<u32, Delivery>,
 ) -> Result<(), &'static str> {
-    let Some(first) = later.values().map(|it| it.received).min() else { return Ok(()) };
-    let is_ended =
-        attempts.is_some() || earlier.values().last().and_then(|it| it.end).is_some_and(|(_, at)| at <= first);
-    if is_ended && earlier.values().all(|it| it.requested <= first) { Ok(()) } else { Err("has passed its key") }
+    let Some(first) = later.values().map(|delivery| delivery.received).min() else { return Ok(()) };
+    let is_ended = attempts.is_some()
+        || earlier.values().last().and_then(|delivery| delivery.end).is_some_and(|(_, at)| at <= first);
+    if is_ended && earlier.values().all(|delivery| delivery.requested <= first) {
+        Ok(())
+    } else {
+        Err("has passed its key")
+    }
 }

@@ -182,7 +182,9 @@ impl<'a> Faults<'a> {
     }
 
     fn spawn_at<F: Future<Output = ()> + Send + 'static>(&mut self, node: u32, work: impl FnOnce(Engine) -> F) {
-        if let Some(process) = self.cluster.process(node).filter(|_| self.cluster.running().contains(&node)) {
+        if let Some(process) = self.cluster.process(node)
+            && self.cluster.running().contains(&node)
+        {
             let work = Box::pin(work(self.cluster.node(node).engine));
             self.tasks.push(tokio::spawn(async move { process.run(work).await.unwrap_or_default() }));
         }

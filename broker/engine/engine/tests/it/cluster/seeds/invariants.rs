@@ -58,8 +58,10 @@ impl Invariants {
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             let view = engine.describe_cluster();
             // Most partitions of the internal topics stay empty.
-            let used =
-                engine.local_replicas().into_iter().filter(|(topic, it)| it.log_end().0 > 0 || !topic.is_internal());
+            let used = engine
+                .local_replicas()
+                .into_iter()
+                .filter(|(topic, replica)| replica.log_end().0 > 0 || !topic.is_internal());
             for (topic, replica) in used {
                 let Some(own) = view.partition(&topic, replica.index()) else { continue };
                 let key = (topic, replica.index());
@@ -179,7 +181,10 @@ impl Observed {
     }
 
     fn note_transaction(&mut self, batch: &BatchHeader) {
-        let Some(producer) = batch.producer_id.filter(|_| batch.is_transactional()) else { return };
+        if !batch.is_transactional() {
+            return;
+        }
+        let Some(producer) = batch.producer_id else { return };
         match self.transactions.iter_mut().find(|(id, _, marker)| *id == producer && marker.is_none()) {
             Some((_, _, marker)) if batch.is_control() => *marker = Some(batch.base_offset),
             None if !batch.is_control() => self.transactions.push((producer, batch.base_offset, None)),

@@ -153,7 +153,10 @@ impl Load {
             }
         });
         let refused = answered.await.expect("an acknowledgement");
-        jobs.iter().filter(|job| refused.iter().all(|it| it.receipt != job.receipt.to_string())).cloned().collect()
+        jobs.iter()
+            .filter(|job| refused.iter().all(|refusal| refusal.receipt != job.receipt.to_string()))
+            .cloned()
+            .collect()
     }
 
     async fn copy(&self, jobs: &[Job]) {

@@ -67,7 +67,10 @@ impl Writer {
     pub(super) async fn check_at_all_nodes(&self) {
         let cluster = &self.nodes.cluster;
         let topic = self.topic;
-        for node in cluster.running().into_iter().filter(|_| !self.may_have_lost()) {
+        for node in cluster.running() {
+            if self.may_have_lost() {
+                continue;
+            }
             let (from, found) = self.read_all(&cluster.node(node)).await;
             let written: Vec<_> = (from..self.acknowledged).map(|number| (number, self.value(number))).collect();
             assert!(found.iter().all(|record| written.contains(record)), "{topic} at node {node}: {found:?}");

@@ -38,7 +38,7 @@ async fn an_operator_lists_open_transactions_and_may_abort_them() {
     }
     assert_eq!(
         listed.iter().map(|view| view.transactional_id.to_string()).collect::<Vec<_>>(),
-        Vec::from_iter(open.keys().cloned())
+        open.keys().cloned().collect::<Vec<_>>()
     );
     let view = &listed[2];
     assert_eq!((view.transaction, view.state), (open["p2"], TransactionState::Ongoing));
