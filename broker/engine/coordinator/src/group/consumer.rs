@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use levada_extension::TopicPartition;
 use levada_model::{MemberId, TopicName, limits};
 
-use super::members::{cut_client, subscription_bytes};
+use super::members::{RequestKind, cut_client, subscription_bytes};
 use super::{Context, Group};
 use crate::records::{ConsumerRecord, MemberRecord, Ownership};
 use crate::{
@@ -206,7 +206,7 @@ impl Group {
             let unused: Vec<_> = activity.revocations.keys().filter(|at| !in_use.contains(at)).copied().collect();
             unused.into_iter().for_each(|partition| self.release(ctx, member, partition));
         }
-        self.note_request(ctx, member, true);
+        self.note_request(ctx, member, RequestKind::Fetch);
     }
 
     fn respond_to_consumer(&mut self, id: &MemberId, known_epoch: Option<Generation>) -> ConsumerAssignment {

@@ -13,6 +13,13 @@ use crate::records::{MemberPartition, MemberRecord};
 use crate::timers::after;
 use crate::{JoinError, MemberView, NewMember, TopicsView};
 
+/// Every request renews a member's session. Only a fetch also shows that the member still reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestKind {
+    Fetch,
+    Other,
+}
+
 impl Group {
     pub(crate) fn join(
         &mut self,
@@ -55,13 +62,13 @@ impl Group {
             let reported: Vec<_> = reported.map(|(partition, _)| *partition).collect();
             reported.into_iter().for_each(|partition| self.release(ctx, member, partition));
         }
-        self.note_request(ctx, member, true);
+        self.note_request(ctx, member, RequestKind::Fetch);
         self.respond(member)
     }
 
     /// A member sends a heartbeat.
     pub(crate) fn heartbeat(&mut self, ctx: &mut Context<'_>, member: &MemberId) -> MemberView {
-        self.note_request(ctx, member, false);
+        self.note_request(ctx, member, RequestKind::Other);
         self.respond(member)
     }
 
@@ -258,11 +265,10 @@ impl Activity {
 }
 
 impl Group {
-    /// Notes a request, or (`polled`) a fetch, of a member.
-    pub(super) fn note_request(&mut self, ctx: &Context<'_>, member: &MemberId, polled: bool) {
+    pub(super) fn note_request(&mut self, ctx: &Context<'_>, member: &MemberId, kind: RequestKind) {
         let activity = self.activity(member);
         activity.last_request = ctx.now.tick;
-        if polled {
+        if kind == RequestKind::Fetch {
             activity.last_fetch = ctx.now.tick;
         }
         self.set_member_timer(member);

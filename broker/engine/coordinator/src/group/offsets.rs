@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use levada_extension::TopicPartition;
 use levada_model::{MemberId, PartitionIndex, ProducerId, Rate, Timestamp, TopicId};
 
+use super::members::RequestKind;
 use super::{Context, Group, Timer};
 use crate::records::{GroupRecord, MemberRecord, OffsetKey, OffsetRecord};
 use crate::timers::{after, after_stored};
@@ -31,7 +32,7 @@ impl Group {
         member: &MemberId,
         commits: Vec<MemberCommit>,
     ) -> CommitResults {
-        self.note_request(ctx, member, false);
+        self.note_request(ctx, member, RequestKind::Other);
         let record = self.members.get(member).expect("only members commit");
         let checked: Vec<_> = commits.iter().map(|commit| check_commit(record, commit)).collect();
         let mut results = Vec::with_capacity(commits.len());
@@ -223,7 +224,7 @@ impl Group {
             };
         };
         self.check_member(member)?;
-        self.note_request(ctx, member, false);
+        self.note_request(ctx, member, RequestKind::Other);
         let record = self.members.get(member).expect("just checked");
         let not_held = commits.iter().enumerate().filter(|(_, (partition, _))| !is_owned(record, partition));
         let not_held: Vec<_> = not_held.map(|(position, _)| position).collect();

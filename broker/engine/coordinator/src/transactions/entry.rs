@@ -24,6 +24,7 @@ use crate::{
     Participants, ProcessorsView, Producer, Progress, TransactionCounts, TransactionOptions, TransactionOutcome,
     TransactionState, TransactionView, UncleanElections, WriteMarkers,
 };
+use ending::Fencing;
 use epochs::EpochStatus;
 
 #[derive(Clone, Debug)]
@@ -150,7 +151,7 @@ impl Entry {
             Phase::Idle if self.open_transaction.is_none() && !self.has_unknown_participants() => self.expire(ctx),
             Phase::Idle | Phase::Open(_) => {
                 ctx.counts.timed_out += u64::from(self.open_transaction.is_some());
-                self.decide(ctx, TransactionOutcome::Abort, false);
+                self.decide(ctx, TransactionOutcome::Abort, Fencing::KeepProducer);
             }
             Phase::Ending { .. } => self.resend_markers(ctx),
         }
@@ -170,7 +171,7 @@ impl Entry {
                 Ok(Progress::Done(self.start(ctx)))
             }
             Phase::Idle | Phase::Open(_) => {
-                self.decide(ctx, TransactionOutcome::Abort, true);
+                self.decide(ctx, TransactionOutcome::Abort, Fencing::FenceProducer);
                 Ok(self.wait())
             }
             Phase::Ending { .. } => Ok(self.wait()),
@@ -249,7 +250,7 @@ impl Entry {
             (Phase::Ending { .. }, _) => Ok(self.wait()),
             (Phase::Idle | Phase::Open(_), _) if of.is_some() => Ok(self.wait()),
             (Phase::Open(_), _) => {
-                self.decide(ctx, TransactionOutcome::Abort, true);
+                self.decide(ctx, TransactionOutcome::Abort, Fencing::FenceProducer);
                 Ok(self.wait())
             }
             (Phase::Idle, None) => Ok(Progress::Done(None)),

@@ -4,6 +4,7 @@
 //! cannot be stored, a coordinator that is loaded takes each election for a later one.
 
 use super::super::record::Phase;
+use super::ending::Fencing;
 use super::{Context, Entry};
 use crate::{ElectionsView, Participants, TransactionOutcome, UncleanElections};
 
@@ -31,7 +32,7 @@ impl Entry {
     pub(super) fn abort_after_election(&mut self, ctx: &mut Context<'_>) -> bool {
         let must_abort = self.may_have_lost_records(ctx.elections);
         if must_abort {
-            self.decide(ctx, TransactionOutcome::Abort, false);
+            self.decide(ctx, TransactionOutcome::Abort, Fencing::KeepProducer);
         }
         must_abort
     }

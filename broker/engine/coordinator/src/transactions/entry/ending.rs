@@ -8,6 +8,13 @@ use super::{Context, Entry, MissingMarkers};
 use crate::timers::after;
 use crate::{EndError, Participants, Producer, Progress, TransactionError, TransactionOutcome, WriteMarkers};
 
+/// Whether the end of a transaction also fences its producer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fencing {
+    KeepProducer,
+    FenceProducer,
+}
+
 impl Entry {
     /// Ends a transaction, with the response to store for a repeated request.
     pub(in super::super) fn end(
@@ -30,7 +37,7 @@ impl Entry {
             return Err(EndError::AnswerTooLarge { limit });
         }
         self.record.response = response.map(Box::new);
-        self.decide(ctx, outcome, false);
+        self.decide(ctx, outcome, Fencing::KeepProducer);
         Ok(if self.contents().is_some() { self.wait() } else { Progress::Done(self.record.producer) })
     }
 
@@ -71,7 +78,8 @@ impl Entry {
     }
 
     /// Decides the outcome of the open transaction, or of the next one, which is empty.
-    pub(super) fn decide(&mut self, ctx: &mut Context<'_>, outcome: TransactionOutcome, fences: bool) {
+    pub(super) fn decide(&mut self, ctx: &mut Context<'_>, outcome: TransactionOutcome, fencing: Fencing) {
+        let fences = fencing == Fencing::FenceProducer;
         self.add_unknown_participants(ctx);
         let contents = match std::mem::replace(&mut self.record.phase, Phase::Idle) {
             Phase::Open(contents) => Some(Box::new(Contents { body: None, ..*contents })),

@@ -6,6 +6,7 @@
 use levada_model::ProducerId;
 
 use super::super::record::{ClientPairs, Ended, Phase};
+use super::ending::Fencing;
 use super::epochs::EpochStatus;
 use super::{Context, Entry};
 use crate::{
@@ -106,7 +107,7 @@ impl Entry {
         let ended = match self.record.phase {
             Phase::Open(_) => {
                 let pairs = self.record.pairs.take();
-                self.decide(ctx, outcome, false);
+                self.decide(ctx, outcome, Fencing::KeepProducer);
                 self.record.pairs = pairs;
                 Some(self.record.producer)
             }
