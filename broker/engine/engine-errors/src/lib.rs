@@ -14,8 +14,9 @@ mod admin;
 mod engine;
 mod groups;
 mod modules;
+mod produce;
 mod queues;
-mod records;
+mod reads;
 mod redrive;
 mod registry;
 mod topics;
@@ -27,11 +28,9 @@ pub use engine::{CloseError, OpenError};
 pub use groups::{GroupCommitted, GroupError};
 pub use levada_model::{ClusterCause, ClusterError};
 pub use modules::ModuleError;
+pub use produce::{KafkaProduceError, ProduceError, RecordFault, StoreError};
 pub use queues::{QueueError, SharePartitionError};
-pub use records::{
-    ColdReadError, FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, QueryError, RecordFault,
-    StoreError,
-};
+pub use reads::{ColdReadError, FetchError, FilteredAt, KafkaReadError, QueryError};
 pub use redrive::{RedriveError, RedriveFailure};
 pub use registry::RegistryError;
 pub use topics::TopicError;

@@ -3,6 +3,8 @@
 //!
 //! A module that cannot be loaded affects only its users. Not here: changes of modules (`levada_engine`), and calls
 //! (`extension`).
+//!
+//! The file is long because loading, finding and dropping a version share the same slots.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;

@@ -1,6 +1,8 @@
 //! A partition as every node has it, with or without a replica: where it is, and the marks that this node knows.
 //!
 //! Not here: appends (`outbox`), reads and lookups (`cold`, `queries`), and how marks of other nodes arrive (`watch`).
+//!
+//! The file is long because most of its short methods read or change one locked view of the partition.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,6 @@
 //! The coordinator of one partition of `__transaction_state`: passes each event to its transactional id and collects the effects.
+//!
+//! The file is long because all events share the ids, their producers and their timers.
 
 mod kafka;
 

@@ -1,4 +1,6 @@
 //! The record of a transactional id in `__transaction_state`. See `broker/docs/internals/formats/transaction-state.md`.
+//!
+//! The file is long because it has the encoder, the decoder and the tests of one stored format.
 
 use bytes::{BufMut, Bytes};
 use levada_extension::TopicPartition;
