@@ -2,7 +2,7 @@
 //!
 //! An interval is a `STRUCT` of months and milliseconds, so formats and stored states need no type for it. Where a number is
 //! needed, it counts as its milliseconds. The difference of two times is such a number, or one of days. The planner
-//! follows its unit (`plan::meanings`).
+//! follows its unit (`plan::expressions::meanings`).
 
 use std::sync::LazyLock;
 

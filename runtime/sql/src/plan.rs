@@ -1,84 +1,55 @@
 //! The planner: it checks a statement against a [`Catalog`], and says what to do. A query becomes a tree of relations
-//! (`relation`), which is cut into stages (`stages`). Most stages are the documents of processors.
+//! (`clauses`), which is cut into stages (`relations`). Most stages are the documents of processors.
+//!
+//! [`plan`] calls `statements`, which gives each query to `planner`. The file beside each folder says what it is for.
 //!
 //! Not here: permissions, and conflicts between declarations. The caller checks both when it carries out the plan.
 
-mod advice;
-mod bounds;
 mod catalog;
-mod clock;
-mod clock_uses;
-mod declarations;
-mod equalities;
-mod expectations;
-mod explain;
-mod grouping;
-mod joins;
-mod lateral;
-mod lineage;
-mod lists;
-mod look_ups;
-mod materialized;
-mod meanings;
-mod memberships;
-mod mirrored;
-mod module_calls;
-mod names;
-mod notes;
-mod orders;
-mod outputs;
+mod clauses;
+mod definitions;
+mod expressions;
 mod planner;
-mod postgres;
-mod properties;
-mod queries;
-mod ranges;
-mod ratios;
-mod relation;
-mod review;
-mod sample;
-mod schemas;
-mod select;
-mod selectors;
-mod shape;
-mod stages;
-mod temporal;
-mod texts;
-mod trees;
+mod reads;
+mod relations;
+mod statements;
+mod tickets;
 mod types;
-mod typing;
-mod used_columns;
-mod views;
-mod windows;
-mod writes;
+mod warnings;
 
-pub use advice::{reads_clock, table_for_parameters};
-pub use bounds::EarliestTime;
 pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, FunctionScript, NamedSchema, NamedSchemas, SchemaFacts,
     Selected, TopicFacts,
 };
-pub use clock_uses::{ClockUse, ComparedColumn, GroupEffect, LivePlan};
-pub use expectations::FieldPath;
-pub use lineage::term_at_source;
-pub use look_ups::{Driver, LookUp};
-pub use meanings::ColumnMeanings;
-pub use mirrored::{DatabaseType, MirroredColumn};
-pub use orders::ReadOrder;
-pub use ranges::TimeRange;
-pub use review::{Review, review};
-pub use sample::Sample;
-pub use texts::with_values;
+pub use definitions::lineage::term_at_source;
+pub use definitions::mirrored::{DatabaseType, MirroredColumn};
+pub use definitions::review::{Review, review};
+pub use definitions::texts::with_values;
+pub use definitions::used_columns::{copied_path, lost_columns, normalize_columns};
+pub use expressions::meanings::ColumnMeanings;
+pub use reads::bounds::EarliestTime;
+pub use reads::clock_uses::{ClockUse, ComparedColumn, GroupEffect, LivePlan};
+pub use reads::look_ups::{Driver, LookUp};
+pub use reads::orders::ReadOrder;
+pub use reads::ranges::TimeRange;
+pub use statements::writes::{ChangePlan, RowEdit};
 pub use types::{
     CreatePlan, MaterializedPlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan,
     QuerySource, Settings, Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
 };
-pub use used_columns::{copied_path, lost_columns, normalize_columns};
-pub use writes::{ChangePlan, RowEdit};
+pub use warnings::advice::{reads_clock, table_for_parameters};
+pub use warnings::expectations::FieldPath;
+pub use warnings::sample::Sample;
 
 use levada_api::EmitWord;
 
+use self::expressions::names;
 use self::planner::{Mode, Planner, Wish};
-use self::views::Expansion;
+use self::reads::{equalities, look_ups, orders, ranges};
+use self::statements::views::Expansion;
+use self::statements::{declarations, materialized, queries, views, writes};
+use self::tickets::memberships;
+use self::warnings::advice;
 use crate::error::SqlError;
 pub use crate::syntax::{ControlAction, IfExists, ObjectKind, ShowKind};
 use crate::syntax::{Query, Statement, StatementKind};

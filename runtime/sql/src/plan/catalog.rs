@@ -5,8 +5,8 @@ use levada_model::{RecordPart, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::meanings::{ColumnMeanings, Meaning};
-use super::schemas;
+use super::expressions::meanings::{ColumnMeanings, Meaning};
+use super::statements::schemas;
 use crate::error::{Span, SqlError};
 use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns, parse_type};
 use crate::types::Type;

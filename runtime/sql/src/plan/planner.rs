@@ -8,15 +8,15 @@ use levada_api::{EmitWord, KeyFormatWord, RowFormat};
 use levada_model::{Feature, Needs, Timestamp};
 
 use super::catalog::{Catalog, Column};
-use super::clock_uses::LivePlan;
-use super::meanings::ColumnMeanings;
-use super::notes::Notes;
-use super::relation::{Operation, Relation};
-use super::selectors::{Selected, TicketValues};
-use super::shape::Kind;
-use super::stages::Stages;
-use super::temporal;
+use super::clauses::temporal;
+use super::expressions::meanings::ColumnMeanings;
+use super::reads::clock_uses::LivePlan;
+use super::relations::relation::{Operation, Relation};
+use super::relations::shape::Kind;
+use super::relations::stages::Stages;
+use super::tickets::selectors::{Selected, TicketValues};
 use super::types::{OpenFields, QuerySource, Settings, Stage};
+use super::warnings::notes::Notes;
 use crate::error::{Span, SqlError};
 use crate::syntax::Query;
 

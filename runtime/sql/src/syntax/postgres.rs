@@ -1,6 +1,6 @@
 //! PostgreSQL's operators, names with a schema, and casts to its own types. Each operator becomes a call.
 //!
-//! Not here: the forms that depend on the catalog or on the values of `?` (`plan::postgres`).
+//! Not here: the forms that depend on the catalog or on the values of `?` (`plan::expressions::postgres`).
 
 use levada_api::echo;
 use levada_model::Feature;

@@ -1,6 +1,6 @@
 //! The grammar of `UNNEST` and `GENERATE_SERIES` in `FROM`. Each becomes an inner query that selects `EXPLODE` of its arrays.
 //!
-//! Not here: the functions of windows (`windows`), and how such a query gets the columns of earlier sources (`plan::lateral`).
+//! Not here: the functions of windows (`windows`), and how such a query gets the columns of earlier sources (`plan::clauses::lateral`).
 
 use std::sync::Arc;
 

@@ -1,0 +1,78 @@
+//! Follows a column of a stored result back to the source of its query.
+
+use levada_api::{ProcessorAggregate, ProcessorDocument, ProcessorStep, SqlAggregate};
+
+use crate::plan::reads::equalities::{input_column, named_item};
+use crate::rows::{RoutingColumn, RoutingTerm};
+use crate::syntax::{Expr, ExprKind, Name, parse_columns, parse_expression, parse_select_list};
+use crate::types::Type;
+
+impl RoutingColumn {
+    /// The column of a stage's source that becomes this column of its result, by the rule of [`term_at_source`].
+    pub fn passed_by(stage: &ProcessorDocument, name: &str, sql_type: &Type) -> Option<Self> {
+        let name = name_at_source(Name::exact(name), stage)?;
+        Self::unconverted(&stage.row.clone().unwrap_or_default(), name, sql_type)
+    }
+}
+
+/// For a term on the result of a stage, the same term on the stage's source: the rows that the first selects depend only on the records
+/// that the second selects. None unless the stage passes the term's column unchanged, and combines only rows with one value in it.
+pub fn term_at_source(term: &RoutingTerm, stage: &ProcessorDocument) -> Option<RoutingTerm> {
+    let name = parse_expression(&term.column.to_string()).ok()?.as_column()?.clone();
+    term.moved_to(&stage.row.clone().unwrap_or_default(), name_at_source(name, stage)?)
+}
+
+/// It is the same column only if it has the same type.
+fn name_at_source(mut name: Name, stage: &ProcessorDocument) -> Option<Name> {
+    let ProcessorDocument { join: None, rank: None, over: None, stateful: None, .. } = stage else { return None };
+    if !stage.inputs.is_empty() || stage.table.as_ref().is_some_and(|table| table.old_rows) {
+        return None;
+    }
+    if let Some(after) = &stage.after {
+        name = before_steps(name, &after.steps)?;
+    }
+    match &stage.aggregate {
+        Some(ProcessorAggregate { sql: Some(aggregate), .. }) if !aggregate.subtract => {
+            match input_column(&name, aggregate.columns.as_deref()) {
+                Some(group) if is_group_key(&group, aggregate) => before_steps(group, &stage.steps),
+                Some(_) => None,
+                None => element_of_group(&name, aggregate, &stage.steps),
+            }
+        }
+        Some(_) => None,
+        None => before_steps(name, &stage.steps),
+    }
+}
+
+fn before_steps(name: Name, steps: &[ProcessorStep]) -> Option<Name> {
+    steps.iter().try_rfold(name, |name, step| match step {
+        ProcessorStep::Select(select) => input_column(&name, select.columns.as_deref()),
+        ProcessorStep::Call(call) if name.find([&*call.column]) == Ok(None) => Some(name),
+        _ => None,
+    })
+}
+
+fn is_group_key(name: &Name, aggregate: &SqlAggregate) -> bool {
+    let input = parse_columns(&aggregate.input).unwrap_or_default();
+    input.iter().any(|column| column.role.is_key() && column.name.text == name.text)
+}
+
+/// A query that keeps NULL as a group has one key, an array of its columns. With several types, these pass as `JSON`.
+fn element_of_group(name: &Name, aggregate: &SqlAggregate, steps: &[ProcessorStep]) -> Option<Name> {
+    let results = parse_select_list(aggregate.columns.as_deref()?).ok()?;
+    let ExprKind::Index { value, index } = &without_cast(named_item(&results, name)?, None).kind else { return None };
+    let key = value.as_column().filter(|key| is_group_key(key, aggregate))?;
+    let (ProcessorStep::Select(last), earlier) = steps.split_last()? else { return None };
+    let inputs = parse_select_list(last.columns.as_deref()?).ok()?;
+    let ExprKind::Array(elements) = &named_item(&inputs, key)?.kind else { return None };
+    let element = elements.get(index.to_string().parse::<usize>().ok()?.checked_sub(1)?)?;
+    before_steps(without_cast(element, Some(&Type::Json)).as_column()?.clone(), earlier)
+}
+
+/// With `only`, a cast to any other type stays.
+fn without_cast<'e>(expr: &'e Expr, only: Option<&Type>) -> &'e Expr {
+    match &expr.kind {
+        ExprKind::Cast { value, to } if only.is_none_or(|only| only == to) => value,
+        _ => expr,
+    }
+}

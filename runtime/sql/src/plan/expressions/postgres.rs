@@ -1,0 +1,269 @@
+//! The forms of PostgreSQL that depend on the catalog or on the value of a `?`: `= ANY(array)`, casts to `uuid` and to
+//! enums, arrays in a text, and the alias of a source as its row.
+//!
+//! The planner writes them as `IN` and as plain literals where it can. They then use indexes, and select the rows of a
+//! ticket.
+
+use levada_api::echo;
+use levada_model::Feature;
+
+use super::meanings::{DatabaseMeaning, Meaning};
+use super::names::Names;
+use super::{lists, trees};
+use crate::error::{Span, SqlError};
+use crate::functions::{listed_name, uuid_text};
+use crate::intervals::is_comparison;
+use crate::syntax::{Expr, ExprKind, Name, NamedType, Operator};
+use crate::types::Type;
+
+/// The functions that build JSON.
+pub(in crate::plan) const JSON_BUILDERS: [&str; 4] = ["JSON_AGG", "JSON_BUILD_ARRAY", "JSON_BUILD_OBJECT", "TO_JSON"];
+
+/// The elements of an array that the text or a `?` shows.
+struct WrittenArray {
+    elements: Vec<Expr>,
+    /// A ticket knows the values of its page by their places.
+    span: Span,
+}
+
+/// Whether a call of this name can be the right side of `= ANY(array)`. A declared function wins.
+pub(in crate::plan) fn is_quantifier(function: &Name) -> bool {
+    ["ANY", "SOME", "ALL"].iter().any(|word| function.is(word))
+}
+
+/// Writes out these forms in a resolved expression, from the inside.
+pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlError> {
+    expr.children_mut().into_iter().try_for_each(|child| write_out(child, names))?;
+    read_array_texts(expr, names);
+    *expr = match &expr.kind {
+        ExprKind::Call { name, arguments, .. }
+            if let Some(to) = NamedType::of(name)
+                && let [value] = &arguments[..] =>
+        {
+            cast(value, &to, expr.span, names)?
+        }
+        ExprKind::Binary { operator, left, right }
+            if let ExprKind::Call { name, arguments, clauses: None } = &right.kind
+                && is_quantifier(name)
+                && names.module(name).is_none()
+                && let [array] = &arguments[..]
+                && let Some(opposite) = operator.opposite() =>
+        {
+            names.planner.need(Feature::SqlPostgres);
+            // All elements pass a test if not any one passes the opposite test.
+            let is_all = name.is("ALL");
+            any(left, if is_all { opposite } else { *operator }, array, is_all, expr.span)
+        }
+        _ => return Ok(()),
+    };
+    Ok(())
+}
+
+/// In the arguments of a function that builds JSON, replaces the alias of a source by its columns. These are not
+/// resolved yet.
+pub(in crate::plan) fn write_out_rows(function: &Name, arguments: &mut [Expr], names: &Names<'_>) {
+    if names.module(function).is_some() || !listed_name(function).is_some_and(|name| JSON_BUILDERS.contains(&name)) {
+        return;
+    }
+    for argument in arguments {
+        if let Some(row) = argument.as_column().and_then(|alias| whole_row(alias, names)) {
+            *argument = row;
+        }
+    }
+}
+
+/// None if the name can be a column or a field.
+fn whole_row(alias: &Name, names: &Names<'_>) -> Option<Expr> {
+    let span = alias.span;
+    let columns = &names.sources[names.source(alias).ok()?].columns;
+    if names.sources.iter().any(|source| source.is_open() || source.has_column(&alias.text)) {
+        return None;
+    }
+    let mut fields = Vec::new();
+    let mut tests = Vec::new();
+    let has_key = columns.iter().any(|column| column.is_key);
+    for column in columns {
+        let name = Name { span, ..Name::exact(&column.name) };
+        let value = Expr { kind: ExprKind::Column { source: Some(alias.clone()), name: name.clone() }, span };
+        if column.is_key || !has_key {
+            tests.push(Expr { kind: ExprKind::IsNull { value: value.clone().into(), is_negated: false }, span });
+        }
+        fields.push((name, value));
+    }
+    let row = Expr { kind: ExprKind::Struct(fields), span };
+    // Where an outer join has no partner, the whole row is NULL.
+    let exists = Expr { kind: ExprKind::Not(trees::all(tests)?.into()), span };
+    Some(if names.is_join() { trees::only_if(exists, row) } else { row })
+}
+
+fn any(value: &Expr, operator: Operator, array: &Expr, is_negated: bool, span: Span) -> Expr {
+    let list = match &array.kind {
+        _ if operator != Operator::Equal => None,
+        // A ticket is planned with NULL for each value of its page.
+        _ if let Some(null) = null_in(array) => Some(WrittenArray { span: null.span, elements: vec![null.clone()] }),
+        _ => written_array(array),
+    };
+    if let Some(list) = list {
+        return lists::membership(value.clone(), list.elements, is_negated, [span, list.span]);
+    }
+    let comparison = Expr { kind: ExprKind::String(operator.text().to_owned()), span };
+    let call = Expr::call("ARRAY_ANY", vec![value.clone(), comparison, array.clone()], span);
+    if is_negated { Expr { kind: ExprKind::Not(call.into()), span } } else { call }
+}
+
+fn cast(value: &Expr, to: &NamedType<'_>, span: Span, names: &Names<'_>) -> Result<Expr, SqlError> {
+    let meaning = if to.name == "uuid" { DatabaseMeaning::Uuid } else { DatabaseMeaning::Enum(to.name.to_owned()) };
+    if meaning != DatabaseMeaning::Uuid && !names.planner.has_source_with(&meaning) {
+        return Err(to.unknown());
+    }
+    let own = value.as_column().and_then(|column| names.meaning_of(column));
+    if matches!(value.kind, ExprKind::Null) || matches!(own, Some(Meaning::Database(own)) if own == meaning) {
+        return Ok(value.clone());
+    }
+    let strings = Type::Array(Type::String.into());
+    let result = match written_array(value) {
+        _ if !to.is_array => converted(value, &meaning)?,
+        Some(WrittenArray { elements, span }) => {
+            let elements = elements.iter().map(|element| converted(element, &meaning)).collect::<Result<_, _>>()?;
+            trees::cast(Expr { kind: ExprKind::Array(elements), span }, &strings)
+        }
+        None => {
+            let body = converted(&Expr::column("element", span), &meaning)?.into();
+            let lambda = Expr { kind: ExprKind::Lambda { parameters: vec![Name::exact("element")], body }, span };
+            Expr::call("TRANSFORM", vec![trees::cast(value.clone(), &strings), lambda], span)
+        }
+    };
+    if trees::is_constant(&result) {
+        return Ok(result);
+    }
+    names.planner.notes.add_cast(span, meaning);
+    Ok(Expr { span, ..result })
+}
+
+/// One value as a `uuid` or as the label of an enum.
+fn converted(value: &Expr, to: &DatabaseMeaning) -> Result<Expr, SqlError> {
+    let span = value.span;
+    match &value.kind {
+        _ if *to != DatabaseMeaning::Uuid => Ok(element_as(value.clone(), &Type::String)),
+        ExprKind::Null => Ok(value.clone()),
+        ExprKind::String(text) => match uuid_text(text) {
+            Ok(text) => Ok(Expr { kind: ExprKind::String(text), span }),
+            Err(failure) => Err(SqlError::invalid(span, format!("invalid uuid '{}': {}", echo(text), failure.cause()))),
+        },
+        _ => Ok(Expr::call("TO_UUID", vec![value.clone()], span)),
+    }
+}
+
+/// A text such as `'{a,b}'` is an array where it is cast to one, or stands beside one. Any other use of it there would
+/// fail.
+fn read_array_texts(expr: &mut Expr, names: &Names<'_>) {
+    if !expr.children().into_iter().any(|child| matches!(&child.kind, ExprKind::String(text) if text.starts_with('{')))
+    {
+        return;
+    }
+    let has_like_operands = match &expr.kind {
+        ExprKind::Call { name, .. } if names.module(name).is_none() => {
+            matches!(listed_name(name), Some("COALESCE" | "CONTAINS_ALL" | "CONTAINS_ANY" | "NULLIF"))
+        }
+        _ => is_comparison(expr),
+    };
+    let types = match &expr.kind {
+        ExprKind::Cast { to, .. } => vec![to.clone()],
+        _ if has_like_operands => {
+            expr.children().into_iter().filter_map(|child| names.result_type(child).ok()).collect()
+        }
+        _ => return,
+    };
+    let Some(array_type) = types.into_iter().find(|found| matches!(found, Type::Array(_))) else { return };
+    for child in expr.children_mut() {
+        if let ExprKind::String(text) = &child.kind
+            && let Some(elements) = parse_array(text, child.span)
+        {
+            names.planner.need(Feature::SqlPostgres);
+            *child = trees::cast(Expr { kind: ExprKind::Array(elements), span: child.span }, &array_type);
+        }
+    }
+}
+
+/// The NULL in any casts.
+fn null_in(value: &Expr) -> Option<&Expr> {
+    match &value.kind {
+        ExprKind::Null => Some(value),
+        ExprKind::Cast { value, .. } => null_in(value),
+        _ => None,
+    }
+}
+
+fn written_array(array: &Expr) -> Option<WrittenArray> {
+    let span = array.span;
+    match &array.kind {
+        ExprKind::Array(elements) => Some(WrittenArray { elements: elements.clone(), span }),
+        ExprKind::String(text) => Some(WrittenArray { elements: parse_array(text, span)?, span }),
+        // The literal of a `?` with a list. A stored statement has it as text.
+        ExprKind::Cast { value, to: Type::Json } => {
+            let ExprKind::Array(casts) = &value.kind else { return None };
+            let elements = casts.iter().map(|element| match &element.kind {
+                ExprKind::Cast { value, to: Type::Json } => Some((**value).clone()),
+                _ => None,
+            });
+            Some(WrittenArray { elements: elements.collect::<Option<_>>()?, span })
+        }
+        ExprKind::Cast { value, to: Type::Array(element_type) } => {
+            let WrittenArray { elements, span } = written_array(value)?;
+            let elements = elements.into_iter().map(|element| element_as(element, element_type));
+            Some(WrittenArray { elements: elements.collect(), span })
+        }
+        _ => None,
+    }
+}
+
+/// The cast of a value. A literal stays one if it can.
+fn element_as(value: Expr, to: &Type) -> Expr {
+    match (&value.kind, to) {
+        (ExprKind::Null, _) | (ExprKind::String(_), Type::String) => value,
+        (ExprKind::Number(digits) | ExprKind::String(digits), Type::Int | Type::BigInt)
+            if let Ok(number) = digits.parse::<i64>() =>
+        {
+            Expr { kind: ExprKind::Number(number.to_string()), span: value.span }
+        }
+        _ => trees::cast(value, to),
+    }
+}
+
+/// The elements of PostgreSQL's text for an array of one dimension, such as `{a, "b c", NULL}`.
+fn parse_array(text: &str, span: Span) -> Option<Vec<Expr>> {
+    let mut rest = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
+    let mut elements = Vec::new();
+    while !rest.is_empty() {
+        if !elements.is_empty() {
+            rest = rest.strip_prefix(',')?.trim_start();
+        }
+        let (kind, after) = match rest.strip_prefix('"') {
+            Some(quoted) => parse_quoted(quoted)?,
+            None => {
+                let (word, after) = rest.split_at(rest.find([',', '"', '{', '}', '\\']).unwrap_or(rest.len()));
+                match word.trim_end() {
+                    "" => return None,
+                    word if word.eq_ignore_ascii_case("NULL") => (ExprKind::Null, after),
+                    word => (ExprKind::String(word.to_owned()), after),
+                }
+            }
+        };
+        elements.push(Expr { kind, span });
+        rest = after.trim_start();
+    }
+    Some(elements)
+}
+
+/// The element after an opening quote, and the text after its closing one.
+fn parse_quoted(text: &str) -> Option<(ExprKind, &str)> {
+    let mut element = String::new();
+    let mut characters = text.chars();
+    loop {
+        match characters.next()? {
+            '"' => return Some((ExprKind::String(element), characters.as_str())),
+            '\\' => element.push(characters.next()?),
+            character => element.push(character),
+        }
+    }
+}
