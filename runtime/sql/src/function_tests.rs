@@ -1,4 +1,5 @@
 //! Tables of calls with their results. Those of the time patterns were compared with Java's.
+//! The file is long because it has a table for each family of functions.
 
 use levada_api::SelectStep;
 use levada_extension::{CallBatch, CallSection, Moment};

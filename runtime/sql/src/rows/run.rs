@@ -1,4 +1,4 @@
-//! One pass of a program over a batch.
+//! One pass of a program over a batch. The file is long because each operation works on the buffers of that pass.
 
 use std::borrow::Cow;
 use std::mem;
