@@ -86,6 +86,7 @@ const ORDERS: &[Order] = &[
             "routes",
             "handle",
             "passes",
+            "topic",
             "catalog",
             "queries",
             "outbox",

@@ -33,7 +33,7 @@ const OTHER_DOORS: &[(&str, &str, &str)] = &[
         "a_signature_covers_the_sent_bytes_and_a_recent_time",
     ),
     ("runtime/sql/src/over.rs", TABLE, IN_SQL),
-    ("runtime/sql/src/plan/writes.rs", TABLE, IN_SQL),
+    ("runtime/sql/src/plan/statements/writes.rs", TABLE, IN_SQL),
     ("runtime/sql/src/rows/calls.rs", "runtime/sql/src/rows/calls.rs", "a_result_in_seconds_is_used_with_a_warning"),
     ("runtime/sql/src/slips.rs", TABLE, IN_SQL),
 ];
@@ -68,7 +68,8 @@ fn sources() -> BTreeMap<String, String> {
         } else if name.ends_with(".rs") {
             let text = std::fs::read_to_string(&path).expect("it is UTF-8");
             let lines = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
-            sources.insert(name, Vec::from_iter(lines.filter(|line| !line.starts_with("//"))).join("\n"));
+            let code: Vec<_> = lines.filter(|line| !line.starts_with("//")).collect();
+            sources.insert(name, code.join("\n"));
         }
     }
     sources
