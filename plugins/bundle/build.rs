@@ -1,5 +1,5 @@
-//! Builds the example modules, and lists them for the crate. Without Rust's target for WebAssembly the list is empty: the broker
-//! works without them, and its demo says what to add.
+//! Builds the example modules, and lists them for the crate. Without Rust's target for WebAssembly the list is empty:
+//! the broker works without them, and its demo says what to add.
 
 use std::env;
 use std::fmt::Write as _;

@@ -1,6 +1,8 @@
-//! Gives the program the commit that it is built from, as the variable `BUILD_COMMIT`, and links a debug build for a quick start.
+//! Gives the program the commit that it is built from, as the variable `BUILD_COMMIT`, and links a debug build for a
+//! quick start.
 //!
-//! Changes that are not committed do not show. A build without git, such as that of a container image, can set the variable itself.
+//! Changes that are not committed do not show. A build without git, such as that of a container image, can set the
+//! variable itself.
 
 use std::env;
 use std::path::Path;
@@ -12,7 +14,8 @@ const ROOT: &str = "../../..";
 const DIGITS: usize = 8;
 
 fn main() {
-    // Otherwise each start of the large debug program first adjusts 600,000 addresses, and tests start it thousands of times.
+    // Otherwise each start of the large debug program first adjusts 600,000 addresses, and tests start it thousands of
+    // times.
     if env::var("PROFILE").is_ok_and(|name| name == "debug")
         && env::var("TARGET").is_ok_and(|name| name.ends_with("linux-gnu"))
     {
@@ -34,8 +37,8 @@ fn checked_out_commit() -> Option<String> {
     if !Path::new(ROOT).join(".git").exists() {
         return None;
     }
-    // A checkout and a commit both add to the log of HEAD, which each worktree has for itself. For a missing path, cargo would run this
-    // script in each build.
+    // A checkout and a commit both add to the log of HEAD, which each worktree has for itself. For a missing path,
+    // cargo would run this script in each build.
     for name in ["HEAD", "logs/HEAD", "reftable"] {
         let path = Path::new(ROOT).join(git(&["rev-parse", "--git-path", name])?);
         if path.exists() {

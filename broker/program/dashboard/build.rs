@@ -1,5 +1,5 @@
-//! Builds the dashboard and the interpreter of scripts, and lists their files for the crate. If a build fails, its list is empty: the
-//! broker works without it.
+//! Builds the dashboard and the interpreter of scripts, and lists their files for the crate. If a build fails, its list
+//! is empty: the broker works without it.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};

@@ -1,17 +1,19 @@
-//! The example modules in Rust (`plugins/examples`) as WebAssembly, for `levada serve --demo` and for tests. This crate's build
-//! script builds them from source. Not here: the conversion to components, which the broker does at upload.
+//! The example modules in Rust (`plugins/examples`) as WebAssembly, for `levada serve --demo` and for tests. This
+//! crate's build script builds them from source. Not here: the conversion to components, which the broker does at
+//! upload.
 
 /// An example module.
 #[derive(Clone, Copy, Debug)]
 pub struct Example {
     /// The name of its directory, such as `json-filter`.
     pub name: &'static str,
-    /// A core module for `wasm32-unknown-unknown`, with the sections of `wit-bindgen` that the conversion to a component needs.
+    /// A core module for `wasm32-unknown-unknown`, with the sections of `wit-bindgen` that the conversion to a
+    /// component needs.
     pub wasm: &'static [u8],
 }
 
-/// Returns all example modules, sorted by name. The list is empty without the feature `modules`, and if the build had no Rust
-/// target for WebAssembly.
+/// Returns all example modules, sorted by name. The list is empty without the feature `modules`, and if the build had
+/// no Rust target for WebAssembly.
 #[must_use]
 pub const fn examples() -> &'static [Example] {
     EXAMPLES

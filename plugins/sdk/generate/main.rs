@@ -1,5 +1,5 @@
-//! Writes the Rust bindings of the contract to `plugins/sdk/src/bindings`: one file for each interface that a module may
-//! export, so that a module exports only what it has.
+//! Writes the Rust bindings of the contract to `plugins/sdk/src/bindings`: one file for each interface that a module
+//! may export, so that a module exports only what it has.
 
 use std::path::Path;
 

@@ -5,11 +5,11 @@ use serde::de::DeserializeOwned;
 
 use crate::{Call, Fault, Module, Record};
 
-/// Adds records to accumulators, and computes values from them. The broker manages groups, windows, time and the accumulators. The
-/// module keeps no state between calls.
+/// Adds records to accumulators, and computes values from them. The broker manages groups, windows, time and the
+/// accumulators. The module keeps no state between calls.
 pub trait Aggregator: Module {
-    /// The state of a group; the default is that of a group without records. The broker stores it as JSON, unless you implement
-    /// [`write`](Self::write) and [`read`](Self::read). It may have up to 64 KiB.
+    /// The state of a group; the default is that of a group without records. The broker stores it as JSON, unless you
+    /// implement [`write`](Self::write) and [`read`](Self::read). It may have up to 64 KiB.
     type Accumulator: Default + Serialize + DeserializeOwned;
 
     /// The value of a group, which is written as JSON.

@@ -8,8 +8,8 @@ pub use crate::bindings::assignor::exports::levada::plugin::assignor::{
 
 /// Assigns the partitions of topics to the members of a group.
 pub trait Assignor: Module {
-    /// Returns the partitions of each member, in the order of `input.members`. Each partition of a topic with subscribers must be
-    /// assigned to exactly one of them. Equal inputs must have equal results.
+    /// Returns the partitions of each member, in the order of `input.members`. Each partition of a topic with
+    /// subscribers must be assigned to exactly one of them. Equal inputs must have equal results.
     ///
     /// # Errors
     /// When the module cannot assign the partitions. Then the broker's own assignor does.

@@ -1,8 +1,8 @@
-//! The contract in Rust, as `wit-bindgen` generates it: one module for each interface that a module may export, so that a module
-//! exports only what it has. `base` has the types that they share.
+//! The contract in Rust, as `wit-bindgen` generates it: one module for each interface that a module may export, so that
+//! a module exports only what it has. `base` has the types that they share.
 //!
-//! The generated files are committed, because the generator needs more time to build than all modules together. After a change
-//! of the contract run `.ci/generate`.
+//! The generated files are committed, because the generator needs more time to build than all modules together. After a
+//! change of the contract run `.ci/generate`.
 
 #![allow(
     unsafe_code,

@@ -1,7 +1,8 @@
 //! The macro that exports a module, and the code between the contract's functions and a module's traits.
 
-/// Exports a module: `export!(MyModule: filter)`. After the colon, name one or more extension points: `filter` or `transform`,
-/// `partitioner`, `assignor`, `aggregator`, `stateful`. The module must implement the traits of these names.
+/// Exports a module: `export!(MyModule: filter)`. After the colon, name one or more extension points: `filter` or
+/// `transform`, `partitioner`, `assignor`, `aggregator`, `stateful`. The module must implement the traits of these
+/// names.
 #[macro_export]
 macro_rules! export {
     ($module:ty: $($world:ident),+ $(,)?) => {

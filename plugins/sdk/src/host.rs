@@ -15,8 +15,8 @@ pub enum Level {
 
 /// Writes to the module's log, which `levada module logs NAME` prints: `log(Level::Info, &format!("{count} records"))`.
 ///
-/// A module for `wasm32-unknown-unknown` has no standard output: the output of `println!` and `eprintln!` is lost. The broker
-/// truncates a line after 1 KiB. Of one call it keeps at most 100 lines, and counts the others.
+/// A module for `wasm32-unknown-unknown` has no standard output: the output of `println!` and `eprintln!` is lost. The
+/// broker truncates a line after 1 KiB. Of one call it keeps at most 100 lines, and counts the others.
 pub fn log(level: Level, message: &str) {
     imported::log(level, message);
 }
@@ -26,8 +26,8 @@ pub fn counter(name: &str, delta: u64) {
     imported::counter(name, delta);
 }
 
-/// Makes a panic write its message and location to the module's log before it stops the instance. The broker uses the last
-/// error as the reason.
+/// Makes a panic write its message and location to the module's log before it stops the instance. The broker uses the
+/// last error as the reason.
 #[cfg(target_arch = "wasm32")]
 pub(crate) fn log_panics() {
     std::panic::set_hook(Box::new(|panic| {

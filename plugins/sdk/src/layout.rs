@@ -1,5 +1,6 @@
-//! The byte layouts of the contract for modules: readers of calls, and writers of results. `plugins/wit/0.1.0/layouts.md` and
-//! `plugins/wit/stateful-0.1.0/events.md` describe them. Module authors use records, never these bytes.
+//! The byte layouts of the contract for modules: readers of calls, and writers of results.
+//! `plugins/wit/0.1.0/layouts.md` and `plugins/wit/stateful-0.1.0/events.md` describe them. Module authors use records,
+//! never these bytes.
 
 mod answers;
 mod batch;

@@ -1,4 +1,5 @@
-//! Write modules for Levada: filters, transforms, partitioners, assignors, aggregators and stateful modules, as WebAssembly.
+//! Write modules for Levada: filters, transforms, partitioners, assignors, aggregators and stateful modules, as
+//! WebAssembly.
 //!
 //! A complete filter, which keeps strong earthquakes:
 //!
@@ -41,11 +42,11 @@
 //! Its `Cargo.toml` needs `crate-type = ["cdylib"]`. `cargo build --release --target wasm32-wasip1` then creates
 //! a `.wasm` file for the broker. [`testing`] runs a module in native tests, with the same bytes that the broker sends.
 //!
-//! A module names the parts of a record that it reads ([`Module::FIELDS`]); other parts are null. The only clock and source of
-//! random numbers is [`Call`], so that the broker can repeat a call and get the same result. A module may write to its log
-//! ([`log`]) and has counters ([`counter`]). A panic stops the instance. Then the broker finds
-//! the record that caused it, writes the record's offset and the message to the module's log, and handles the record as its user
-//! configured.
+//! A module names the parts of a record that it reads ([`Module::FIELDS`]); other parts are null. The only clock and
+//! source of random numbers is [`Call`], so that the broker can repeat a call and get the same result. A module may
+//! write to its log ([`log`]) and has counters ([`counter`]). A panic stops the instance. Then the broker finds the
+//! record that caused it, writes the record's offset and the message to the module's log, and handles the record as its
+//! user configured.
 //!
 //! Not here: the contract itself (`plugins/wit`), which this crate hides.
 

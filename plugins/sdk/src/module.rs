@@ -13,11 +13,13 @@ pub trait Module: Sized + 'static {
     /// The parts of a record that it reads, such as `Fields::KEY.union(Fields::VALUE)`. Fewer parts are faster.
     const FIELDS: Fields;
 
-    /// A JSON Schema (2020-12) for the config. The broker checks every config against it, and reports errors to the user.
+    /// A JSON Schema (2020-12) for the config. The broker checks every config against it, and reports errors to the
+    /// user.
     const CONFIG_SCHEMA: Option<&'static str> = None;
 
-    /// The version of an aggregator's accumulators, or of a stateful module's states. Increase it when their form changes, and convert
-    /// the old ones in [`Aggregator::migrate`](crate::Aggregator::migrate) or [`Stateful::migrate`](crate::Stateful::migrate).
+    /// The version of an aggregator's accumulators, or of a stateful module's states. Increase it when their form
+    /// changes, and convert the old ones in [`Aggregator::migrate`](crate::Aggregator::migrate) or
+    /// [`Stateful::migrate`](crate::Stateful::migrate).
     const STATE_VERSION: u32 = 0;
 
     /// Creates the module from its config.
@@ -42,8 +44,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns a random number for an index, such as that of a record. It is always the same for the same index and seed
-    /// (SplitMix64).
+    /// Returns a random number for an index, such as that of a record. It is always the same for the same index and
+    /// seed (SplitMix64).
     #[must_use]
     pub fn random(self, index: u64) -> u64 {
         let mut mixed = self.seed.wrapping_add(index.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));

@@ -4,13 +4,13 @@ use crate::{KeyRecord, Module};
 
 /// Chooses the partition of records that name none.
 pub trait Partitioner: Module {
-    /// Returns the record's partition, from 0 to below `partition_count`, which is at least 1. Equal keys must get equal partitions
-    /// while the count stays the same.
+    /// Returns the record's partition, from 0 to below `partition_count`, which is at least 1. Equal keys must get
+    /// equal partitions while the count stays the same.
     fn partition(&self, record: &KeyRecord<'_>, partition_count: u32) -> u32;
 }
 
-/// Returns the partition that the broker and every Kafka client would choose: murmur2 of the key. All records of a call without
-/// a key go to one random partition.
+/// Returns the partition that the broker and every Kafka client would choose: murmur2 of the key. All records of a call
+/// without a key go to one random partition.
 #[must_use]
 pub fn default_partition(record: &KeyRecord<'_>, partition_count: u32) -> u32 {
     match record.key {
@@ -19,8 +19,8 @@ pub fn default_partition(record: &KeyRecord<'_>, partition_count: u32) -> u32 {
     }
 }
 
-/// Returns the 32-bit `MurmurHash2` (Austin Appleby, public domain) with Kafka's seed 0x9747b28c. For a partition, Kafka clears
-/// the top bit and takes the remainder.
+/// Returns the 32-bit `MurmurHash2` (Austin Appleby, public domain) with Kafka's seed 0x9747b28c. For a partition,
+/// Kafka clears the top bit and takes the remainder.
 #[must_use]
 pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;

@@ -7,7 +7,8 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use thiserror::Error;
 
-/// A JSON pointer (RFC 6901): `/user/id`, `/items/0`. The empty text is the whole value. Use it in configs that name a field.
+/// A JSON pointer (RFC 6901): `/user/id`, `/items/0`. The empty text is the whole value. Use it in configs that name a
+/// field.
 ///
 /// ```
 /// use levada_plugin::Pointer;
@@ -48,8 +49,8 @@ impl Pointer {
         &self.tokens
     }
 
-    /// Returns the value at this path, or none. If an object has several members with one name, the last one counts. `T` may be a
-    /// number, a text, any type of your own, or `&RawValue` of `serde_json` for the unchanged JSON text.
+    /// Returns the value at this path, or none. If an object has several members with one name, the last one counts.
+    /// `T` may be a number, a text, any type of your own, or `&RawValue` of `serde_json` for the unchanged JSON text.
     ///
     /// # Errors
     /// When `json` is not JSON, or the value is not a `T`.

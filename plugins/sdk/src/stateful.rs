@@ -1,4 +1,5 @@
-//! Stateful modules, which have a state and a timer for each key. Not here: the JSON form of their calls (`layout::events`).
+//! Stateful modules, which have a state and a timer for each key. Not here: the JSON form of their calls
+//! (`layout::events`).
 
 use std::borrow::Cow;
 
@@ -7,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Call, Emitted, Fault, Module, Pointer};
 
-/// Handles the records and timers of keys. The broker stores a state and one timer for each key. It passes both in with an event,
-/// and stores what the module returns. The module keeps no state between calls.
+/// Handles the records and timers of keys. The broker stores a state and one timer for each key. It passes both in with
+/// an event, and stores what the module returns. The module keeps no state between calls.
 ///
 /// This module passes the first record of each key, and then no other for a minute:
 ///
@@ -49,11 +50,12 @@ use crate::{Call, Emitted, Fault, Module, Pointer};
 /// assert_eq!(key.state, None);
 /// ```
 pub trait Stateful: Module {
-    /// The state of a key. The broker stores it as JSON, by default of up to 64 KiB, which queries and dead letters show. Its JSON must not be
-    /// `null`, so use neither `()` nor an `Option`.
+    /// The state of a key. The broker stores it as JSON, by default of up to 64 KiB, which queries and dead letters
+    /// show. Its JSON must not be `null`, so use neither `()` nor an `Option`.
     type State: Serialize + DeserializeOwned;
 
-    /// Returns the reaction to a record or a timer. It must depend only on the event: the broker may send an event again.
+    /// Returns the reaction to a record or a timer. It must depend only on the event: the broker may send an event
+    /// again.
     ///
     /// # Errors
     /// When the module cannot handle the event. The event then changes nothing, and the processor's `on_error` decides.
@@ -173,10 +175,11 @@ impl<S> Reaction<S> {
         Self { timer_ms: Update::Remove, ..self }
     }
 
-    /// Adds a record for the sink. A reaction has up to 100 records. Their values must be JSON, and their keys and headers UTF-8.
+    /// Adds a record for the sink. A reaction has up to 100 records. Their values must be JSON, and their keys and
+    /// headers UTF-8.
     ///
-    /// Parts that are not set are those of the event's record, so `Emitted::new()` passes that record. For a timer, they are the
-    /// group key, no headers and the timer's time, and the record needs a value or must be a tombstone.
+    /// Parts that are not set are those of the event's record, so `Emitted::new()` passes that record. For a timer,
+    /// they are the group key, no headers and the timer's time, and the record needs a value or must be a tombstone.
     pub fn emit(mut self, record: Emitted) -> Self {
         self.emit.push((record.to.clone(), record));
         self

@@ -106,8 +106,8 @@ pub fn filter<M: Filter>(module: &M, records: &[TestRecord]) -> Vec<bool> {
     kept
 }
 
-/// Returns the results of a transform: for each record the records that replace it, or the reason why it is rejected. A record
-/// that passes is replaced by itself, and a dropped one by none.
+/// Returns the results of a transform: for each record the records that replace it, or the reason why it is rejected. A
+/// record that passes is replaced by itself, and a dropped one by none.
 ///
 /// # Panics
 /// When the call fails.
@@ -115,7 +115,8 @@ pub fn transform<M: Transform>(module: &M, records: &[TestRecord]) -> Vec<Result
     verdicts(module, records).into_iter().zip(records).map(|(verdict, record)| outcome(verdict, record)).collect()
 }
 
-/// Returns the verdicts themselves, which also have the outputs that records name. [`Verdict::Replace`] becomes [`Verdict::Emit`].
+/// Returns the verdicts themselves, which also have the outputs that records name. [`Verdict::Replace`] becomes
+/// [`Verdict::Emit`].
 ///
 /// # Panics
 /// When the call fails.
@@ -145,8 +146,8 @@ pub fn partition<M: Partitioner>(module: &M, records: &[TestRecord], partition_c
 /// Returns the partitions of each member, after the same checks as in the broker.
 ///
 /// # Panics
-/// When the call fails, or the result breaks a rule: one list for each member, and each partition of a topic with subscribers
-/// assigned to exactly one of them.
+/// When the call fails, or the result breaks a rule: one list for each member, and each partition of a topic with
+/// subscribers assigned to exactly one of them.
 pub fn assign<M: Assignor>(module: &M, input: &AssignorInput) -> Vec<Vec<TopicPartition>> {
     let lists = returned(module.assign(input));
     assert_eq!(lists.len(), input.members.len(), "a list for each member");

@@ -6,8 +6,8 @@ use crate::{Module, Record};
 
 /// Keeps or drops records: as a step of a processor, or as the filter of a read or subscription.
 pub trait Filter: Module {
-    /// Returns whether to keep the record. The result must depend only on the record and its [`call`](Record::call): the broker
-    /// chooses the size of the batches, and may send records again.
+    /// Returns whether to keep the record. The result must depend only on the record and its [`call`](Record::call):
+    /// the broker chooses the size of the batches, and may send records again.
     fn keep(&self, record: &Record<'_>) -> bool;
 }
 
@@ -28,13 +28,13 @@ pub enum Verdict {
     Replace(Emitted),
     /// These records replace it, in this order: up to 100, or the step's `records_max`. An empty list drops it.
     Emit(Vec<Emitted>),
-    /// The record is invalid, with the reason (up to 1 KiB). As a validator, this rejects the request, and the producer gets the
-    /// reason. A processor handles the record as its `on_error` says.
+    /// The record is invalid, with the reason (up to 1 KiB). As a validator, this rejects the request, and the producer
+    /// gets the reason. A processor handles the record as its `on_error` says.
     Reject(String),
 }
 
-/// A record that replaces another. Parts that are not set are copied from the replaced record, also parts that the module does not
-/// read.
+/// A record that replaces another. Parts that are not set are copied from the replaced record, also parts that the
+/// module does not read.
 ///
 /// ```
 /// use levada_plugin::{Emitted, Verdict};

@@ -88,8 +88,8 @@ impl Language {
         }
     }
 
-    /// The commands that take a new project to a tested module that runs in the broker, for the project's directory. `build.sh`
-    /// has those of the next functions.
+    /// The commands that take a new project to a tested module that runs in the broker, for the project's directory.
+    /// `build.sh` has those of the next functions.
     #[must_use]
     pub fn commands(self, name: &str, world: World) -> Vec<String> {
         let mut commands =

@@ -1,6 +1,6 @@
-//! The projects that `levada module new` writes: a module in one of several languages. Each project contains the SDK, and what its build
-//! needs of the contract, in its directory `levada`. So it can be built anywhere. Not here: the command itself, and the toolchains of
-//! the languages.
+//! The projects that `levada module new` writes: a module in one of several languages. Each project contains the SDK,
+//! and what its build needs of the contract, in its directory `levada`. So it can be built anywhere. Not here: the
+//! command itself, and the toolchains of the languages.
 
 mod contents;
 mod language;
@@ -28,8 +28,8 @@ pub enum WriteProjectError {
     },
 }
 
-/// Writes a project for a module into the directory `dir`, which must be empty or not exist. `name` is any name that the broker
-/// accepts. Returns the paths of the files in the project, sorted.
+/// Writes a project for a module into the directory `dir`, which must be empty or not exist. `name` is any name that
+/// the broker accepts. Returns the paths of the files in the project, sorted.
 ///
 /// # Errors
 /// When the directory is not empty, or a file cannot be written. Files that were written before the error
@@ -72,7 +72,8 @@ fn io_error(path: &Path, source: io::Error) -> WriteProjectError {
     WriteProjectError::Io { path: path.to_owned(), source }
 }
 
-/// Converts a module's name to a package name for cargo and Go. Packages that share a target directory need different names.
+/// Converts a module's name to a package name for cargo and Go. Packages that share a target directory need different
+/// names.
 fn package_name(name: &str) -> String {
     let package: String = name.replace('.', "-").chars().take(64).collect();
     if package.starts_with(|first: char| first.is_ascii_alphabetic()) { package } else { format!("module-{package}") }

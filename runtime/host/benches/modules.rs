@@ -1,9 +1,9 @@
-//! Compares modules with native code in the same run: calls with 128 records, whose values have 100 bytes, on a thread of the
-//! host. Also measures the change to that thread, the effect of an endless module on another one, and the time to compile and load
-//! modules.
+//! Compares modules with native code in the same run: calls with 128 records, whose values have 100 bytes, on a thread
+//! of the host. Also measures the change to that thread, the effect of an endless module on another one, and the time
+//! to compile and load modules.
 //!
-//! `cargo bench -p levada-host`. The first table has CPU times of the thread. Each figure is the median of several runs, in which
-//! native code and module take turns.
+//! `cargo bench -p levada-host`. The first table has CPU times of the thread. Each figure is the median of several
+//! runs, in which native code and module take turns.
 #![expect(clippy::print_stdout, reason = "a bench reports on its standard output")]
 
 use std::hint::black_box;

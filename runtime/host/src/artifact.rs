@@ -1,9 +1,9 @@
 //! The host's directory of compiled modules: components, machine code for a version and configuration of wasmtime, and
 //! descriptions. All of it is derived: files that are missing, damaged or of another version are created again.
 //!
-//! Loaded machine code is trusted, so only this file writes to the directory. Only the broker's user may access it. Files
-//! are created under another name and renamed when they are complete, and each has a checksum in the manifest, which is written
-//! last.
+//! Loaded machine code is trusted, so only this file writes to the directory. Only the broker's user may access it.
+//! Files are created under another name and renamed when they are complete, and each has a checksum in the manifest,
+//! which is written last.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
@@ -181,16 +181,17 @@ impl Artifacts {
 /// Loads machine code that the compiler has just returned.
 #[expect(unsafe_code, reason = "machine code is trusted, and this comes from the compiler only")]
 pub(crate) fn load_compiled(code: &[u8], engine: &Engine) -> wasmtime::Result<Component> {
-    // SAFETY: the callers pass only what `Engine::precompile_component` returned, in this process or in the compiler's process
-    // that it started.
+    // SAFETY: the callers pass only what `Engine::precompile_component` returned, in this process or in the compiler's
+    // process that it started.
     unsafe { Component::deserialize(engine, code) }
 }
 
 #[expect(unsafe_code, reason = "machine code is trusted; see the top of this file")]
 fn load_file(path: &Path, engine: &Engine) -> Option<Component> {
-    // SAFETY: only this user may write to the file's directory. `write` wrote the file from what `Engine::precompile_component`
-    // returned, and its checksum is verified. The file never changes: it is only replaced by renaming another over it, which does
-    // not change mapped pages. wasmtime itself rejects code of another version or configuration.
+    // SAFETY: only this user may write to the file's directory. `write` wrote the file from what
+    // `Engine::precompile_component` returned, and its checksum is verified. The file never changes: it is only
+    // replaced by renaming another over it, which does not change mapped pages. wasmtime itself rejects code of another
+    // version or configuration.
     let loaded = unsafe { Component::deserialize_file(engine, path) };
     loaded.ok()
 }

@@ -1,10 +1,10 @@
-//! The compiler: encodes components, compiles them, and checks schemas and configs. An uploaded file decides how much time and
-//! memory this native code needs, and it cannot be interrupted. So it runs in a process of its own, and the operating system
-//! limits its CPU time, and on Linux its memory.
+//! The compiler: encodes components, compiles them, and checks schemas and configs. An uploaded file decides how much
+//! time and memory this native code needs, and it cannot be interrupted. So it runs in a process of its own, and the
+//! operating system limits its CPU time, and on Linux its memory.
 //!
 //! The host starts the process for each task, writes the task's code and the input to its standard input, and reads the
-//! output from its standard output, up to a maximum size. Not here: what the process does (`compiler/program`), and the checks
-//! of sizes before (`inspect`), which reject most modules that would fail.
+//! output from its standard output, up to a maximum size. Not here: what the process does (`compiler/program`), and the
+//! checks of sizes before (`inspect`), which reject most modules that would fail.
 
 mod go;
 mod program;
@@ -59,7 +59,8 @@ pub(crate) enum Task {
     Compile(Meter),
     /// Checks whether a text is a JSON Schema.
     Schema,
-    /// Checks a config against a schema. The input is the schema's length (8 bytes, big-endian), the schema, the config.
+    /// Checks a config against a schema. The input is the schema's length (8 bytes, big-endian), the schema, the
+    /// config.
     Config,
 }
 
@@ -189,8 +190,8 @@ fn process_error(error: io::Error) -> TaskError {
     TaskError::Host(format!("the compiler's process failed: {error}"))
 }
 
-/// Converts the status of a process that did not exit by itself. The input can cause only a few signals. Others come from an
-/// operator or from a system without memory, so the input is not the cause.
+/// Converts the status of a process that did not exit by itself. The input can cause only a few signals. Others come
+/// from an operator or from a system without memory, so the input is not the cause.
 fn stopped(status: ExitStatus, task: Task) -> TaskError {
     let cpu_s = task.limits().cpu_s;
     let memory_bytes = MemoryBudget::Compiler.bytes();

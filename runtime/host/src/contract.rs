@@ -381,7 +381,8 @@ impl<T> Finder<'_, T> {
     }
 }
 
-/// Gives an interpreter its script, as `plugins/interpreter/interpreter.wit` describes it. Returns the world of the script.
+/// Gives an interpreter its script, as `plugins/interpreter/interpreter.wit` describes it. Returns the world of the
+/// script.
 pub(crate) fn load_script<T: 'static>(
     store: &mut Store<T>,
     instance: &Instance,

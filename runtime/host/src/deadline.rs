@@ -1,6 +1,6 @@
-//! Deadlines of calls: a thread of the operating system changes wasmtime's epoch every few milliseconds, and then each running
-//! call compares its CPU time with its limit. An async runtime would do this late while it is busy. While no call runs, the
-//! thread sleeps.
+//! Deadlines of calls: a thread of the operating system changes wasmtime's epoch every few milliseconds, and then each
+//! running call compares its CPU time with its limit. An async runtime would do this late while it is busy. While no
+//! call runs, the thread sleeps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,13 +12,13 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The time between two checks of running calls.
 const TICK: Duration = Duration::from_millis(5);
-/// After so many ticks without a call the thread sleeps. To wake it takes longer than a short call, so it does not sleep
-/// between the calls of a busy module.
+/// After so many ticks without a call the thread sleeps. To wake it takes longer than a short call, so it does not
+/// sleep between the calls of a busy module.
 const IDLE_TICKS_MAX: u32 = 40;
 
-/// Measures a call: by the monotonic clock until the first tick, which most calls do not reach, and by the CPU time of its
-/// thread after it. So a busy machine does not stop modules. To read the CPU time at the start of every call would cost half
-/// as much as a short call.
+/// Measures a call: by the monotonic clock until the first tick, which most calls do not reach, and by the CPU time of
+/// its thread after it. So a busy machine does not stop modules. To read the CPU time at the start of every call would
+/// cost half as much as a short call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallTimer {
     started: Instant,

@@ -1,4 +1,5 @@
-//! The configuration of wasmtime: one engine with deadlines, and one that counts instructions, created at its first use.
+//! The configuration of wasmtime: one engine with deadlines, and one that counts instructions, created at its first
+//! use.
 
 use std::sync::{Arc, OnceLock};
 
@@ -79,9 +80,9 @@ impl Engines {
     }
 }
 
-/// Creates an engine with a pool of instances, and returns how many fit. Each has 4 GiB of addresses, so that code needs no
-/// bounds checks; if the system has too few addresses, the pool has fewer instances. The pool has all memories and tables that
-/// its instances may use, so an instance that may start also finds these.
+/// Creates an engine with a pool of instances, and returns how many fit. Each has 4 GiB of addresses, so that code
+/// needs no bounds checks; if the system has too few addresses, the pool has fewer instances. The pool has all memories
+/// and tables that its instances may use, so an instance that may start also finds these.
 fn pooled() -> wasmtime::Result<(Engine, usize)> {
     let mut instances = u32::try_from(MODULES_INSTANCES_MAX).expect("a small number");
     if let Some(addresses) = addresses_max() {

@@ -1,7 +1,7 @@
 //! The host: compiles modules, stores the compiled files, and returns module versions.
 //!
-//! A compilation has several limits: `inspect` checks sizes before it, only one runs at a time, and its process has limits of
-//! CPU time and memory (`compiler`). The steps before and after it run on a thread with a large stack.
+//! A compilation has several limits: `inspect` checks sizes before it, only one runs at a time, and its process has
+//! limits of CPU time and memory (`compiler`). The steps before and after it run on a thread with a large stack.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;

@@ -1,4 +1,5 @@
-//! The functions that modules may import: their log and counters, their `records`, and WASI without files and network (`wasi`).
+//! The functions that modules may import: their log and counters, their `records`, and WASI without files and network
+//! (`wasi`).
 
 use levada_extension::{LogLevel, ModuleLoadError};
 use levada_model::limits::{MODULE_COUNTER_NAME_BYTES_MAX, MODULE_IMPORT_INSTRUCTIONS, MODULE_LOG_LINE_BYTES_MAX};
@@ -71,8 +72,8 @@ fn link_host(linker: &mut Linker<State>) -> wasmtime::Result<()> {
     })
 }
 
-/// Subtracts the cost of a call of the host, where instructions are counted. Otherwise a module could use the host's CPU time
-/// without instructions of its own.
+/// Subtracts the cost of a call of the host, where instructions are counted. Otherwise a module could use the host's
+/// CPU time without instructions of its own.
 pub(crate) fn charge(store: &mut StoreContextMut<'_, State>, bytes: usize) -> wasmtime::Result<()> {
     if store.data().meter == Meter::Instructions {
         let left = store.get_fuel()?.checked_sub(MODULE_IMPORT_INSTRUCTIONS + bytes as u64);

@@ -1,5 +1,5 @@
-//! Checks a module's sizes, imports and exports before it is compiled or run. These limits also bound the compiler's time and
-//! memory.
+//! Checks a module's sizes, imports and exports before it is compiled or run. These limits also bound the compiler's
+//! time and memory.
 
 use levada_extension::ModuleLoadError;
 use levada_model::limits::MODULE_BYTES_MAX;
@@ -20,8 +20,8 @@ const FUNCTIONS_MAX: u64 = 100_000;
 const FUNCTION_BYTES_MAX: u64 = 512 << 10;
 /// Most local variables of a function.
 const LOCALS_MAX: u64 = 20_000;
-/// Most local variables times levels of nested blocks in a function. Where blocks join, the compiler may need a value for
-/// each variable at each level. Without this limit, half a megabyte of code can need hundreds of gigabytes.
+/// Most local variables times levels of nested blocks in a function. Where blocks join, the compiler may need a value
+/// for each variable at each level. Without this limit, half a megabyte of code can need hundreds of gigabytes.
 const LOCALS_TIMES_LEVELS_MAX: u64 = 4_000_000;
 /// Most parameters and results of a function type. Each block and call with this type passes them all.
 const TYPE_VALUES_MAX: u64 = 100;

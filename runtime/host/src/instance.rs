@@ -17,13 +17,15 @@ use crate::source_lines;
 use crate::state::{LogLines, MemoryDenied, State};
 use crate::telemetry::{CallEnd, Telemetry};
 
-/// All instances start with the same seed, so that they draw the same numbers in `init`. Only an upload keeps this time.
+/// All instances start with the same seed, so that they draw the same numbers in `init`. Only an upload keeps this
+/// time.
 const START: Moment = Moment { time: Timestamp(0), seed: 0 };
 /// The beginning of the reason of each call that reaches its deadline.
 pub(crate) const TOO_LONG: &str = "it took too long";
 /// More instructions than any call can have in its time.
 const ANY_INSTRUCTIONS: u64 = 1 << 60;
-/// Most bytes that a module may pass to the host at once, measured in the host's memory. More is a trap, before any copy.
+/// Most bytes that a module may pass to the host at once, measured in the host's memory. More is a trap, before any
+/// copy.
 const PASSED_BYTES_MAX: usize = MODULE_ANSWER_BYTES_MAX + (1 << 20);
 
 /// All that is needed to start an instance of a version.
@@ -174,7 +176,8 @@ impl Instance {
         self.store.data().grown_bytes()
     }
 
-    /// Whether the instance uses more than half of its memory. Then the next call gets a new one, before this one fails.
+    /// Whether the instance uses more than half of its memory. Then the next call gets a new one, before this one
+    /// fails.
     pub(crate) fn is_full(&self) -> bool {
         self.store.data().memory.bytes() > self.store.data().memory.bytes_max() / 2
     }
@@ -227,8 +230,8 @@ fn convert_error(store: &mut Store<State>, error: &wasmtime::Error) -> CallError
     let state = store.data_mut();
     let trap = error.downcast_ref::<Trap>();
     let late = state.timer.expired || trap == Some(&Trap::OutOfFuel);
-    // If memory is denied while an instance starts, this is an error without a trap. Later `memory.grow` fails, and a module
-    // that cannot continue executes `unreachable`. Any other trap has another cause.
+    // If memory is denied while an instance starts, this is an error without a trap. Later `memory.grow` fails, and a
+    // module that cannot continue executes `unreachable`. Any other trap has another cause.
     let gave_up = trap.is_none_or(|trap| *trap == Trap::UnreachableCodeReached);
     if late {
         return CallError::Stopped { cause: StopCause::Deadline, reason: TOO_LONG.to_owned() };

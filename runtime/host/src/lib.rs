@@ -7,8 +7,8 @@
 //! - Permissions: a module may write to its log and change its counters. WASI has no files and no network.
 //! - Trust: an instance that trapped is never used again, and every result is checked (in `levada-extension`).
 //!
-//! Not here: names, versions and uses of modules (`broker/engine/engine`), the reaction to an error (the caller's), the byte layouts
-//! and the checks of results (`levada-extension`).
+//! Not here: names, versions and uses of modules (`broker/engine/engine`), the reaction to an error (the caller's), the
+//! byte layouts and the checks of results (`levada-extension`).
 
 mod artifact;
 mod compiler;

@@ -1,5 +1,5 @@
-//! What all instances share: a budget of memory, a maximum number of instances, and the idle instances, which are ended when
-//! others need their memory or their slots.
+//! What all instances share: a budget of memory, a maximum number of instances, and the idle instances, which are ended
+//! when others need their memory or their slots.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -95,7 +95,8 @@ impl InstanceKey {
         Self { version, config, principal: job_principal() }
     }
 
-    /// A config with rules has up to a megabyte, and each call looks for its instance. So the addresses are compared first.
+    /// A config with rules has up to a megabyte, and each call looks for its instance. So the addresses are compared
+    /// first.
     fn is_same(&self, other: &Self) -> bool {
         self.version == other.version
             && self.principal == other.principal
@@ -104,7 +105,8 @@ impl InstanceKey {
 }
 
 impl IdleInstances {
-    /// Removes and returns the most recently used instance with this key: its memory is most likely in the CPU's caches.
+    /// Removes and returns the most recently used instance with this key: its memory is most likely in the CPU's
+    /// caches.
     pub(crate) fn take(&self, key: &InstanceKey) -> Option<Instance> {
         let mut instances = self.instances.lock();
         let at = instances.iter().rposition(|(own, _)| own.is_same(key))?;

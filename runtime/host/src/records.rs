@@ -1,5 +1,5 @@
-//! The interface `records`: what a module can ask about the records of its call. Most modules never ask, so the answers are
-//! computed at the first question.
+//! The interface `records`: what a module can ask about the records of its call. Most modules never ask, so the answers
+//! are computed at the first question.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,5 +1,5 @@
-//! Checks configs against a module's JSON Schema. The schema is untrusted, like the module, and a few kilobytes of it can
-//! request a check that never ends. So the compiler's process does the check, under its limits.
+//! Checks configs against a module's JSON Schema. The schema is untrusted, like the module, and a few kilobytes of it
+//! can request a check that never ends. So the compiler's process does the check, under its limits.
 
 use std::collections::HashMap;
 

@@ -1,8 +1,8 @@
 //! Finds the author's line for a panic inside a Rust crate.
 //!
-//! The debug information of a module is untrusted and slow to read, so only the compiler's process reads it. That process makes the
-//! lines of a function's calls its name, as in `\n17 src/lib.rs:30`, where 17 is the offset of a call. The names
-//! are stored with the compiled code, and come with each trap.
+//! The debug information of a module is untrusted and slow to read, so only the compiler's process reads it. That
+//! process makes the lines of a function's calls its name, as in `\n17 src/lib.rs:30`, where 17 is the offset of a
+//! call. The names are stored with the compiled code, and come with each trap.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -30,7 +30,8 @@ pub(crate) fn line_of(frame: &FrameInfo) -> Option<&str> {
     frame.func_name()?.lines().skip(1).find_map(|line| line.strip_prefix(&offset))
 }
 
-/// A core module with lines in its names, and without its debug information. None if it has no lines of an author in Rust.
+/// A core module with lines in its names, and without its debug information. None if it has no lines of an author in
+/// Rust.
 pub(crate) fn with_lines_in_names(wasm: &[u8]) -> Option<Vec<u8>> {
     let mut module = Module::new();
     let mut debug_sections = HashMap::new();

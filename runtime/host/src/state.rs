@@ -111,7 +111,8 @@ impl State {
         self.memory.denied = None;
     }
 
-    /// Whether the call has to stop. New memory gives it more time, since the system needs long for the first write to a page.
+    /// Whether the call has to stop. New memory gives it more time, since the system needs long for the first write to
+    /// a page.
     pub(crate) fn check_deadline(&mut self) -> bool {
         let grown_mib = self.grown_bytes() >> 20;
         self.timer.tick(Duration::from_millis(grown_mib as u64 * MODULE_GROWTH_MIB_MS))
@@ -137,8 +138,8 @@ impl State {
         std::mem::take(&mut self.lines)
     }
 
-    /// Removes and returns the last message before the module stopped, such as that of a panic: the last error, or the last
-    /// line on standard error.
+    /// Removes and returns the last message before the module stopped, such as that of a panic: the last error, or the
+    /// last line on standard error.
     pub(crate) fn take_last_error(&mut self) -> Option<String> {
         let lines = &mut self.lines.lines;
         let at = last_line(lines, LogLevel::Error).or_else(|| last_line(lines, LogLevel::Warn))?;
@@ -185,7 +186,8 @@ impl State {
     }
 }
 
-/// The index of the last line with a level, without the notes that Rust's standard library adds after the message of a panic.
+/// The index of the last line with a level, without the notes that Rust's standard library adds after the message of a
+/// panic.
 fn last_line(lines: &[(LogLevel, String)], wanted: LogLevel) -> Option<usize> {
     lines.iter().rposition(|(level, line)| *level == wanted && !line.starts_with("note: "))
 }

@@ -116,7 +116,8 @@ impl Telemetry {
             ModuleCallError::InvalidResult(_) | ModuleCallError::Partitions(_) | ModuleCallError::Assignment(_) => {
                 totals.refused_answers += 1
             }
-            // `Unsupported` is a property of the module. The others were counted when the call stopped, or have another cause.
+            // `Unsupported` is a property of the module. The others were counted when the call stopped, or have another
+            // cause.
             ModuleCallError::Unsupported
             | ModuleCallError::Stopped { .. }
             | ModuleCallError::Busy(_)

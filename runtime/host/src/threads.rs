@@ -1,12 +1,12 @@
-//! The threads that modules run on. Each kind of work has a pool of its own, so that slow filters never use the threads of a
-//! validator. In a pool, each use of a module has a bounded queue. These rules keep threads free for quick jobs:
+//! The threads that modules run on. Each kind of work has a pool of its own, so that slow filters never use the threads
+//! of a validator. In a pool, each use of a module has a bounded queue. These rules keep threads free for quick jobs:
 //!
 //! - The principal with the fewest running jobs is next, and each principal leaves the reserve. Its queues take turns.
 //! - A queue gets further threads only while half of the pool is free.
 //! - A queue whose last job missed a deadline gets one thread, and all such queues together get a quarter of the pool.
 //!
-//! A pool has more threads than the machine has cores. Not here: the turns, in which the jobs that have a thread share the cores
-//! (`levada_threads::Scheduler`), and the deadlines, which stop a call (`deadline`).
+//! A pool has more threads than the machine has cores. Not here: the turns, in which the jobs that have a thread share
+//! the cores (`levada_threads::Scheduler`), and the deadlines, which stop a call (`deadline`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet, VecDeque};

@@ -1,8 +1,10 @@
-//! The CPU time that a call may use, and the words for a call that needs more. Not here: how it is measured (`deadline`).
+//! The CPU time that a call may use, and the words for a call that needs more. Not here: how it is measured
+//! (`deadline`).
 //!
-//! A call has two limits. It is *stopped* when it has used the time of a record and that of a start, so any call can do work that
-//! its instance needs only once. A call that returns after more than its *allowed* time is repeated in the same instance, and fails
-//! only if it is slow again. So the outcome does not depend on the earlier calls of the instance.
+//! A call has two limits. It is *stopped* when it has used the time of a record and that of a start, so any call can do
+//! work that its instance needs only once. A call that returns after more than its *allowed* time is repeated in the
+//! same instance, and fails only if it is slow again. So the outcome does not depend on the earlier calls of the
+//! instance.
 
 use std::time::Duration;
 

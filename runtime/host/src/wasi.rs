@@ -1,6 +1,7 @@
-//! WASI for modules that usual toolchains build. WASI has hundreds of functions and no list of them is needed: by default, the
-//! result of a function is created from its type and means "nothing exists". Only a few functions do something: standard output
-//! and error go to the module's log, and clocks and random numbers come from the call's time and seed.
+//! WASI for modules that usual toolchains build. WASI has hundreds of functions and no list of them is needed: by
+//! default, the result of a function is created from its type and means "nothing exists". Only a few functions do
+//! something: standard output and error go to the module's log, and clocks and random numbers come from the call's time
+//! and seed.
 //!
 //! Not here: the other imports of modules (`imports`).
 
@@ -158,8 +159,8 @@ fn release(value: &Val, store: &mut StoreContextMut<'_, State>) -> wasmtime::Res
     parts.into_iter().try_for_each(|value| release(value, store))
 }
 
-/// Creates the value of a type that means "nothing exists": zero, empty, none, or an error. Returns none if the type has no
-/// such value, or if the value would contain more than `left` others.
+/// Creates the value of a type that means "nothing exists": zero, empty, none, or an error. Returns none if the type
+/// has no such value, or if the value would contain more than `left` others.
 fn empty_value(ty: &Type, store: &mut StoreContextMut<'_, State>, left: &mut usize) -> wasmtime::Result<Option<Val>> {
     let Some(after) = left.checked_sub(1) else { return Ok(None) };
     *left = after;

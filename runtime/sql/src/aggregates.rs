@@ -1,7 +1,8 @@
 //! The aggregates of a query, as one [`Aggregator`](levada_extension::Aggregator).
 //!
-//! All aggregates are made of three parts: counts, exact sums, and lists of values. `broker/docs/internals/formats/sql-accumulator.md`
-//! describes how they are stored. Not here: windows and groups (`levada_streams`), and the descriptions for users (`functions`).
+//! All aggregates are made of three parts: counts, exact sums, and lists of values.
+//! `broker/docs/internals/formats/sql-accumulator.md` describes how they are stored. Not here: windows and groups
+//! (`levada_streams`), and the descriptions for users (`functions`).
 
 mod aggregator;
 mod bounded;

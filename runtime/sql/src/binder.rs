@@ -20,8 +20,8 @@ const TYPE_BYTES_PER_VISIT: usize = 16;
 
 /// What the names in an expression mean.
 pub(crate) trait Scope {
-    /// The position in the row and the type of an expression that the row has. Each subexpression is offered, from the outside.
-    /// A column needs an answer or an error. An aggregate or a module's function may get one.
+    /// The position in the row and the type of an expression that the row has. Each subexpression is offered, from the
+    /// outside. A column needs an answer or an error. An aggregate or a module's function may get one.
     fn resolve(&mut self, expr: &Expr, is_in_lambda: bool) -> Result<Option<(usize, Type)>, SqlError>;
 
     /// Gets the place of each quotient that has fewer decimals than it needs.
@@ -56,8 +56,8 @@ pub(crate) fn bind_as(expr: &Expr, ty: &Type, scope: &mut dyn Scope) -> Result<B
 }
 
 impl Binder<'_> {
-    /// It recurses for each level of the expression. So it leaves all work to functions that return before the next level.
-    /// With `wants_interval`, a difference is the interval between two times.
+    /// It recurses for each level of the expression. So it leaves all work to functions that return before the next
+    /// level. With `wants_interval`, a difference is the interval between two times.
     fn bind(&mut self, expr: &Expr, wants_interval: bool) -> Result<Operand, SqlError> {
         levada_model::cancellation_point();
         if let Some(known) = self.resolve(expr)? {

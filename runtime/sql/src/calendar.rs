@@ -1,4 +1,5 @@
-//! Lengths of time, and arithmetic with them on milliseconds since 1970. Not here: their types in expressions (`intervals`).
+//! Lengths of time, and arithmetic with them on milliseconds since 1970. Not here: their types in expressions
+//! (`intervals`).
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
@@ -21,7 +22,8 @@ const UNITS: [(&str, &[&str], Interval); 10] = [
     ("YEARS", &["Y", "YR"], Interval { months: 12, ms: 0 }),
     ("DECADES", &[], Interval { months: 120, ms: 0 }),
 ];
-/// Buckets of a fixed length count from Monday, 2000-01-03, as in DuckDB. Those of months count from the start of that year.
+/// Buckets of a fixed length count from Monday, 2000-01-03, as in DuckDB. Those of months count from the start of that
+/// year.
 const ORIGIN_MS: i64 = 946_857_600_000;
 const ORIGIN_YEAR: i64 = 2000;
 

@@ -138,7 +138,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The result of `CAST`. An integer loses the fraction, and a `DECIMAL` is rounded half up. A text becomes a JSON string.
+    /// The result of `CAST`. An integer loses the fraction, and a `DECIMAL` is rounded half up. A text becomes a JSON
+    /// string.
     ///
     /// # Errors
     /// If the value does not fit the type, or has a number for a time that is probably in another unit.
@@ -238,7 +239,8 @@ impl<'a> Value<'a> {
     }
 }
 
-/// The size of a list while it is converted. It can far exceed that of its source, because even `{}` gets all fields of a struct.
+/// The size of a list while it is converted. It can far exceed that of its source, because even `{}` gets all fields of
+/// a struct.
 #[derive(Default)]
 struct Size(usize);
 
@@ -277,8 +279,8 @@ fn misfit(text: &str, ty: &Type) -> Failure {
     }
 }
 
-/// Whether a text or an object that is no number is probably a decimal of Kafka Connect. Words are base64 too, but their
-/// letters after the first one have one case.
+/// Whether a text or an object that is no number is probably a decimal of Kafka Connect. Words are base64 too, but
+/// their letters after the first one have one case.
 fn looks_like_decimal(text: &str) -> bool {
     if text.starts_with(r#"{"scale":"#) {
         return true;

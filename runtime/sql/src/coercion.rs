@@ -56,8 +56,8 @@ impl Operand {
         self.convert_checked(Conversion::Implicit(to.clone()), to)
     }
 
-    /// Gives a constant the kind of this type, as ksqlDB does: a string can be a number or a boolean, and these can be a string.
-    /// Other values stay as they are.
+    /// Gives a constant the kind of this type, as ksqlDB does: a string can be a number or a boolean, and these can be
+    /// a string. Other values stay as they are.
     pub(crate) fn read_literal(&mut self, beside: &Type) {
         let read = match (self.bound.constant(), beside) {
             (Some(Value::String(text)), _) if beside.is_number() => number(text.trim()),
@@ -246,7 +246,8 @@ fn common_type(operands: &[Operand], common: fn(&Type, &Type) -> Option<Type>) -
     })
 }
 
-/// Gives the constants in a list the kind of its first other value. Without one, a time decides, or else the first constant.
+/// Gives the constants in a list the kind of its first other value. Without one, a time decides, or else the first
+/// constant.
 fn read_literals(operands: &mut [Operand]) -> Result<(), SqlError> {
     let typed = operands.iter().filter(|operand| !matches!(operand.ty(), Type::Null | Type::Json));
     let leader = typed.min_by_key(|operand| operand.bound.constant().is_some() && !operand.ty().is_time());
@@ -268,8 +269,8 @@ fn truth_of(text: &str) -> Option<bool> {
     words.into_iter().find(|(word, _)| word.starts_with(&start)).map(|found| found.1)
 }
 
-/// The type in which values of two types are compared; none if they cannot be. A text or a number of milliseconds is compared with
-/// a time as a time.
+/// The type in which values of two types are compared; none if they cannot be. A text or a number of milliseconds is
+/// compared with a time as a time.
 pub(crate) fn comparison_type(left: &Type, right: &Type) -> Option<Type> {
     match (left, right) {
         (time, Type::String) | (Type::String, time) if time.is_time() => Some(time.clone()),
@@ -281,7 +282,8 @@ pub(crate) fn comparison_type(left: &Type, right: &Type) -> Option<Type> {
     }
 }
 
-/// Whether it is the text of a date with a time of day. One time has many such texts, so JSON is compared with it as a time.
+/// Whether it is the text of a date with a time of day. One time has many such texts, so JSON is compared with it as a
+/// time.
 pub(crate) fn is_time_text(value: &Value<'_>) -> bool {
     matches!(value, Value::String(text) if text.contains(':') && levada_model::parse_date(text).is_ok())
 }

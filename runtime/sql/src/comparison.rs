@@ -1,4 +1,5 @@
-//! The comparison of two values of a record, after their conversions. Not here: which conversions they get (`coercion`).
+//! The comparison of two values of a record, after their conversions. Not here: which conversions they get
+//! (`coercion`).
 
 use std::cmp::Ordering;
 

@@ -1,8 +1,9 @@
-//! The `payload` of a message that Kafka Connect's JSON converter has written with its `schema`, as Debezium does by default.
+//! The `payload` of a message that Kafka Connect's JSON converter has written with its `schema`, as Debezium does by
+//! default.
 //!
-//! The schema says which strings are decimals in base64, and which unit each time has. A decimal becomes a number. A time stays
-//! the number that it is, so that queries can compute with it, and gets its unit when it becomes a time. Not here: what each value
-//! means ([`ConnectType`]).
+//! The schema says which strings are decimals in base64, and which unit each time has. A decimal becomes a number. A
+//! time stays the number that it is, so that queries can compute with it, and gets its unit when it becomes a time. Not
+//! here: what each value means ([`ConnectType`]).
 
 use std::borrow::Cow;
 
@@ -86,7 +87,8 @@ fn places_of(schema: &str) -> Option<ConnectPlaces> {
     }
 }
 
-/// Writes a value for the type `ty`. None if it stays as it is: it does not fit its schema, or `ty` asks for its stored form.
+/// Writes a value for the type `ty`. None if it stays as it is: it does not fit its schema, or `ty` asks for its stored
+/// form.
 fn write_value(kind: ConnectType, json: &str, ty: &Type, times: &mut StatedTimes, out: &mut Vec<u8>) -> Option<()> {
     let Some(time) = kind.time(json) else {
         return if ty.is_number() || *ty == Type::Json { kind.write_number(json, out) } else { None };

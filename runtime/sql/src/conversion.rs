@@ -19,7 +19,8 @@ pub(crate) enum Conversion {
     NumberOrTime,
     /// From JSON that must be a string. As texts, numbers would have a wrong order.
     Text,
-    /// From JSON to a text that is compared with a day such as `'2026-01-31'`. A time in another form gets the form of that day.
+    /// From JSON to a text that is compared with a day such as `'2026-01-31'`. A time in another form gets the form of
+    /// that day.
     Day,
     /// To the text by which a join compares JSON. `7`, `7.0` and `"7"` have the same one, and `"007"` has another.
     Key,

@@ -1,12 +1,13 @@
-//! Objects and arrays that a JSON string contains, as Debezium writes the documents of MongoDB and the JSON columns of other
-//! databases. A string is opened only where a query needs an object or an array.
+//! Objects and arrays that a JSON string contains, as Debezium writes the documents of MongoDB and the JSON columns of
+//! other databases. A string is opened only where a query needs an object or an array.
 
 use levada_model::json;
 
 /// The names with which MongoDB's Extended JSON gives a type to one value, as in `{"$numberLong":"5"}`.
 const WRAPPERS: [&str; 5] = ["$numberInt", "$numberLong", "$numberDouble", "$numberDecimal", "$date"];
 
-/// The object or array in a JSON string, with the plain values for MongoDB's numbers and dates. None for all other JSON.
+/// The object or array in a JSON string, with the plain values for MongoDB's numbers and dates. None for all other
+/// JSON.
 pub(crate) fn open_string(string: &str) -> Option<String> {
     let text = json::string(string)?;
     let inner = json::check(text.as_bytes()).ok().filter(|inner| inner.starts_with(['{', '[']))?;

@@ -1,4 +1,5 @@
-//! The formats of keys and values: which columns fit them, and their bytes. Not here: which columns a query reads (`rows`).
+//! The formats of keys and values: which columns fit them, and their bytes. Not here: which columns a query reads
+//! (`rows`).
 
 pub(crate) mod delimited;
 pub(crate) mod encoded;

@@ -1,6 +1,8 @@
-//! The table of all built-in functions, and the code of the scalar ones. The manual's page and `SHOW FUNCTIONS` come from the table.
+//! The table of all built-in functions, and the code of the scalar ones. The manual's page and `SHOW FUNCTIONS` come
+//! from the table.
 //!
-//! Arguments and results are ksqlDB's, unless a description says otherwise. Not here: the code of the aggregates (`aggregates`).
+//! Arguments and results are ksqlDB's, unless a description says otherwise. Not here: the code of the aggregates
+//! (`aggregates`).
 
 mod aggregates;
 mod arrays;

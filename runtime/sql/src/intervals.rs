@@ -1,8 +1,8 @@
 //! Intervals in expressions, and the operators on times. Not here: the arithmetic itself (`calendar`).
 //!
-//! An interval is a `STRUCT` of months and milliseconds, so formats and stored states need no type for it. Where a number is
-//! needed, it counts as its milliseconds. The difference of two times is such a number, or one of days. The planner
-//! follows its unit (`plan::expressions::meanings`).
+//! An interval is a `STRUCT` of months and milliseconds, so formats and stored states need no type for it. Where a
+//! number is needed, it counts as its milliseconds. The difference of two times is such a number, or one of days. The
+//! planner follows its unit (`plan::expressions::meanings`).
 
 use std::sync::LazyLock;
 
@@ -92,7 +92,8 @@ impl Operand {
 }
 
 impl TimeOperation {
-    /// None for the operators on numbers and texts. With `wants_interval`, JSON and integers count as times in a difference.
+    /// None for the operators on numbers and texts. With `wants_interval`, JSON and integers count as times in a
+    /// difference.
     pub(crate) fn of(operator: Operator, left: &Type, right: &Type, wants_interval: bool) -> Option<Self> {
         use Operator::{Add, Divide, Multiply, Subtract};
         use Type::{BigInt, Date, Int, Json, Null};
@@ -149,7 +150,8 @@ impl TimeOperation {
     }
 }
 
-/// Whether `a - b` as an operand of this expression is the interval between two times. `is_wanted` is the answer for its parent.
+/// Whether `a - b` as an operand of this expression is the interval between two times. `is_wanted` is the answer for
+/// its parent.
 pub(crate) fn wants_intervals(expr: &Expr, is_wanted: bool) -> bool {
     match &expr.kind {
         ExprKind::Call { name, .. } => {
@@ -223,7 +225,8 @@ fn difference(left: &mut Operand, right: &mut Operand, is_interval: bool) -> Res
     }))
 }
 
-/// Whether its text shows that it is an interval. The binder must know that before it has the types of the other operands.
+/// Whether its text shows that it is an interval. The binder must know that before it has the types of the other
+/// operands.
 fn is_written_interval(expr: &Expr) -> bool {
     match &expr.kind {
         ExprKind::Call { name, .. } => name.is("INTERVAL"),

@@ -1,5 +1,5 @@
-//! The limits of SQL, with the unit last in each name. Beyond one, a query ends with `sql-too-large`. In a processor, the record
-//! fails.
+//! The limits of SQL, with the unit last in each name. Beyond one, a query ends with `sql-too-large`. In a processor,
+//! the record fails.
 
 /// Longest text of one request's statements.
 pub const SQL_TEXT_BYTES_MAX: usize = 256 << 10;
@@ -30,7 +30,8 @@ pub const SQL_JOIN_DELAY_MS_MAX: u64 = 60_000;
 pub const SQL_DECLARATIONS_MAX: usize = 1_000;
 /// Largest declaration of a stream, a table, a view or a function, as JSON text.
 pub const SQL_DECLARATION_BYTES_MAX: usize = 128 << 10;
-/// Most keys that the condition of a `DELETE` names. A query that names more, or a join that needs more, scans its table.
+/// Most keys that the condition of a `DELETE` names. A query that names more, or a join that needs more, scans its
+/// table.
 pub const SQL_KEYS_MAX: usize = 10_000;
 /// Most different values of an inner query that selects the customers of a ticket.
 pub const SQL_MEMBERSHIP_VALUES_MAX: usize = 1_000;
@@ -42,19 +43,21 @@ pub const SQL_WRITE_BYTES_MAX: usize = 32 << 20;
 pub const SQL_COLUMNS_MAX: usize = 1_000;
 /// Most values that `COLLECT_LIST`, `COLLECT_SET`, `TOPK` and `HISTOGRAM` keep.
 pub const SQL_COLLECTED_VALUES_MAX: usize = 1_000;
-/// Largest accumulator, computed value or compiled pattern. The values of `COUNT_DISTINCT` and of percentiles, and those that `MIN`, `MAX`
-/// and `TOPK` keep for a table, are outside the accumulator, except in sliding windows.
+/// Largest accumulator, computed value or compiled pattern. The values of `COUNT_DISTINCT` and of percentiles, and
+/// those that `MIN`, `MAX` and `TOPK` keep for a table, are outside the accumulator, except in sliding windows.
 pub const SQL_VALUE_BYTES_MAX: usize = 1 << 20;
-/// Most work of the expressions for one record, and most bytes of the rows for one record. A computed byte is one byte of work, and
-/// so are eight bytes that are read. Searches, sorts and lambdas count by their steps.
+/// Most work of the expressions for one record, and most bytes of the rows for one record. A computed byte is one byte
+/// of work, and so are eight bytes that are read. Searches, sorts and lambdas count by their steps.
 pub const SQL_RECORD_WORK_BYTES_MAX: usize = 64 << 20;
 /// Longest regular expression.
 pub const SQL_REGEX_BYTES_MAX: usize = 4 << 10;
 /// Longest pattern for a time.
 pub const SQL_TIME_PATTERN_BYTES_MAX: usize = 256;
-/// Most bytes of the accumulators or rows that one call of a query's aggregates returns, and of the top of a rank. A processor then halves the batch.
+/// Most bytes of the accumulators or rows that one call of a query's aggregates returns, and of the top of a rank. A
+/// processor then halves the batch.
 pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
-/// Most runs of queries on a node that scan stored records, or keep a state without selecting their rows by `=` or `IN`. The viewers of a shared run count once.
+/// Most runs of queries on a node that scan stored records, or keep a state without selecting their rows by `=` or
+/// `IN`. The viewers of a shared run count once.
 pub const SQL_QUERIES_MAX: usize = 1_000;
 /// Most clients that get the rows of a query on a node. Each viewer of a shared run counts.
 pub const SQL_VIEWERS_MAX: usize = 200_000;

@@ -1,5 +1,6 @@
-//! What only a bounded query can do, because it needs all rows before it gives one: a sort, `OVER` in any order, a join on any
-//! condition, and a query in an expression. Each is a stage of its own, between the documents of the other stages.
+//! What only a bounded query can do, because it needs all rows before it gives one: a sort, `OVER` in any order, a join
+//! on any condition, and a query in an expression. Each is a stage of its own, between the documents of the other
+//! stages.
 //!
 //! Not here: the limit of their memory. The caller asks for it after each step (`levada_queries`).
 

@@ -24,8 +24,8 @@ const QUOTIENT_SCALE_MIN: u8 = 6;
 /// The operands that an operator has not taken yet.
 struct Operands(std::vec::IntoIter<Operand>);
 
-/// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda. `needs` gets the features of
-/// the operands that the node does not keep.
+/// `operands` are the [children](Expr::children) of the expression, which is no call and no lambda. `needs` gets the
+/// features of the operands that the node does not keep.
 pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_interval: bool, needs: &mut Needs) -> Typed {
     if is_comparison(expr) {
         operands.iter_mut().for_each(Operand::measure_interval);
@@ -123,7 +123,8 @@ fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError
     Ok(Node::InSet(value.bound.into(), set))
 }
 
-/// `IN` with [join keys](Expr::into_join_key). Only the types choose the conversion, and a key that does not fit equals nothing.
+/// `IN` with [join keys](Expr::into_join_key). Only the types choose the conversion, and a key that does not fit equals
+/// nothing.
 fn partner_of(mut operands: Operands) -> Typed {
     let mut value = operands.take();
     let keys = operands.0.as_slice();

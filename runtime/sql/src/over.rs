@@ -1,7 +1,8 @@
 //! Ranks and `OVER`: columns that are computed from the ordered rows of a partition.
 //!
-//! One [`OverPlan`] serves all ways to run them. A bounded query sorts whole partitions (`once`). A processor keeps the top of each
-//! partition (`top`), or gets the rows in the order of time (`history`). Not here: when a processor's rows are due (`levada_streams`).
+//! One [`OverPlan`] serves all ways to run them. A bounded query sorts whole partitions (`once`). A processor keeps the
+//! top of each partition (`top`), or gets the rows in the order of time (`history`). Not here: when a processor's rows
+//! are due (`levada_streams`).
 
 mod calls;
 mod frames;
@@ -166,8 +167,8 @@ impl OverPlan {
         self.top
     }
 
-    /// Whether the top has the rows that came first. Otherwise the contents of two rows decide a tie, so that the result does not
-    /// depend on the order of the records.
+    /// Whether the top has the rows that came first. Otherwise the contents of two rows decide a tie, so that the
+    /// result does not depend on the order of the records.
     pub(crate) fn keeps_first_rows(&self) -> bool {
         self.order.is_empty() && self.top.is_some_and(|top| top.ranking == Ranking::RowNumber && !top.subtracts)
     }
@@ -234,8 +235,8 @@ impl OverPlan {
         Some(if order.is_descending { -distance } else { distance })
     }
 
-    /// The key of the row at a position in the top of a group. The first position is 1. The row has no part in it, because the JSON
-    /// values 7 and "7" are one group.
+    /// The key of the row at a position in the top of a group. The first position is 1. The row has no part in it,
+    /// because the JSON values 7 and "7" are one group.
     pub(crate) fn top_key(&self, group: &str, position: u64) -> String {
         if self.top.is_some_and(Top::has_one_row) {
             return group.to_owned();

@@ -61,8 +61,8 @@ pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_
     plan.map_err(|error| expansion.locate(error))
 }
 
-/// The topics without declared columns in which a statement could mean a field or something else by one name. The planner needs the
-/// fields of their last records in [`Settings::sampled_fields`].
+/// The topics without declared columns in which a statement could mean a field or something else by one name. The
+/// planner needs the fields of their last records in [`Settings::sampled_fields`].
 pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<String> {
     let expanded = Expansion::new(catalog).statement(statement);
     expanded.map(|expanded| names::topics_to_sample(&expanded, catalog)).unwrap_or_default()

@@ -1,7 +1,8 @@
-//! The parts of a processor's document that run on records: `row`, `select`, `call`, the sides of a join, and the sink's row.
+//! The parts of a processor's document that run on records: `row`, `select`, `call`, the sides of a join, and the
+//! sink's row.
 //!
-//! A [`RowChain`] compiles consecutive parts into a [`RowProgram`]. That makes one pass over a batch: it scans each value once,
-//! converts a column when an expression first needs it, and writes no JSON between the parts.
+//! A [`RowChain`] compiles consecutive parts into a [`RowProgram`]. That makes one pass over a batch: it scans each
+//! value once, converts a column when an expression first needs it, and writes no JSON between the parts.
 
 mod calls;
 mod chain;
@@ -79,8 +80,8 @@ pub fn read_columns(row: &ProcessorRow, steps: &[ProcessorStep]) -> Result<Vec<C
     follow_steps(RowChain::of_source(row)?, &steps[..selects])?.into_read_columns(row)
 }
 
-/// Compiles the inputs, the row, the steps, the join and the sink's row of a document. `results` has the columns of its SQL aggregate,
-/// its rank or its `over`. The span of an error counts in the text of the part that has it.
+/// Compiles the inputs, the row, the steps, the join and the sink's row of a document. `results` has the columns of its
+/// SQL aggregate, its rank or its `over`. The span of an error counts in the text of the part that has it.
 pub(crate) fn check_rows(document: &ProcessorDocument, results: Option<&[(String, Type)]>) -> Result<(), SqlError> {
     let sides = document.join.iter().flat_map(|join| [&join.left, &join.right]);
     for input in sides.flat_map(|side| &side.inputs).chain(&document.inputs) {

@@ -1,7 +1,7 @@
 //! Any SQL number as an integer times a power of ten: the form in which numbers are rounded and summed.
 //!
-//! A `DOUBLE` counts as the shortest decimal that identifies it, which is what a user sees. So 1.005 rounds to 1.01, and
-//! 0.1 + 0.2 is 0.3.
+//! A `DOUBLE` counts as the shortest decimal that identifies it, which is what a user sees. So 1.005 rounds to 1.01,
+//! and 0.1 + 0.2 is 0.3.
 
 use rust_decimal::Decimal;
 

@@ -1,5 +1,5 @@
-//! Expressions that are valid, but almost never mean what their author wants: mostly habits from other dialects. They show in
-//! the text alone. Not here: what only the records show (`faults`).
+//! Expressions that are valid, but almost never mean what their author wants: mostly habits from other dialects. They
+//! show in the text alone. Not here: what only the records show (`faults`).
 
 use levada_model::TimeDoubt;
 
@@ -41,7 +41,8 @@ impl Statement {
         warnings
     }
 
-    /// A `?` or a text is a value, and never the name of a column. Only to group by a text is a usual way to get one group.
+    /// A `?` or a text is a value, and never the name of a column. Only to group by a text is a usual way to get one
+    /// group.
     fn constant_keys(&self) -> Vec<String> {
         let mut sorted = Vec::new();
         let mut grouped = Vec::new();
@@ -76,8 +77,8 @@ impl Statement {
     }
 }
 
-/// The words that follow the text of a built-in call or of `LIKE`, for a slip in a constant. The planner asks, because it has the
-/// values of `?`.
+/// The words that follow the text of a built-in call or of `LIKE`, for a slip in a constant. The planner asks, because
+/// it has the values of `?`.
 pub(crate) fn slip_in_constant(expr: &Expr) -> Option<&'static str> {
     let (name, arguments) = match &expr.kind {
         ExprKind::Call { name, arguments, .. } => (name, arguments),

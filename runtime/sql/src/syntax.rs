@@ -1,7 +1,7 @@
 //! From text to trees, and back. Not here: what names mean, and whether types fit.
 //!
-//! No tree is deeper than [`SQL_DEPTH_MAX`](crate::limits::SQL_DEPTH_MAX), so all code may walk one by recursion. A printed tree
-//! parses to the same tree, so documents store expressions as text.
+//! No tree is deeper than [`SQL_DEPTH_MAX`](crate::limits::SQL_DEPTH_MAX), so all code may walk one by recursion. A
+//! printed tree parses to the same tree, so documents store expressions as text.
 
 mod calls;
 mod columns;
@@ -133,8 +133,8 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
         .collect()
 }
 
-/// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before the name.
-/// A `?` may have had any value, so it is always a difference.
+/// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before
+/// the name. A `?` may have had any value, so it is always a difference.
 pub fn have_same_body(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|text| {
         let definition = tokens(text).into_iter().skip_while(|token| !token.is("AS") && !token.is("("));

@@ -1,8 +1,8 @@
-//! The order of times that are written as text. It differs from that of their texts if they have other offsets, fractions or
-//! spellings.
+//! The order of times that are written as text. It differs from that of their texts if they have other offsets,
+//! fractions or spellings.
 //!
-//! `JSON` has the order of the times. A `STRING` keeps the order of texts, and so do the sorted values in the stored state of an
-//! aggregate. These warn where the two orders differ.
+//! `JSON` has the order of the times. A `STRING` keeps the order of texts, and so do the sorted values in the stored
+//! state of an aggregate. These warn where the two orders differ.
 
 use std::borrow::Cow;
 
@@ -23,7 +23,8 @@ pub(crate) const TEXT_ORDER: &str =
     "that is ordered as text, which is not the order of the times: write CAST(… AS TIMESTAMP) around it";
 
 impl<'a> Value<'a> {
-    /// What stands for it in [`sort_order`](Self::sort_order). A time in a JSON string becomes its text in UTC, with all digits.
+    /// What stands for it in [`sort_order`](Self::sort_order). A time in a JSON string becomes its text in UTC, with
+    /// all digits.
     #[must_use]
     pub(crate) fn into_sort_key(self) -> Self {
         let ns = if matches!(self, Self::Json(_)) { self.time_in_text() } else { None };
@@ -32,7 +33,8 @@ impl<'a> Value<'a> {
         Self::Json(format!("\"{}{:06}\"", iso.trim_end_matches('Z'), ns.rem_euclid(NS_PER_MS)).into())
     }
 
-    /// Whether both are times in text, whose order is unknown or not that of their texts. Of structs, the first fields count.
+    /// Whether both are times in text, whose order is unknown or not that of their texts. Of structs, the first fields
+    /// count.
     pub(crate) fn is_misordered_as_text(&self, other: &Value<'_>) -> bool {
         let (Some(a), Some(b)) = (self.text(), other.text()) else { return false };
         if have_right_order(&a, &b) {
@@ -103,8 +105,8 @@ fn may_be_time(text: &str) -> bool {
         && Number::parse(text.trim()).is_none()
 }
 
-/// A quick test that most pairs of ISO 8601 pass: they differ only in digits and have no offsets, or their days are too far apart
-/// for an offset to matter.
+/// A quick test that most pairs of ISO 8601 pass: they differ only in digits and have no offsets, or their days are too
+/// far apart for an offset to matter.
 fn have_right_order(a: &str, b: &str) -> bool {
     if !has_iso_day(a) || !has_iso_day(b) {
         return false;

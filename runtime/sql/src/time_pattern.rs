@@ -34,7 +34,8 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 const HALVES_OF_DAY: [&str; 2] = ["AM", "PM"];
-/// Short names of zones with one usual meaning, and the hours of their offsets. The database of zones has only a few others.
+/// Short names of zones with one usual meaning, and the hours of their offsets. The database of zones has only a few
+/// others.
 const SHORT_ZONES: [(&str, i8); 9] = [
     ("WEST", 1),
     ("CEST", 2),
@@ -175,7 +176,8 @@ impl TimePattern {
             return Err(Failure::Invalid("the text does not fit the time pattern"));
         }
         let local = reader.local().ok_or(Failure::Invalid("the date or the time does not exist"))?;
-        // As in Java, an offset wins over the name of a zone: only the offset tells the two hours at the end of summer time apart.
+        // As in Java, an offset wins over the name of a zone: only the offset tells the two hours at the end of summer
+        // time apart.
         let zone = match (&reader.fixed_zone, reader.zone_name) {
             (Some(fixed), _) => fixed,
             (None, Some(name)) => &written_zone(name)?,

@@ -1,5 +1,5 @@
-//! The one place in SQL where a number becomes a `TIMESTAMP` or a `DATE`, and what happens to the doubt about its unit. Not here:
-//! which numbers are doubtful ([`TimeReading`]).
+//! The one place in SQL where a number becomes a `TIMESTAMP` or a `DATE`, and what happens to the doubt about its unit.
+//! Not here: which numbers are doubtful ([`TimeReading`]).
 
 use std::fmt;
 

@@ -47,8 +47,8 @@ pub enum Type {
 }
 
 impl Type {
-    /// The `DECIMAL` with so many digits before and after the point. Beyond the limit, it has fewer before the point: an overflow
-    /// is counted, and a lost digit would not be.
+    /// The `DECIMAL` with so many digits before and after the point. Beyond the limit, it has fewer before the point:
+    /// an overflow is counted, and a lost digit would not be.
     pub fn decimal(whole_digits: u8, scale: u8) -> Self {
         let scale = scale.min(DECIMAL_DIGITS_MAX);
         Self::Decimal { precision: whole_digits.saturating_add(scale).clamp(1, DECIMAL_DIGITS_MAX), scale }
@@ -59,8 +59,8 @@ impl Type {
         matches!(self, Self::Int | Self::BigInt | Self::Decimal { .. } | Self::Double)
     }
 
-    /// The narrowest type for the values of both. `JSON` takes the other type, unless that is an exact number: then `2.5`
-    /// would not fit beside `0`.
+    /// The narrowest type for the values of both. `JSON` takes the other type, unless that is an exact number: then
+    /// `2.5` would not fit beside `0`.
     pub fn common(&self, other: &Self) -> Option<Self> {
         Some(match (self, other) {
             (a, b) if a == b => a.clone(),
@@ -159,7 +159,8 @@ impl Type {
         }
     }
 
-    /// What is left of `bytes` after one for each part and for each byte of a name. None if it needs more, or more levels.
+    /// What is left of `bytes` after one for each part and for each byte of a name. None if it needs more, or more
+    /// levels.
     pub(crate) fn room_after(&self, bytes: usize, levels: usize) -> Option<usize> {
         let bytes = bytes.checked_sub(1)?;
         let levels = levels.checked_sub(1)?;

@@ -40,8 +40,9 @@ pub enum Value<'a> {
     Struct(Members<'a>),
 }
 
-/// The proof that the number of a time is in the unit of its type. Its constructor is private, so a user's number becomes a time only
-/// through a [`TimeReading`](levada_model::TimeReading), which doubts a wrong unit. A time that is computed from another one takes its proof.
+/// The proof that the number of a time is in the unit of its type. Its constructor is private, so a user's number
+/// becomes a time only through a [`TimeReading`](levada_model::TimeReading), which doubts a wrong unit. A time that is
+/// computed from another one takes its proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownUnit(());
 
@@ -183,8 +184,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The order of all values, with NULL last. Numbers compare by value, whatever their types. JSON compares as what it
-    /// contains; of different kinds, booleans come first, then numbers, strings, arrays and objects.
+    /// The order of all values, with NULL last. Numbers compare by value, whatever their types. JSON compares as what
+    /// it contains; of different kinds, booleans come first, then numbers, strings, arrays and objects.
     pub fn compare(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
             (Self::Int(a), Value::Int(b)) | (Self::Timestamp(a, _), Value::Timestamp(b, _)) => a.cmp(b),
@@ -198,7 +199,8 @@ impl<'a> Value<'a> {
             (Self::Decimal(a), Value::Decimal(b)) => a.cmp(b),
             (Self::Decimal(a), Value::Int(b)) => a.cmp(&Decimal::from(*b)),
             (Self::Decimal(a), Value::Double(b)) => {
-                // Many decimals have the same nearest double. Only one of them equals it, or the order would have cycles.
+                // Many decimals have the same nearest double. Only one of them equals it, or the order would have
+                // cycles.
                 let order = Self::Double(decimal_to_double(*a)).compare(other);
                 order.then_with(|| double_to_decimal(*b).map_or(0.0_f64.total_cmp(b), |b| a.cmp(&b)))
             }
@@ -219,9 +221,9 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The order for sorting values of one type. It is that of [`compare`](Self::compare), but a number in a JSON string stands
-    /// among the numbers, as it counts in a sum. The same values are equal in both. Stored states are in this order, so it must not
-    /// change.
+    /// The order for sorting values of one type. It is that of [`compare`](Self::compare), but a number in a JSON
+    /// string stands among the numbers, as it counts in a sum. The same values are equal in both. Stored states are in
+    /// this order, so it must not change.
     pub fn sort_order(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
             (Self::Json(a), Value::Json(b)) if a.starts_with('"') || b.starts_with('"') => {
@@ -271,7 +273,8 @@ impl<'a> Value<'a> {
         self.write(false, out);
     }
 
-    /// The same, but equal values give equal bytes: `1`, `1.0` and `1e0`; strings with different escapes; objects in any order.
+    /// The same, but equal values give equal bytes: `1`, `1.0` and `1e0`; strings with different escapes; objects in
+    /// any order.
     pub fn write_key(&self, out: &mut Vec<u8>) {
         self.write(true, out);
     }
@@ -330,7 +333,8 @@ pub(crate) fn write_array<'a>(values: impl Iterator<Item = &'a Value<'a>>, is_ke
     out.push(b']');
 }
 
-/// The narrowest number for a decimal text, such as `-7`, `+007`, `.5` or `1e3`. One beyond all doubles is the largest of them.
+/// The narrowest number for a decimal text, such as `-7`, `+007`, `.5` or `1e3`. One beyond all doubles is the largest
+/// of them.
 pub(crate) fn parse_number(text: &str) -> Option<Value<'static>> {
     if let Ok(number) = text.parse() {
         return Some(Value::Int(number));
@@ -355,7 +359,8 @@ pub(crate) fn decimal_to_double(number: Decimal) -> f64 {
     }
 }
 
-/// A whole number exactly, and another one with its shortest digits: 2.675 stays as it is written. None if it is too large.
+/// A whole number exactly, and another one with its shortest digits: 2.675 stays as it is written. None if it is too
+/// large.
 pub(crate) fn double_to_decimal(number: f64) -> Option<Decimal> {
     match number.fract() == 0.0 {
         true => Decimal::try_from_i128_with_scale(number as i128, 0).ok(),

@@ -17,7 +17,8 @@ const VALUES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("values")
 /// The sum of [`entry_bytes`] for all values.
 const CONTENT_BYTES: TableDefinition<'_, (), u64> = TableDefinition::new("content_bytes");
 
-/// Pages are partly empty, and a write copies those that it changes. So a file in use has up to six times the bytes of its content.
+/// Pages are partly empty, and a write copies those that it changes. So a file in use has up to six times the bytes of
+/// its content.
 const WASTEFUL_FACTOR: u64 = 8;
 /// A smaller file is not compacted.
 const COMPACTION_BYTES_MIN: u64 = 1 << 20;
@@ -78,7 +79,8 @@ impl PagedFile {
         Self::new(Arc::clone(&storage), path, cache_bytes, pages, true).inspect_err(|_| remove_file(&*storage, path))
     }
 
-    /// The file at its last write, or `None` if it does not exist. Blocks, but reads only the checksums and a few pages.
+    /// The file at its last write, or `None` if it does not exist. Blocks, but reads only the checksums and a few
+    /// pages.
     ///
     /// If the last header is damaged, the file opens at the write before.
     ///
@@ -99,8 +101,8 @@ impl PagedFile {
         self.pages.disk_bytes()
     }
 
-    /// The cache, a filter of half its size if the file was [created](Self::create), and the checksums, which are a thousandth of
-    /// the file's length. Does not block.
+    /// The cache, a filter of half its size if the file was [created](Self::create), and the checksums, which are a
+    /// thousandth of the file's length. Does not block.
     pub fn memory_bytes(&self) -> usize {
         self.cache_bytes + self.filter.as_ref().map_or(0, KeyFilter::memory_bytes) + self.pages.memory_bytes()
     }

@@ -1,6 +1,7 @@
 //! The storage below redb. It checks each page that redb reads, because redb takes a damaged page for data.
 //!
-//! `broker/docs/internals/formats/state-file.md` has the layout. A header has the checksum of all checksums, so it vouches for each page.
+//! `broker/docs/internals/formats/state-file.md` has the layout. A header has the checksum of all checksums, so it
+//! vouches for each page.
 
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
@@ -68,7 +69,8 @@ impl Pages {
 
     /// Continues at the newest sync whose header and checksums are whole.
     pub(crate) fn open(file: Arc<dyn File>) -> io::Result<Self> {
-        // A killed process may have left a header that is not durable. The next write reuses the pages of the header before it.
+        // A killed process may have left a header that is not durable. The next write reuses the pages of the header
+        // before it.
         file.sync_data()?;
         let mut headers = Vec::new();
         for copy in 0..COPIES {

@@ -48,8 +48,8 @@ impl Caller {
         Self { groups: Groups { moment, groups: Vec::new() }, spare: Vec::new() }
     }
 
-    /// Calls `function` with one group for each item; `fill` gets an empty group. It repeats a call that fails with fewer
-    /// groups, until it has found `failures_max` groups that fail.
+    /// Calls `function` with one group for each item; `fill` gets an empty group. It repeats a call that fails with
+    /// fewer groups, until it has found `failures_max` groups that fail.
     pub(crate) fn call<I, T: Default>(
         &mut self,
         items: &[I],
@@ -109,8 +109,8 @@ pub(crate) struct EntryCalls<'a> {
 }
 
 impl EntryCalls<'_> {
-    /// Adds up to `count` entries of another set to a merged accumulator, from a key on. Returns the new accumulator, and the key of
-    /// the next entry if there is one.
+    /// Adds up to `count` entries of another set to a merged accumulator, from a key on. Returns the new accumulator,
+    /// and the key of the next entry if there is one.
     pub(crate) fn add_page(
         &mut self,
         accumulator: &[u8],
@@ -144,8 +144,8 @@ impl EntryCalls<'_> {
     }
 }
 
-/// The size of the next batch in a search for the item that fails. It halves at a failure, and doubles again after it, as far
-/// as the time of the last batch allows.
+/// The size of the next batch in a search for the item that fails. It halves at a failure, and doubles again after it,
+/// as far as the time of the last batch allows.
 pub(crate) struct BatchSize {
     pub(crate) max: usize,
     /// The remaining items of the last batch that failed.
@@ -170,8 +170,8 @@ impl BatchSize {
         }
     }
 
-    /// Begins a batch of a module at this CPU time, which is zero if it is not measured. The first batch is small, because the
-    /// module may be slow.
+    /// Begins a batch of a module at this CPU time, which is zero if it is not measured. The first batch is small,
+    /// because the module may be slow.
     pub(crate) fn begin(&mut self, cpu: Duration) -> Duration {
         if self.max == usize::MAX && !cpu.is_zero() {
             self.max = MODULE_SLICE_RECORDS_FIRST;

@@ -155,7 +155,8 @@ impl ChangeLog {
     pub(crate) fn needs_sweep(&self, store: &Store) -> bool {
         let live_bytes =
             store.part_count() * CHANGE_BYTES + store.entry_count() * ENTRY_CHANGE_BYTES + store.content_bytes();
-        /// A start reads the whole log, so a small state gets less slack. Fewer bytes are not worth the syncs of a deletion.
+        /// A start reads the whole log, so a small state gets less slack. Fewer bytes are not worth the syncs of a
+        /// deletion.
         const SLACK_BYTES_MIN: usize = 256 << 10;
         let slack_bytes = self.slack_bytes.min(live_bytes + SLACK_BYTES_MIN);
         self.sweep.is_some() || self.extent.bytes > 2 * live_bytes + slack_bytes
@@ -217,7 +218,8 @@ impl LogExtent {
         self.next_block = commit.numbers.end;
         self.needed_from = needed_from;
         self.bytes += commit.size;
-        // A sweep has ended. Otherwise a standby would count all that it has ever read. Blocks are taken to have equal sizes.
+        // A sweep has ended. Otherwise a standby would count all that it has ever read. Blocks are taken to have equal
+        // sizes.
         if (counted_from + 1..self.next_block).contains(&needed_from) {
             let block_bytes = self.bytes as u64 / (self.next_block - counted_from);
             self.bytes =
@@ -251,7 +253,8 @@ fn encode_changes(store: &Store, gone_before: i64) -> Vec<u8> {
     for (slot, bounds) in store.changed() {
         let group = store.group(slot);
         let part = group.get(bounds);
-        // A part that expires drops its set. So a restore must know which part has a set, also among those that expire now.
+        // A part that expires drops its set. So a restore must know which part has a set, also among those that expire
+        // now.
         if bounds.end >= gone_before
             || part.is_some_and(|part| part.entries.is_some())
             || store.had_entries(slot, bounds)

@@ -1,5 +1,5 @@
-//! The rules that decide which rows appear: how far a reader reads, when it waits for writers, and when its records advance stream
-//! time. Regroup tasks, queries in memory and dry runs all follow them.
+//! The rules that decide which rows appear: how far a reader reads, when it waits for writers, and when its records
+//! advance stream time. Regroup tasks, queries in memory and dry runs all follow them.
 //!
 //! Each clock is a state machine: each event is a method, and the time is an argument.
 //!
@@ -11,7 +11,8 @@
 //!
 //! The last two share the rules of `hold` and `mixed`.
 //!
-//! Not here: the reading, the merge by time, and the questions to the writers. The caller does that work, and reports the results.
+//! Not here: the reading, the merge by time, and the questions to the writers. The caller does that work, and reports
+//! the results.
 
 mod delayed_ends;
 mod hold;

@@ -1,12 +1,13 @@
-//! The file for a state that is larger than memory. Not here: what it contains (`store`), and the disk (`levada_state_file`).
+//! The file for a state that is larger than memory. Not here: what it contains (`store`), and the disk
+//! (`levada_state_file`).
 
 use levada_extension::{ModuleBusy, ModuleCallError, VisitEntry};
 use thiserror::Error;
 
 /// Values by key, in the order of the keys' bytes. Calls may block.
 ///
-/// A read returns what the last successful [`write`](Self::write) has left, or fails. So damage must never look like a missing key
-/// or an older value. Reads are also made during a write, and by the visitor of a scan.
+/// A read returns what the last successful [`write`](Self::write) has left, or fails. So damage must never look like a
+/// missing key or an older value. Reads are also made during a write, and by the visitor of a scan.
 pub trait StateFile: Send + Sync {
     /// Calls `found` with the value of a key, if there is one.
     ///

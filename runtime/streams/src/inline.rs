@@ -1,5 +1,5 @@
-//! Keys and accumulators. Most are short, and are stored in place: a record then needs no allocation for them, and reads fewer
-//! lines of the CPU's cache.
+//! Keys and accumulators. Most are short, and are stored in place: a record then needs no allocation for them, and
+//! reads fewer lines of the CPU's cache.
 
 use std::cmp::Ordering;
 use std::fmt;

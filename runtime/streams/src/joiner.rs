@@ -1,7 +1,9 @@
-//! What the records of a batch do to a join or a table: the loop, the backlog, and the groups. The modules have the rules.
+//! What the records of a batch do to a join or a table: the loop, the backlog, and the groups. The modules have the
+//! rules.
 //!
-//! A part's accumulator is a row. No aggregator is called, so the joiner changes the store and writes pairs in one pass. A join
-//! whose keys can have many rows has a group for each side and key, so a record never visits the rows of its own side.
+//! A part's accumulator is a row. No aggregator is called, so the joiner changes the store and writes pairs in one
+//! pass. A join whose keys can have many rows has a group for each side and key, so a record never visits the rows of
+//! its own side.
 
 mod foreign_key;
 mod stream_table;
@@ -229,7 +231,8 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// A group in memory. A missing one is created. If the file must be read, the groups of the next records are loaded too.
+    /// A group in memory. A missing one is created. If the file must be read, the groups of the next records are loaded
+    /// too.
     fn open(&mut self, tag: &str, key: &str) -> Slot {
         let next = self.next_groups().map(|(tag, key)| GroupKey::from(tagged(&mut self.next_name, tag, key)));
         self.store.open(tagged(&mut self.name, tag, key), next)

@@ -1,12 +1,14 @@
-//! What records and timers do to the keys of a stateful module: which events are next, and what is stored of their results.
+//! What records and timers do to the keys of a stateful module: which events are next, and what is stored of their
+//! results.
 //!
-//! A key is one part. With a timer, it ends at [`TIMER_BASE`] plus that time, and closes like a window. Without one, it ends where
-//! its span begins, and expires like a closed window. So nothing expires before its timer, and a new `ttl_ms` applies to all keys.
-//! A timer that moves forward leaves its part where it is, until stream time reaches that end.
+//! A key is one part. With a timer, it ends at [`TIMER_BASE`] plus that time, and closes like a window. Without one, it
+//! ends where its span begins, and expires like a closed window. So nothing expires before its timer, and a new
+//! `ttl_ms` applies to all keys. A timer that moves forward leaves its part where it is, until stream time reaches that
+//! end.
 //!
-//! A run is a row of *waves*. A wave has the next records, or the next due timers, and calls the module with copies of their keys.
-//! It is stored only if all its calls succeed. So a run can end after each wave. With sorting, all records first become
-//! parts (`waiting`), and a wave has those that are due. Not here: the rules for one key (`wave`).
+//! A run is a row of *waves*. A wave has the next records, or the next due timers, and calls the module with copies of
+//! their keys. It is stored only if all its calls succeed. So a run can end after each wave. With sorting, all records
+//! first become parts (`waiting`), and a wave has those that are due. Not here: the rules for one key (`wave`).
 
 mod waiting;
 mod wave;
@@ -31,7 +33,8 @@ pub(crate) struct KeyedRun<'a> {
     pub(crate) module: &'a StatefulAggregator,
     pub(crate) store: &'a mut Store,
     pub(crate) progress: &'a mut Progress,
-    /// The steps of the next wave. A step cannot be divided: the records of one offset, one waiting record, or one timer.
+    /// The steps of the next wave. A step cannot be divided: the records of one offset, one waiting record, or one
+    /// timer.
     pub(crate) steps: &'a mut BatchSize,
     pub(crate) records: &'a [KeyedRecord<'a>],
     /// The events at which the run ends.
@@ -68,7 +71,8 @@ impl KeyedRun<'_> {
                 Err(stop) if wave.steps > 1 && !stop.is_unavailable() => {
                     self.steps.fail(wave.steps);
                     self.steps.fit(wave.steps, time);
-                    // A module that loops uses a whole deadline for each half. Queries and a pause must not wait for all of them.
+                    // A module that loops uses a whole deadline for each half. Queries and a pause must not wait for
+                    // all of them.
                     if self.module.module.thread_cpu() >= until_cpu {
                         break;
                     }
@@ -87,8 +91,8 @@ impl KeyedRun<'_> {
         Ok(self.outcome)
     }
 
-    /// Ends the run at a step that is not complete. A failure is reported only by a run that has done nothing else. Otherwise the
-    /// next run finds it again.
+    /// Ends the run at a step that is not complete. A failure is reported only by a run that has done nothing else.
+    /// Otherwise the next run finds it again.
     fn end_at(mut self, stop: Stop, wave: &mut Wave<'_>, events: usize) -> Result<Outcome, ProcessError> {
         let has_events = events > 0 || self.outcome.used > 0;
         match stop {
@@ -134,8 +138,8 @@ impl KeyedRun<'_> {
         }
     }
 
-    /// Adds the records among some due parts. The timers between them can wait, because a wave fires the earlier timers of each key
-    /// before the key's record.
+    /// Adds the records among some due parts. The timers between them can wait, because a wave fires the earlier timers
+    /// of each key before the key's record.
     fn add_waiting_records(&mut self, wave: &mut Wave<'_>, due: &[(Bounds, Slot)]) {
         self.progress.close_from(due[0].0);
         for &(bounds, bundle) in due.iter().filter(|(bounds, _)| bounds.is_waiting_record()) {

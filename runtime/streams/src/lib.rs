@@ -1,6 +1,7 @@
-//! The operators that keep state. An aggregate puts records into windows, calls an aggregator, and returns rows. A join or a table
-//! stores rows, and returns pairs of them. A stateful module gets the records and timers of each key, and emits records. A rank or
-//! `OVER` gives the rows of each group to a function, and returns its rows. Start at [`Operator`].
+//! The operators that keep state. An aggregate puts records into windows, calls an aggregator, and returns rows. A join
+//! or a table stores rows, and returns pairs of them. A stateful module gets the records and timers of each key, and
+//! emits records. A rank or `OVER` gives the rows of each group to a function, and returns its rows. Start at
+//! [`Operator`].
 //!
 //! - *Stream time* is the highest time of the records so far. It closes windows. A [`RoundClock`] decides how far the
 //!   sources are read, and a [`TaskClock`] or a [`StageClock`] when their records advance stream time.
@@ -11,7 +12,8 @@
 //! - *Entries* are values that the aggregator keeps beside a part's accumulator, ordered by their keys.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
 //!
-//! Not here: SQL, I/O, threads and the time of day. The engine reads the records, and writes rows and changes in a transaction.
+//! Not here: SQL, I/O, threads and the time of day. The engine reads the records, and writes rows and changes in a
+//! transaction.
 
 mod calls;
 mod change_log;

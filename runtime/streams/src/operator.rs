@@ -57,14 +57,16 @@ impl Operator {
         Self::with(kind, kind.windows(), merges, Phase::Running)
     }
 
-    /// An operator for an input that ends. Its stream time is stopped, so no record is late, and nothing expires. A result that is
-    /// a table gives no rows before [`finish`](Self::finish). It must commit only [in memory](Self::commit_in_memory).
+    /// An operator for an input that ends. Its stream time is stopped, so no record is late, and nothing expires. A
+    /// result that is a table gives no rows before [`finish`](Self::finish). It must commit only [in
+    /// memory](Self::commit_in_memory).
     pub fn bounded(options: OperatorOptions, merges: bool) -> Self {
         Self::with(options, WindowOptions { emit: Emit::Final, ..options.windows() }, merges, Phase::Collecting)
     }
 
-    /// Ends the input of a [bounded](Self::bounded) operator. Its [backlog](Self::has_backlog) then has each window, group or key
-    /// once, and the outer rows of streams without a partner. Without windows and streams, it then continues with changes.
+    /// Ends the input of a [bounded](Self::bounded) operator. Its [backlog](Self::has_backlog) then has each window,
+    /// group or key once, and the outer rows of streams without a partner. Without windows and streams, it then
+    /// continues with changes.
     pub fn finish(&mut self) {
         if self.kind.has_ends() {
             (self.progress.open_from, self.progress.phase) = (AFTER_ALL_ENDS, Phase::Running);
@@ -99,8 +101,9 @@ impl Operator {
         }
     }
 
-    /// Changes the options that the state does not depend on: grace, history, expiry and `emit`. All others must be the same, and so must
-    /// `emit` for hopping windows that overlap. A stateful module may become sorted, and must then stay so.
+    /// Changes the options that the state does not depend on: grace, history, expiry and `emit`. All others must be the
+    /// same, and so must `emit` for hopping windows that overlap. A stateful module may become sorted, and must then
+    /// stay so.
     pub fn reconfigure(&mut self, options: impl Into<OperatorOptions>) {
         self.kind = options.into();
         self.options = self.kind.windows();
@@ -111,14 +114,14 @@ impl Operator {
         self.input_version = input_version;
     }
 
-    /// Sets the number of rows, pairs, events or parts at which a call of [`process`](Self::process) ends, which limits its memory. The
-    /// records of one offset are never divided, so they can exceed it.
+    /// Sets the number of rows, pairs, events or parts at which a call of [`process`](Self::process) ends, which limits
+    /// its memory. The records of one offset are never divided, so they can exceed it.
     pub fn set_plan_rows_max(&mut self, rows: usize) {
         self.plan_rows_max = rows.max(1);
     }
 
-    /// Lets the aggregator keep [entries](levada_extension::Entries). All that may read the change log must know them. A bounded
-    /// operator always allows them.
+    /// Lets the aggregator keep [entries](levada_extension::Entries). All that may read the change log must know them.
+    /// A bounded operator always allows them.
     pub fn allow_entries(&mut self) {
         self.allows_entries = true;
     }
@@ -131,8 +134,8 @@ impl Operator {
     /// Processes the first records. Call it again while there are more, or a [backlog](Self::has_backlog). A commit is
     /// possible after each call.
     ///
-    /// When the aggregator fails, the operator uses fewer records until it has found the cause. So an outcome with failed
-    /// windows is that of one offset, of one final row, or of one timer.
+    /// When the aggregator fails, the operator uses fewer records until it has found the cause. So an outcome with
+    /// failed windows is that of one offset, of one final row, or of one timer.
     ///
     /// # Errors
     /// If the first record fails, or if the aggregator or the state file cannot be used now.
@@ -195,7 +198,8 @@ impl Operator {
         self.closing = None;
     }
 
-    /// Whether rows still wait for the next call. One record can close millions of windows, or have millions of partners.
+    /// Whether rows still wait for the next call. One record can close millions of windows, or have millions of
+    /// partners.
     pub fn has_backlog(&self) -> bool {
         self.progress.has_backlog()
     }
@@ -210,8 +214,8 @@ impl Operator {
         self.progress.held_time.is_some()
     }
 
-    /// Lets the held records advance stream time, up to a limit. This may leave a [backlog](Self::has_backlog). Before the next
-    /// record, a second call changes nothing.
+    /// Lets the held records advance stream time, up to a limit. This may leave a [backlog](Self::has_backlog). Before
+    /// the next record, a second call changes nothing.
     pub fn release_time(&mut self, limit: Timestamp) {
         let Some(held) = self.progress.held_time else { return };
         let time = held.min(limit.0);
@@ -221,7 +225,8 @@ impl Operator {
         }
     }
 
-    /// Moves stream time to a time that the records of all tasks have reached. For idle time, this counts as a record at `now`.
+    /// Moves stream time to a time that the records of all tasks have reached. For idle time, this counts as a record
+    /// at `now`.
     pub fn share_time(&mut self, time: Timestamp, now: Timestamp) {
         let stream_time = self.progress.advance(time.0.min(TIME_MS_MAX), &self.options, &self.store);
         self.progress.last_record = Some(Arrival { stream_time, wall_time: now.0 });
@@ -232,7 +237,8 @@ impl Operator {
         self.progress.held_time = None;
     }
 
-    /// No final row and no outer row that still waits for stream time has an earlier time than this. None without such rows.
+    /// No final row and no outer row that still waits for stream time has an earlier time than this. None without such
+    /// rows.
     pub fn pending_from(&self) -> Option<Timestamp> {
         if self.options.emit != Emit::Final || !self.kind.has_ends() {
             return None;
@@ -259,7 +265,8 @@ impl Operator {
         self.progress.advance(time.0.min(TIME_MS_MAX), &self.options, &self.store);
     }
 
-    /// The stream time at which the next window closes, the next timer fires, or the next key in memory expires. It may be too early.
+    /// The stream time at which the next window closes, the next timer fires, or the next key in memory expires. It may
+    /// be too early.
     pub fn next_close(&self) -> Option<Timestamp> {
         let mut end = self.progress.next_end(i64::MAX, &self.options, &self.store);
         if let Windows::Timers { ttl_ms: Some(_) } = self.options.windows {
@@ -351,8 +358,8 @@ impl Operator {
         }
     }
 
-    /// The aggregator, if its calls get entries. Panes and sliding windows have none, because several windows use one accumulator.
-    /// So a state without parts gives up its panes.
+    /// The aggregator, if its calls get entries. Panes and sliding windows have none, because several windows use one
+    /// accumulator. So a state without parts gives up its panes.
     fn entry_aggregator<'a>(&mut self, aggregator: &'a dyn Aggregator) -> Option<&'a dyn EntryAggregator> {
         let aggregator = aggregator.as_entry_aggregator()?;
         if self.store.part_count() == 0 {

@@ -23,13 +23,15 @@ pub enum OperatorOptions {
         /// Whether a change has the old row too. Otherwise the state has only the keys.
         gives_old_rows: bool,
     },
-    /// Gives the rows of each group to [a function](levada_extension::OrderedRows), together with the [old rows](Role::Removed).
+    /// Gives the rows of each group to [a function](levada_extension::OrderedRows), together with the [old
+    /// rows](Role::Removed).
     Rank,
     /// Gives the rows of each group to such a function in the order of their times.
     Over {
         /// How far stream time must be after a row: 0 to [`TIME_MS_MAX`](crate::TIME_MS_MAX).
         grace_ms: i64,
-        /// Whether the function needs all rows of one time together. They then wait until stream time has passed the grace.
+        /// Whether the function needs all rows of one time together. They then wait until stream time has passed the
+        /// grace.
         waits_for_peers: bool,
     },
     /// Gives the records and timers of each key to a stateful module.
@@ -38,8 +40,8 @@ pub enum OperatorOptions {
         grace_ms: i64,
         /// How long a key without a timer stays; none: without end.
         ttl_ms: Option<i64>,
-        /// Whether the module gets the records in the order of their times. Records and timers then wait until stream time has passed
-        /// the grace, so that all records of one time are there.
+        /// Whether the module gets the records in the order of their times. Records and timers then wait until stream
+        /// time has passed the grace, so that all records of one time are there.
         is_sorted: bool,
     },
 }
@@ -56,7 +58,8 @@ pub struct JoinOptions {
 /// The sides of a join. All lengths are between 0 and [`TIME_MS_MAX`](crate::TIME_MS_MAX).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinShape {
-    /// A record of the left stream gets the row of the right table that was valid at its time. The kind is inner or left.
+    /// A record of the left stream gets the row of the right table that was valid at its time. The kind is inner or
+    /// left.
     StreamTable {
         /// For how much stream time a replaced row stays.
         history_ms: i64,
@@ -169,9 +172,11 @@ impl OperatorOptions {
         }
     }
 
-    /// The operator's windows. The parts of a join close like windows, and those of an outer join of streams then give final rows.
+    /// The operator's windows. The parts of a join close like windows, and those of an outer join of streams then give
+    /// final rows.
     pub(crate) fn windows(&self) -> WindowOptions {
-        // A window closes when stream time reaches its end plus grace. A row stays until stream time has passed that time.
+        // A window closes when stream time reaches its end plus grace. A row stays until stream time has passed that
+        // time.
         let (grace_ms, emit) = match *self {
             Self::Windows(options) | Self::Query(options) => return options,
             Self::Stateful { grace_ms, ttl_ms, is_sorted } => {

@@ -1,8 +1,8 @@
 //! A plan: the calls and rows of a batch, with handles for accumulators that do not exist yet.
 //!
-//! Consecutive folds into one accumulator are a *chain*: one group of a `fold` call. A merge, a subtraction, or a second fold
-//! that starts from the same accumulator, begins the next *level*. So the number of calls depends on the levels, not on the
-//! records. Not here: what a window is (`planner`), and how the calls are made (`execution`).
+//! Consecutive folds into one accumulator are a *chain*: one group of a `fold` call. A merge, a subtraction, or a
+//! second fold that starts from the same accumulator, begins the next *level*. So the number of calls depends on the
+//! levels, not on the records. Not here: what a window is (`planner`), and how the calls are made (`execution`).
 
 mod borrowed;
 mod execution;
@@ -174,7 +174,8 @@ impl Plan {
         into
     }
 
-    /// The stored accumulator `from` with the records of [`fold_range`](Self::fold_range). Such accumulators are numbered from 0.
+    /// The stored accumulator `from` with the records of [`fold_range`](Self::fold_range). Such accumulators are
+    /// numbered from 0.
     pub(crate) fn join_ranges(&mut self, from: Option<Handle>) -> Handle {
         let into = self.push(Node::default());
         self.range_folds.accumulators.push((from, into));

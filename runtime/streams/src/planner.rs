@@ -1,6 +1,8 @@
-//! What a record does to each kind of window, and the final rows of closed windows. The rules are those of Kafka Streams.
+//! What a record does to each kind of window, and the final rows of closed windows. The rules are those of Kafka
+//! Streams.
 //!
-//! The planner changes the store and writes a plan. It uses only keys and times. Only a long merge of `sessions` calls the aggregator.
+//! The planner changes the store and writes a plan. It uses only keys and times. Only a long merge of `sessions` calls
+//! the aggregator.
 
 mod sessions;
 mod sink;
@@ -26,7 +28,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) now: Timestamp,
     pub(crate) store: &'a mut Store,
     pub(crate) progress: &'a mut Progress,
-    /// The groups whose window with the end `emitted_before` has not given its final row. It is computed again when it is missing.
+    /// The groups whose window with the end `emitted_before` has not given its final row. It is computed again when it
+    /// is missing.
     pub(crate) closing: &'a mut Option<Box<KeyQueue>>,
     /// Only if the parts may have entries.
     pub(crate) entry_aggregator: Option<&'a dyn EntryAggregator>,
@@ -54,8 +57,8 @@ struct Input {
 }
 
 impl Planner<'_> {
-    /// Plans the first records. Windows close after each record, not at the end of the batch: the next record can be late
-    /// for one window and on time for another one that shares its pane.
+    /// Plans the first records. Windows close after each record, not at the end of the batch: the next record can be
+    /// late for one window and on time for another one that shares its pane.
     pub(crate) fn plan(&mut self, records: &[KeyedRecord<'_>], steps_max: usize) -> Result<(), ModuleCallError> {
         let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
         let mut slots = [None; KEYS_AHEAD];
@@ -243,7 +246,8 @@ impl Planner<'_> {
         true
     }
 
-    /// Moves `emitted_before` to the next end, and returns the groups with such a window. None at the end of the backlog.
+    /// Moves `emitted_before` to the next end, and returns the groups with such a window. None at the end of the
+    /// backlog.
     fn find_closing(&mut self) -> Option<KeyQueue> {
         let store = &mut *self.store;
         let progress = &mut *self.progress;

@@ -58,7 +58,8 @@ pub struct StateEntry {
     pub key: Arc<str>,
     /// None for a running aggregate.
     pub window: Option<GroupWindow>,
-    /// The latest time of its records. For a stateful module, it is the timer, or else the time from which `ttl_ms` counts.
+    /// The latest time of its records. For a stateful module, it is the timer, or else the time from which `ttl_ms`
+    /// counts.
     pub timestamp: Timestamp,
     /// JSON text; none if the aggregator returns no row, or fails.
     #[serde(with = "levada_model::base64_bytes::option")]
@@ -332,8 +333,8 @@ impl Recomputation {
         }
     }
 
-    /// Takes the next records between the entry's offsets. Returns the offsets of those that belong to the window. It leaves
-    /// out records that make the aggregator fail, as the task did.
+    /// Takes the next records between the entry's offsets. Returns the offsets of those that belong to the window. It
+    /// leaves out records that make the aggregator fail, as the task did.
     ///
     /// # Errors
     /// If the aggregator cannot be called now.

@@ -1,8 +1,9 @@
-//! What the records of a batch do to a rank or to `OVER`: which rows a group gets, and when. Not here: what is computed from them
-//! ([`OrderedRows`]).
+//! What the records of a batch do to a rank or to `OVER`: which rows a group gets, and when. Not here: what is computed
+//! from them ([`OrderedRows`]).
 //!
-//! A group has one endless part with its state. A rank gets all changes of a group in one call, so a row that enters the top and
-//! leaves it within one run gives no result. With `OVER`, a row waits as a part that ends at the row's time, and closes like a window.
+//! A group has one endless part with its state. A rank gets all changes of a group in one call, so a row that enters
+//! the top and leaves it within one run gives no result. With `OVER`, a row waits as a part that ends at the row's
+//! time, and closes like a window.
 
 use std::collections::HashMap;
 
@@ -137,7 +138,8 @@ impl Sequencer<'_> {
         Some((self.store.open(record.group, next), change))
     }
 
-    /// A row behind stream time is late only if its own group has gone past it. So the clocks of two groups need not agree.
+    /// A row behind stream time is late only if its own group has gone past it. So the clocks of two groups need not
+    /// agree.
     fn add_in_time(&mut self, record: &KeyedRecord<'_>, waits_for_peers: bool) -> Result<(), ModuleCallError> {
         let Some((slot, change)) = self.open(record) else { return Ok(()) };
         let time = record.time.0;

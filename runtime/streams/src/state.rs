@@ -30,7 +30,8 @@ pub(crate) struct Progress {
     pub(crate) has_panes: bool,
     /// The aggregator's version of the accumulators.
     pub(crate) state_version: Option<u32>,
-    /// In a join, and for timers: the last sequence number of a part. In an aggregate: the number of the last set of entries.
+    /// In a join, and for timers: the last sequence number of a part. In an aggregate: the number of the last set of
+    /// entries.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) sequence: i64,
     /// In a join, and for timers: the parts with the end `emitted_before` and a lower sequence number are closed.
@@ -181,7 +182,8 @@ impl Progress {
         }
     }
 
-    /// The first end before `limit` of a window that has not given its final row. It does not read the file, so it may be too early.
+    /// The first end before `limit` of a window that has not given its final row. It does not read the file, so it may
+    /// be too early.
     pub(crate) fn next_end(&self, limit: i64, options: &WindowOptions, store: &Store) -> Option<i64> {
         let end = match self.panes(options) {
             _ if self.emitted_before >= limit => return None,
@@ -200,7 +202,8 @@ impl Progress {
         self.panes(options).map_or(self.emitted_before, |hops| hops.first_ending_from(self.emitted_before).start + 1)
     }
 
-    /// In a join of streams, with `OVER` and for a stateful module: the bounds of the parts that have closed, and are not done.
+    /// In a join of streams, with `OVER` and for a stateful module: the bounds of the parts that have closed, and are
+    /// not done.
     pub(crate) fn closing_bounds(&self) -> Range<Bounds> {
         Bounds { start: self.emitted_sequence, end: self.emitted_before }..Bounds::first_with_end(self.open_from)
     }

@@ -1,7 +1,7 @@
 //! The parts of all groups, with an index by end time. This file has those in memory, which may be a `cache` of a file.
 //!
-//! The store keeps two kinds of old values: those before the current *run* (one plan), to undo a plan that fails, and those
-//! of the last commit, for aborts and queries. Not here: what the parts mean (`planner`, `joiner`).
+//! The store keeps two kinds of old values: those before the current *run* (one plan), to undo a plan that fails, and
+//! those of the last commit, for aborts and queries. Not here: what the parts mean (`planner`, `joiner`).
 
 mod cache;
 mod checkpoint;
@@ -76,7 +76,8 @@ pub(crate) struct Store {
     unchanged_bytes: usize,
     /// The bytes of the accumulators in `before_commit`.
     old_bytes: usize,
-    /// The place of the last edit in its group. The windows of a record are side by side, so the next one needs no search.
+    /// The place of the last edit in its group. The windows of a record are side by side, so the next one needs no
+    /// search.
     last_edited: Place,
 }
 
@@ -87,8 +88,9 @@ impl Store {
         self.find_hashed(key, self.hash(key.as_bytes()))
     }
 
-    /// The same for the next keys of a batch; it also brings their newest parts into the CPU's cache. A lookup reads three places
-    /// of memory, each after the one before. In stages, the CPU waits for those of many keys at the same time.
+    /// The same for the next keys of a batch; it also brings their newest parts into the CPU's cache. A lookup reads
+    /// three places of memory, each after the one before. In stages, the CPU waits for those of many keys at the same
+    /// time.
     pub(crate) fn find_ahead<'a>(&self, keys: impl Iterator<Item = &'a str> + Clone) -> [Option<Slot>; KEYS_AHEAD] {
         let mut hashes = [0; KEYS_AHEAD];
         let mut slots = [None; KEYS_AHEAD];
@@ -218,8 +220,8 @@ impl Store {
         self.cache.loaded_bytes = 0;
     }
 
-    /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its bounds
-    /// or its stored accumulator.
+    /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its
+    /// bounds or its stored accumulator.
     pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&GroupKey, &mut Part) {
         let place = self.groups[slot].parts.find_after(self.last_edited, bounds).unwrap_or_else(|_| {
             self.insert(slot, Part::empty(bounds));

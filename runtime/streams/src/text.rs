@@ -11,8 +11,8 @@ use serde::Serialize;
 use crate::inline::GroupKey;
 use crate::types::Row;
 
-/// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text, and
-/// several values, or none at all, a JSON array. None if a value is missing or null.
+/// The group key for the JSON values at one or more pointers. One string gives its text, another value its JSON text,
+/// and several values, or none at all, a JSON array. None if a value is missing or null.
 pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
     if let [one] = found {
         return json::text((*one)?);
@@ -32,8 +32,8 @@ pub fn group_key<'a>(found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
     Some((key + "]").into())
 }
 
-/// One record for each row. The value is `{"key","window_start","window_end","value"}`, or null for a tombstone. The key is
-/// the same without `value`. With `plain_key`, and without a window, it is the group key.
+/// One record for each row. The value is `{"key","window_start","window_end","value"}`, or null for a tombstone. The
+/// key is the same without `value`. With `plain_key`, and without a window, it is the group key.
 pub fn sink_records<'a>(
     rows: impl IntoIterator<Item = &'a Row, IntoIter: ExactSizeIterator>,
     plain_key: bool,

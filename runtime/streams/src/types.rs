@@ -60,7 +60,8 @@ pub struct WindowOptions {
     pub grace_ms: i64,
     /// When a window gives a row.
     pub emit: Emit,
-    /// Hopping windows begin this much after the multiples of their advance. It is less than the advance; 0 for other windows.
+    /// Hopping windows begin this much after the multiples of their advance. It is less than the advance; 0 for other
+    /// windows.
     pub offset_ms: i64,
 }
 
@@ -71,7 +72,8 @@ pub enum SkipCause {
     Time,
     /// Its group key is too long.
     LongGroup,
-    /// As in Kafka Streams, only hopping and session windows count tombstones. A stateful module gets them. In SQL, no stream has them.
+    /// As in Kafka Streams, only hopping and session windows count tombstones. A stateful module gets them. In SQL, no
+    /// stream has them.
     Tombstone,
 }
 
@@ -139,7 +141,8 @@ pub struct KeyedRecord<'a> {
     pub value: Option<&'a [u8]>,
     /// The headers for the aggregator.
     pub headers: &'a [Header],
-    /// The record with the bytes that its topic stores, if the steps have decoded them. Only a [`WaitingRecord`] keeps it.
+    /// The record with the bytes that its topic stores, if the steps have decoded them. Only a [`WaitingRecord`] keeps
+    /// it.
     pub stored: Option<&'a Record>,
 }
 
@@ -205,8 +208,8 @@ pub enum Role<'a> {
     Left,
     /// A record of the right side.
     Right,
-    /// In a join with a stream, a record of the table that is read ahead. It is valid from the time 0 if the state has nothing for
-    /// its key. It does not advance stream time.
+    /// In a join with a stream, a record of the table that is read ahead. It is valid from the time 0 if the state has
+    /// nothing for its key. It does not advance stream time.
     Copy,
     /// A left record whose join key is NULL. It matches nothing, and its pair has the group as its key.
     LeftWithoutKey,
@@ -219,8 +222,8 @@ pub enum Role<'a> {
 /// The result for the first records of a batch.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The number of these records. It is 0 if the call only continued a backlog, only fired the timers before the first record, or
-    /// used up its time in the search for an event that fails.
+    /// The number of these records. It is 0 if the call only continued a backlog, only fired the timers before the
+    /// first record, or used up its time in the search for an event that fails.
     pub used: usize,
     /// Of an aggregate. Their order does not depend on where batches or commits end.
     pub rows: Vec<Row>,
@@ -228,8 +231,8 @@ pub struct Outcome {
     pub pairs: Pairs,
     /// Of a stateful module. For each key, they do not depend on where batches or commits end.
     pub emitted: Vec<Emission>,
-    /// Windows whose value the aggregator could not compute, or a timer on which a stateful module has failed. Their rows have no
-    /// value. That of a timer has its time, and the key's state.
+    /// Windows whose value the aggregator could not compute, or a timer on which a stateful module has failed. Their
+    /// rows have no value. That of a timer has its time, and the key's state.
     pub failed: Vec<(Row, ModuleCallError)>,
     /// The records that a sorted stateful module has handled. Such a module gets no record directly from the batch.
     pub handled: Vec<WaitingRecord>,
@@ -273,7 +276,8 @@ pub struct Emission {
 pub struct LateRecord {
     /// Its index in the batch.
     pub index: usize,
-    /// The windows. Each one counts as one late record. A record for a sorted stateful module has none, and still reaches the module.
+    /// The windows. Each one counts as one late record. A record for a sorted stateful module has none, and still
+    /// reaches the module.
     pub windows: Vec<GroupWindow>,
     /// The stream time when the record arrived.
     pub stream_time: Timestamp,

@@ -82,8 +82,8 @@ pub enum LoginError {
     /// The user or the proof of SCRAM is wrong.
     #[error("the user or the password is wrong; the user of a token is its id")]
     WrongPassword {
-        /// The mechanism, and what the broker has of the user. It is for the log and the audit topic: a client must not learn
-        /// which users exist.
+        /// The mechanism, and what the broker has of the user. It is for the log and the audit topic: a client must not
+        /// learn which users exist.
         detail: String,
     },
     #[error("the credential has expired; get a new one")]

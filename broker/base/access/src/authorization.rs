@@ -39,8 +39,8 @@ impl AccessImage {
         who.read_login(|login| self.check(who, login, now).map(drop))
     }
 
-    /// Checks an operation on a broker that needs no login. It allows everything, except to a ticket: a page of any origin can
-    /// use that, so it never reads more than its topics.
+    /// Checks an operation on a broker that needs no login. It allows everything, except to a ticket: a page of any
+    /// origin can use that, so it never reads more than its topics.
     ///
     /// # Errors
     /// When the credential has ended, or is a ticket for something else.
@@ -56,8 +56,8 @@ impl AccessImage {
         checked.map_err(|cause| Denied::new(who, operation, resource, cause))
     }
 
-    /// Checks the credential of a client that has one, on a broker that needs no login. So the deletion of the last principal, which
-    /// turns the login off, still ends its connections. The maker of a ticket may be anonymous.
+    /// Checks the credential of a client that has one, on a broker that needs no login. So the deletion of the last
+    /// principal, which turns the login off, still ends its connections. The maker of a ticket may be anonymous.
     ///
     /// # Errors
     /// When not.

@@ -11,7 +11,8 @@ use thiserror::Error;
 
 use crate::{AccessImage, Credential, Grant, LastLogin, Quota, Subject, SubjectImage, SubjectKind, TicketKey};
 
-/// One change. A change that names a new principal creates it. The names of variants and fields are part of the serialized form.
+/// One change. A change that names a new principal creates it. The names of variants and fields are part of the
+/// serialized form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum AccessChange {

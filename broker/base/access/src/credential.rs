@@ -1,7 +1,8 @@
 //! Tokens and sessions, and what the broker stores of them.
 //!
-//! A token is `lvd_ID_SECRET`. The secret has 256 random bits, so its SHA-256 digest is safe to store. The last 8 characters are
-//! the CRC-32 of all before them: secret scanners and error messages can tell a token from a typing error.
+//! A token is `lvd_ID_SECRET`. The secret has 256 random bits, so its SHA-256 digest is safe to store. The last 8
+//! characters are the CRC-32 of all before them: secret scanners and error messages can tell a token from a typing
+//! error.
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -83,7 +84,8 @@ pub enum Verifier {
     Scram(ScramKeys),
 }
 
-/// What a rotation has changed. A client that has missed the response rotates the same token again, and gets the same lifetime.
+/// What a rotation has changed. A client that has missed the response rotates the same token again, and gets the same
+/// lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OriginalToken {

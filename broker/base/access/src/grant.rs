@@ -1,4 +1,5 @@
-//! Grants: Kafka's ACL rows without `DENY` and without a host. So they only add permissions, and their order has no meaning.
+//! Grants: Kafka's ACL rows without `DENY` and without a host. So they only add permissions, and their order has no
+//! meaning.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -109,8 +110,8 @@ impl fmt::Display for Grant {
 }
 
 impl Preset {
-    /// Its grants for the names that begin with `prefix`. Those of [`Monitor`](Self::Monitor) and [`Admin`](Self::Admin) do not
-    /// depend on it.
+    /// Its grants for the names that begin with `prefix`. Those of [`Monitor`](Self::Monitor) and
+    /// [`Admin`](Self::Admin) do not depend on it.
     pub fn grants(self, prefix: &str) -> Vec<Grant> {
         use ResourceKind::{Group, Module, Processor, Topic, TransactionalId};
         let (kinds, prefix, operations): (&[_], _, &[_]) = match self {

@@ -1,6 +1,7 @@
 //! The secrets with which two nodes recognise each other before the metadata list both keys.
 //!
-//! A secret never travels. A proof is an HMAC of the two keys of one TLS connection, so a party in the middle cannot pass it on.
+//! A secret never travels. A proof is an HMAC of the two keys of one TLS connection, so a party in the middle cannot
+//! pass it on.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use levada_model::is_blank;
@@ -25,7 +26,8 @@ pub enum Prover {
 }
 
 impl JoinSecrets {
-    /// Reads one secret from each line that is not blank. A line that begins with `#` is a comment, such as a withdrawn secret.
+    /// Reads one secret from each line that is not blank. A line that begins with `#` is a comment, such as a withdrawn
+    /// secret.
     ///
     /// # Errors
     /// The rule, when there is none, there are too many, or one is weak.

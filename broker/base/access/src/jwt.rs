@@ -1,7 +1,7 @@
 //! JWTs (RFC 7519) of another issuer, and that issuer's public keys (RFC 7517). Not here: where the keys come from.
 //!
-//! One claim identifies a user, by default `sub`: others, such as an e-mail address, can often be changed by the user. The header of
-//! a JWT only selects among the given keys and algorithms; keys and URLs in it are ignored (RFC 8725).
+//! One claim identifies a user, by default `sub`: others, such as an e-mail address, can often be changed by the user.
+//! The header of a JWT only selects among the given keys and algorithms; keys and URLs in it are ignored (RFC 8725).
 
 use std::fmt;
 use std::str::FromStr;
@@ -136,7 +136,8 @@ impl JwtIssuer {
         Ok(Self { rules, keys, unusable_keys })
     }
 
-    /// The place and the fault of each key that was skipped because it cannot be used. The texts contain no part of a key.
+    /// The place and the fault of each key that was skipped because it cannot be used. The texts contain no part of a
+    /// key.
     pub fn unusable_keys(&self) -> &[String] {
         &self.unusable_keys
     }
@@ -161,7 +162,8 @@ impl JwtIssuer {
         self.signed_claims(jwt).is_ok_and(|claims| !claim(&claims, &self.rules.claims.groups).is_null())
     }
 
-    /// The identity in a verified ID token, with the groups and names that only the response of `UserInfo` has (Core 1.0 §5.3.2).
+    /// The identity in a verified ID token, with the groups and names that only the response of `UserInfo` has (Core
+    /// 1.0 §5.3.2).
     ///
     /// # Errors
     /// When the response is about another user, or has too many groups.
@@ -222,7 +224,8 @@ impl JwtIssuer {
         if claims["iss"] != *issuer {
             return Err(invalid(format!("its iss is not {issuer}")));
         }
-        // A provider sends such a token to end a session (OpenID Connect Back-Channel Logout 1.0 §2.4). It needs no `typ`.
+        // A provider sends such a token to end a session (OpenID Connect Back-Channel Logout 1.0 §2.4). It needs no
+        // `typ`.
         if claims["events"].get("http://schemas.openid.net/event/backchannel-logout").is_some() {
             return Err(invalid("it is a logout token"));
         }
@@ -295,8 +298,8 @@ fn read_key(key: &Value, rules: &JwtRules) -> Result<Option<Key>, String> {
     Ok(Some(Key { id: key["kid"].as_str().map(str::to_owned), algorithms, key: decoded }))
 }
 
-/// A number of a key, without leading zeros. Some issuers write these zeros, padding, or the other alphabet of Base64, although
-/// RFC 7518 §6.3.1.1 forbids it.
+/// A number of a key, without leading zeros. Some issuers write these zeros, padding, or the other alphabet of Base64,
+/// although RFC 7518 §6.3.1.1 forbids it.
 fn number(key: &Value, name: &str) -> Result<Vec<u8>, String> {
     let base64 = text(key, name)?.trim_end_matches('=').replace('+', "-").replace('/', "_");
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(base64).map_err(|_| format!("the field {name} is not Base64"))?;
@@ -310,8 +313,8 @@ fn coordinate(key: &Value, name: &str, bytes: usize) -> Result<String, String> {
     Ok(BASE64_URL_SAFE_NO_PAD.encode([vec![0; zeros], number].concat()))
 }
 
-/// Whether a `typ` names a kind of JWT that is neither an access token nor an ID token, such as `logout+jwt` (RFC 8725 §3.11).
-/// Some providers put their name before the kind.
+/// Whether a `typ` names a kind of JWT that is neither an access token nor an ID token, such as `logout+jwt` (RFC 8725
+/// §3.11). Some providers put their name before the kind.
 fn is_foreign_type(typ: &str) -> bool {
     let typ = typ.to_ascii_lowercase();
     let kind = typ.strip_suffix("+jwt").and_then(|kind| kind.rsplit(['/', '-', '.']).next());

@@ -1,7 +1,8 @@
 //! Who may do what: principals and groups, their credentials, grants and quotas.
 //!
-//! [`AccessImage`] is the state, a part of the metadata. An [`AccessChange`] changes it, and it answers the two questions: who
-//! has sent this credential, and may this principal do that? Not here: I/O, clocks and random numbers, which are arguments.
+//! [`AccessImage`] is the state, a part of the metadata. An [`AccessChange`] changes it, and it answers the two
+//! questions: who has sent this credential, and may this principal do that? Not here: I/O, clocks and random numbers,
+//! which are arguments.
 
 mod audit;
 mod authentication;

@@ -1,6 +1,7 @@
 //! The keys that hide from a ticket's holder what the lines of a query would say about other rows.
 //!
-//! All nodes derive them from the key of tickets and from the query, so they are the same for each ticket with that query.
+//! All nodes derive them from the key of tickets and from the query, so they are the same for each ticket with that
+//! query.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
@@ -30,8 +31,8 @@ impl QuerySecret {
         Self { for_keys, for_cursors }
     }
 
-    /// A function from the key of a row to a text that reveals nothing but which keys are equal. Keep it only for some rows: it
-    /// needs more than 1 KiB.
+    /// A function from the key of a row to a text that reveals nothing but which keys are equal. Keep it only for some
+    /// rows: it needs more than 1 KiB.
     pub fn key_hasher(&self) -> impl Fn(&[u8]) -> String + use<> {
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &self.for_keys);
         move |key| BASE64_URL_SAFE_NO_PAD.encode(&hmac::sign(&secret, key).as_ref()[..HASH_BYTES])
@@ -45,7 +46,8 @@ impl QuerySecret {
         BASE64_URL_SAFE_NO_PAD.encode(position)
     }
 
-    /// The position in a text of [`seal_cursor`](Self::seal_cursor); none if the text is changed, or belongs to another query.
+    /// The position in a text of [`seal_cursor`](Self::seal_cursor); none if the text is changed, or belongs to another
+    /// query.
     pub fn open_cursor(&self, text: &str) -> Option<Vec<u8>> {
         let mut bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         let (sealed, nonce) = bytes.split_last_chunk_mut()?;

@@ -1,7 +1,7 @@
 //! Quotas, and the balances that count against them.
 //!
-//! A balance grows by its quota each second, up to one second's worth. A request passes while the balance is positive, and then its
-//! true size is subtracted. So no request is too large for a quota, and none needs to declare its size.
+//! A balance grows by its quota each second, up to one second's worth. A request passes while the balance is positive,
+//! and then its true size is subtracted. So no request is too large for a quota, and none needs to declare its size.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -56,8 +56,8 @@ pub struct Balances {
     reserve: Balance,
 }
 
-/// How far a balance is below its full value. It is measured in two ways, and the smaller result counts. So a higher quota shortens a
-/// wait, and a lower one makes no debt of what was allowed.
+/// How far a balance is below its full value. It is measured in two ways, and the smaller result counts. So a higher
+/// quota shortens a wait, and a lower one makes no debt of what was allowed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Balance {
     amount: f64,
@@ -120,7 +120,8 @@ impl Quotas {
 }
 
 impl QuotaExceeded {
-    /// How long waiting work pauses before it repeats its checks, so that it notices a changed quota or a lost permission.
+    /// How long waiting work pauses before it repeats its checks, so that it notices a changed quota or a lost
+    /// permission.
     pub fn pause(&self) -> Duration {
         self.wait.min(Duration::from_millis(QUOTA_PAUSE_MS_MAX))
     }
@@ -157,8 +158,9 @@ impl Balances {
         self.each[quota as usize].charge(limit, amount, now);
     }
 
-    /// Checks the balance of incoming bytes for a request of a known size. While one client pays for a large request, small ones may
-    /// use the [reserve](share_of) of the quota. They count for the balance too, so the principal's rate stays the same.
+    /// Checks the balance of incoming bytes for a request of a known size. While one client pays for a large request,
+    /// small ones may use the [reserve](share_of) of the quota. They count for the balance too, so the principal's rate
+    /// stays the same.
     ///
     /// # Errors
     /// When the request has to wait.

@@ -1,7 +1,7 @@
-//! Tickets: short-lived credentials for a web page, which name what the page may do. They are signed and not stored, so a ticket costs
-//! no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs. A
-//! long ticket is `lvt_CLAIMS.RIGHTS.SIGNATURE`, with its queries and writes compressed (RFC 1951). Clients read its
-//! end in the claims.
+//! Tickets: short-lived credentials for a web page, which name what the page may do. They are signed and not stored, so
+//! a ticket costs no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in
+//! Base64 for URLs. A long ticket is `lvt_CLAIMS.RIGHTS.SIGNATURE`, with its queries and writes compressed (RFC 1951).
+//! Clients read its end in the claims.
 
 use std::fmt;
 use std::io::{self, Write as _};

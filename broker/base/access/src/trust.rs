@@ -1,7 +1,8 @@
 //! Which nodes belong to the cluster: each has its own key for TLS, and the metadata list the public keys.
 //!
-//! There is no certificate authority. Every node would have its private key in the metadata, so a removed node could still make
-//! certificates. A list has no secret and nothing that expires, and removing a node takes its key off the list.
+//! There is no certificate authority. Every node would have its private key in the metadata, so a removed node could
+//! still make certificates. A list has no secret and nothing that expires, and removing a node takes its key off the
+//! list.
 
 use std::collections::BTreeMap;
 use std::fmt;

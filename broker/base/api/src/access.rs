@@ -16,7 +16,8 @@ pub struct Principal {
     pub groups: Vec<String>,
     /// Whether it can neither log in nor run processors.
     pub disabled: bool,
-    /// The mechanisms for which Kafka's tools have given it a password, such as `SCRAM-SHA-512`; absent if there is none.
+    /// The mechanisms for which Kafka's tools have given it a password, such as `SCRAM-SHA-512`; absent if there is
+    /// none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passwords: Vec<String>,
 }
@@ -198,8 +199,8 @@ pub struct QuotaList {
     pub next_cursor: Option<String>,
 }
 
-/// A change of the limits of a subject. Absent limits do not change. The value `null` removes a limit, as `remove` does. Generated
-/// clients have no type for it, because some of them would send null for each absent limit.
+/// A change of the limits of a subject. Absent limits do not change. The value `null` removes a limit, as `remove`
+/// does. Generated clients have no type for it, because some of them would send null for each absent limit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"bytes_in_per_second": 1000000, "remove": ["connections"]}))]

@@ -17,8 +17,8 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub commit: Option<String>,
-    /// The lowest feature level of all nodes. A node can return to an older version only if that version has at least this level. Absent
-    /// in the response of a version below level 15.
+    /// The lowest feature level of all nodes. A node can return to an older version only if that version has at least
+    /// this level. Absent in the response of a version below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub feature_level: Option<u32>,
@@ -74,12 +74,13 @@ pub struct Node {
     pub draining: bool,
     /// Whether it votes on changes of the metadata.
     pub voter: bool,
-    /// The feature level of the version that it has started last, unless it holds an upgrade. Absent in the response of a version below
-    /// level 15.
+    /// The feature level of the version that it has started last, unless it holds an upgrade. Absent in the response of
+    /// a version below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub feature_level: Option<u32>,
-    /// The higher level of its program, while it holds an upgrade. Absent if it does not respond, or the responding node is not upgraded.
+    /// The higher level of its program, while it holds an upgrade. Absent if it does not respond, or the responding
+    /// node is not upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub pending_level: Option<u32>,

@@ -12,8 +12,8 @@ pub struct Forecast {
     pub text: String,
 }
 
-/// `known`: null means never. `measuring`: the reader or a producer has only just begun, and `loss_in_ms` assumes that nothing more
-/// is read. `unavailable`: a node or the object store does not answer, or a node has an older version.
+/// `known`: null means never. `measuring`: the reader or a producer has only just begun, and `loss_in_ms` assumes that
+/// nothing more is read. `unavailable`: a node or the object store does not answer, or a node has an older version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ForecastState {

@@ -1,4 +1,5 @@
-//! Inlets: stored documents that receive the requests of senders at `/in/NAME`. Not here: their checks (`levada_inlets`).
+//! Inlets: stored documents that receive the requests of senders at `/in/NAME`. Not here: their checks
+//! (`levada_inlets`).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use utoipa::ToSchema;
 use crate::SecretText;
 use crate::strict::{object_if_there, secret_if_there, unique_names, whole_if_there};
 
-/// The document of an inlet. A *place* is `header:NAME`, `query:NAME`, `body:POINTER` or, for each value of the body, `value:POINTER`.
+/// The document of an inlet. A *place* is `header:NAME`, `query:NAME`, `body:POINTER` or, for each value of the body,
+/// `value:POINTER`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "payments", "preset": "stripe", "secret": "whsec_example"}))]
@@ -21,11 +23,13 @@ pub struct PutInlet {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub preset: Option<String>,
-    /// The sender's secret. No response shows it. If it is absent, an existing inlet keeps its secret, and a new inlet accepts tokens.
+    /// The sender's secret. No response shows it. If it is absent, an existing inlet keeps its secret, and a new inlet
+    /// accepts tokens.
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,
-    /// How long the replaced secret stays valid from now on; a day if it is absent. Without a new secret, it only shortens that time.
+    /// How long the replaced secret stays valid from now on; a day if it is absent. Without a new secret, it only
+    /// shortens that time.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub old_secret_ms: Option<u64>,
@@ -33,7 +37,8 @@ pub struct PutInlet {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub signature: Option<InletSignature>,
-    /// Where a request may have the secret itself: `authorization`, `path`, or a place. Without a signature, the first two by default.
+    /// Where a request may have the secret itself: `authorization`, `path`, or a place. Without a signature, the first
+    /// two by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secret_in: Vec<String>,
     /// The place of the id by which a repeat is stored once; `header:idempotency-key` if it is absent.
@@ -84,7 +89,8 @@ pub struct InletSignature {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub secret_encoding: Option<SignatureEncoding>,
-    /// What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`; `{body}` if it is absent.
+    /// What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`; `{body}`
+    /// if it is absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub template: Option<String>,

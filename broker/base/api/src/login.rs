@@ -124,7 +124,8 @@ pub struct CreateToken {
     /// Whether it is valid until it is revoked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_expires: bool,
-    /// All groups of the principal from now on, as `NAME` or `group:NAME`. They do not change if this is absent or empty.
+    /// All groups of the principal from now on, as `NAME` or `group:NAME`. They do not change if this is absent or
+    /// empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
 }

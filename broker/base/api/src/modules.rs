@@ -114,7 +114,8 @@ pub struct AlterModule {
     pub start_ms: Option<u64>,
 }
 
-/// An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it succeeds.
+/// An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it
+/// succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTrial {
     /// The version that is tried.
@@ -125,8 +126,8 @@ pub struct ModuleTrial {
     pub state: TrialState,
     /// When it ends or ended, in milliseconds since 1970.
     pub ends_at: i64,
-    /// After a rollback: where and how the version failed. The module's own message can quote a record, so only a caller who may
-    /// read the records gets it.
+    /// After a rollback: where and how the version failed. The module's own message can quote a record, so only a
+    /// caller who may read the records gets it.
     #[schema(required = true)]
     pub reason: Option<String>,
 }

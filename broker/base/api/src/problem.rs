@@ -63,7 +63,8 @@ pub struct Members {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
-    /// The next `from` or `cursor`, to continue after this record in all partitions. Absent if only one partition is read.
+    /// The next `from` or `cursor`, to continue after this record in all partitions. Absent if only one partition is
+    /// read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cursor: Option<String>,
@@ -108,7 +109,8 @@ pub struct Members {
     /// The accepted values (status 406 and 415).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
-    /// The line of the body with the first error, from 1 (a produce of values or of NDJSON), or the line of the SQL text.
+    /// The line of the body with the first error, from 1 (a produce of values or of NDJSON), or the line of the SQL
+    /// text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub line: Option<u64>,
@@ -165,7 +167,8 @@ impl Problem {
         self
     }
 
-    /// Adds these errors in the body (pointer and detail); if there are too many, only the first of them, and their number.
+    /// Adds these errors in the body (pointer and detail); if there are too many, only the first of them, and their
+    /// number.
     #[must_use]
     pub fn at_each(mut self, errors: impl ExactSizeIterator<Item = (String, String)>) -> Self {
         let count = errors.len();

@@ -10,7 +10,8 @@ use crate::strict::whole_if_there;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"bytes_per_second": 50_000_000}))]
 pub struct BeginRebalance {
-    /// The most that one node copies for it in a second. If it is absent: 100 MiB, or the limit of the running rebalance.
+    /// The most that one node copies for it in a second. If it is absent: 100 MiB, or the limit of the running
+    /// rebalance.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub bytes_per_second: Option<u64>,

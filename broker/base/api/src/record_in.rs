@@ -1,8 +1,8 @@
 //! Reads the records of JSON produce requests in one pass, without building trees of values.
 //!
-//! A value is stored exactly as its text, so it is only checked. serde reads the other fields from their text. Values, keys and texts
-//! without escapes share the memory of the body. Errors have a JSON pointer. Not here: checks that need a topic (sizes,
-//! partitions, times), which the engine does.
+//! A value is stored exactly as its text, so it is only checked. serde reads the other fields from their text. Values,
+//! keys and texts without escapes share the memory of the body. Errors have a JSON pointer. Not here: checks that need
+//! a topic (sizes, partitions, times), which the engine does.
 
 mod execute;
 mod fields;
@@ -113,8 +113,8 @@ pub fn parse_record_list(list: &Bytes) -> Result<Vec<RecordIn>, InvalidRecords> 
     })
 }
 
-/// Reads one record object, a line of NDJSON. It may be a record as a read returns it; then it has no partition. JSON pointers
-/// begin at this object.
+/// Reads one record object, a line of NDJSON. It may be a record as a read returns it; then it has no partition. JSON
+/// pointers begin at this object.
 ///
 /// # Errors
 /// As [`parse_records`].

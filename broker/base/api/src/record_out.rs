@@ -1,7 +1,7 @@
 //! Writes records as JSON directly into a buffer, without trees; values keep their text.
 //!
-//! If the result is sent in a produce request, the same bytes are stored: a JSON value that cannot be read back from `value`
-//! without changes has `value_text` too. Not here: which records are read.
+//! If the result is sent in a produce request, the same bytes are stored: a JSON value that cannot be read back from
+//! `value` without changes has `value_text` too. Not here: which records are read.
 
 use base64::Engine;
 use levada_model::json::{self, in_one_line};
@@ -142,7 +142,8 @@ pub fn write_pair(out: &mut Vec<u8>, key: Option<&[u8]>, value: Option<&[u8]>, r
     out.push(b'}');
 }
 
-/// Appends bytes as one member of an object: JSON as `name`, other UTF-8 as `name_text`, the rest as `name_base64`. A comma comes first.
+/// Appends bytes as one member of an object: JSON as `name`, other UTF-8 as `name_text`, the rest as `name_base64`. A
+/// comma comes first.
 pub fn write_member(out: &mut Vec<u8>, name: &str, bytes: &[u8]) {
     if let Ok(json) = json::check(bytes) {
         write_name(out, name, "");

@@ -1,5 +1,5 @@
-//! The types that stand for records in the OpenAPI document. `record_in` and `record_out` do not use them. Not here: the schemas that
-//! are written by hand (`openapi`).
+//! The types that stand for records in the OpenAPI document. `record_in` and `record_out` do not use them. Not here:
+//! the schemas that are written by hand (`openapi`).
 
 use utoipa::ToSchema;
 

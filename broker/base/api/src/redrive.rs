@@ -31,8 +31,8 @@ pub struct Redrive {
     /// record must still be in the topic. Not together with `to`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub to_queue: bool,
-    /// Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`. Required if such a partition
-    /// has dead letters that are older than a day.
+    /// Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`.
+    /// Required if such a partition has dead letters that are older than a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub from: Option<GroupStart>,

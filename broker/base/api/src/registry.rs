@@ -1,5 +1,5 @@
-//! The bodies of the schema registry. They are those of Confluent's API, so unknown fields are ignored. They also read the
-//! responses of other registries, which lack some fields.
+//! The bodies of the schema registry. They are those of Confluent's API, so unknown fields are ignored. They also read
+//! the responses of other registries, which lack some fields.
 
 use levada_model::{Compatibility, CompatibilityPolicy, SchemaType};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -77,7 +77,8 @@ pub struct SchemaContent {
     pub references: Vec<SchemaLink>,
     /// Its text, in the form that `format` asks for.
     pub schema: String,
-    /// For an id: a subject that has it, which is that of the parameter `subject` or else the first one that the client may describe.
+    /// For an id: a subject that has it, which is that of the parameter `subject` or else the first one that the client
+    /// may describe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub subject: Option<String>,
@@ -145,7 +146,8 @@ pub struct CompatibilityCheck {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RegistryConfig {
-    /// Which earlier versions a new schema must fit: `NONE`, `BACKWARD`, `FORWARD` or `FULL`; the last three also with `_TRANSITIVE`.
+    /// Which earlier versions a new schema must fit: `NONE`, `BACKWARD`, `FORWARD` or `FULL`; the last three also with
+    /// `_TRANSITIVE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub compatibility_level: Option<Compatibility>,
@@ -157,7 +159,8 @@ pub struct RegistryConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub normalize: Option<bool>,
-    /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid; true if absent.
+    /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid; true
+    /// if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub validate_new_schemas: Option<bool>,
@@ -215,9 +218,10 @@ const LEFT_OUT: [&str; 9] = [
     "schemaTagsToAdd",
 ];
 
-/// The first field of a schema or a config that uses a feature which Levada does not have. Such a field must not be ignored: without
-/// its rule, a serializer would store secrets unencrypted. A field with only nulls and empty values uses nothing. Neither does the
-/// property `confluent:version`, which Confluent adds by itself, and which only repeats the number of the version.
+/// The first field of a schema or a config that uses a feature which Levada does not have. Such a field must not be
+/// ignored: without its rule, a serializer would store secrets unencrypted. A field with only nulls and empty values
+/// uses nothing. Neither does the property `confluent:version`, which Confluent adds by itself, and which only repeats
+/// the number of the version.
 pub fn left_out_field(object: &Value) -> Option<&'static str> {
     LEFT_OUT.into_iter().find(|name| !is_blank(&object[name]))
 }

@@ -73,8 +73,8 @@ pub struct BrokerSample {
     pub records_rejected: u64,
     /// Records that became dead letters.
     pub dead_letters: u64,
-    /// 99 % of the appends to partitions took at most this long, from entering the queue until they were stored; null without appends.
-    /// It is up to 13 % too high.
+    /// 99 % of the appends to partitions took at most this long, from entering the queue until they were stored; null
+    /// without appends. It is up to 13 % too high.
     #[schema(required = true)]
     pub write_p99_ms: Option<f64>,
     /// CPU time of all modules.

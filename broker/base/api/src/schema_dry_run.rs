@@ -24,7 +24,8 @@ pub struct DryRunSchema {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
-    /// Where to begin in each partition: `tail:N`, `earliest`, `latest`, `time:MS` or `time:DATE`. The default is `tail:1000`.
+    /// Where to begin in each partition: `tail:N`, `earliest`, `latest`, `time:MS` or `time:DATE`. The default is
+    /// `tail:1000`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,

@@ -21,7 +21,8 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub last_backup: Option<StoredBackup>,
-    /// Missing or damaged objects that the cluster or its newest backup needs; at most 200. `POST /v1/store/verify` lists all.
+    /// Missing or damaged objects that the cluster or its newest backup needs; at most 200. `POST /v1/store/verify`
+    /// lists all.
     #[serde(default)]
     #[schema(required = true)]
     pub bad_objects: Vec<BadObject>,
@@ -33,7 +34,8 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub checked_at: Option<i64>,
-    /// When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep deletes what no backup needs.
+    /// When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep deletes what no backup
+    /// needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub swept_at: Option<i64>,
@@ -163,7 +165,8 @@ pub struct Backup {
     pub time: i64,
     /// The exceptions: partitions whose upload did not finish in time.
     pub behind: Vec<BehindPartition>,
-    /// The processors that a restore would not continue exactly, for example because the node of a task has not answered.
+    /// The processors that a restore would not continue exactly, for example because the node of a task has not
+    /// answered.
     #[serde(default)]
     #[schema(required = true)]
     pub behind_processors: Vec<String>,
@@ -210,7 +213,8 @@ pub struct RestoreTopic {
     /// The name of the new topic; `topic` if absent. No topic may have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_name: Option<String>,
-    /// The id of a backup, or the number in the middle of the id. If absent, the newest backup with records of the topic.
+    /// The id of a backup, or the number in the middle of the id. If absent, the newest backup with records of the
+    /// topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// If true, the new topic gets `retention.ms` -1, and so keeps the records that have expired since the backup.

@@ -17,8 +17,8 @@ pub struct CreateTicket {
     /// At most 20 topics, of which it reads all records.
     #[serde(default)]
     pub topics: Vec<String>,
-    /// The user of the page, in at most 128 bytes. Each subject has its own share of the caller's limits, and its own idempotency
-    /// keys. If it is absent, a ticket with queries or writes is its own subject.
+    /// The user of the page, in at most 128 bytes. Each subject has its own share of the caller's limits, and its own
+    /// idempotency keys. If it is absent, a ticket with queries or writes is its own subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub subject: Option<String>,
@@ -92,7 +92,8 @@ pub struct TicketWarning {
     pub detail: String,
 }
 
-/// The request of a ticket's holder for one of its queries. Its fields are the same in a body, in a URL and in a `subscribe` frame.
+/// The request of a ticket's holder for one of its queries. Its fields are the same in a body, in a URL and in a
+/// `subscribe` frame.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamedQuery {

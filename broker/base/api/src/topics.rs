@@ -157,20 +157,21 @@ pub struct Topic {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partitioner_fallbacks: Option<PartitionerFallbacks>,
-    /// What retiring partitions mean for Kafka clients, and how many records Kafka producers have placed without the partitioner
-    /// module since the nodes started. Absent if neither applies.
+    /// What retiring partitions mean for Kafka clients, and how many records Kafka producers have placed without the
+    /// partitioner module since the nodes started. Absent if neither applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// If processors or queries write it: sentences about late, skipped, failed and lost records that it lacks. Absent if there are
-    /// none, and in a list.
+    /// If processors or queries write it: sentences about late, skipped, failed and lost records that it lacks. Absent
+    /// if there are none, and in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
-    /// Sentences about its schemas, such as that the rules of a JSON Schema are not applied. Absent if there are none, and in a list.
+    /// Sentences about its schemas, such as that the rules of a JSON Schema are not applied. Absent if there are none,
+    /// and in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schema_notes: Vec<String>,
-    /// Why writes over HTTP or WebSocket were rejected or stored in part in the last day, newest first. Absent if there are none, and in
-    /// a list.
+    /// Why writes over HTTP or WebSocket were rejected or stored in part in the last day, newest first. Absent if there
+    /// are none, and in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected_writes: Vec<RejectedWrites>,
     /// The mirror that writes it; absent for any other topic.

@@ -1,8 +1,9 @@
 //! The attribute `#[boxed]`. The broker's crates get it from `levada_threads`.
 //!
-//! The crates `async-recursion` and `async-trait` do the same with one lifetime for each reference, and `where` clauses between
-//! them. Under such a clause, rustc does not cache that a type is `Send`. It then proves that again for each value in each future,
-//! which takes longer than all other checks of the engine together. Here, all references share one lifetime.
+//! The crates `async-recursion` and `async-trait` do the same with one lifetime for each reference, and `where` clauses
+//! between them. Under such a clause, rustc does not cache that a type is `Send`. It then proves that again for each
+//! value in each future, which takes longer than all other checks of the engine together. Here, all references share
+//! one lifetime.
 
 use proc_macro::TokenStream;
 use quote::ToTokens;
@@ -14,8 +15,8 @@ use syn::{
 
 /// Makes an `async fn` return a boxed future, so that it is compiled once, in its own crate.
 ///
-/// Rust compiles a plain `async fn`, with all that it awaits, in each crate that awaits it. So every public one of the large crates
-/// has this attribute, unless it is generic. The price is one allocation for each call.
+/// Rust compiles a plain `async fn`, with all that it awaits, in each crate that awaits it. So every public one of the
+/// large crates has this attribute, unless it is generic. The price is one allocation for each call.
 #[proc_macro_attribute]
 pub fn boxed(_arguments: TokenStream, function: TokenStream) -> TokenStream {
     let mut function = parse_macro_input!(function as ItemFn);

@@ -1,5 +1,6 @@
-//! The forms in which readers get, and writers give, the values of Kafka Connect's logical types: a time as RFC 3339 text, and a
-//! decimal as a number. Not here: the names of these types, and what a stored value means ([`ConnectType`]).
+//! The forms in which readers get, and writers give, the values of Kafka Connect's logical types: a time as RFC 3339
+//! text, and a decimal as a number. Not here: the names of these types, and what a stored value means
+//! ([`ConnectType`]).
 
 use jiff::{SignedDuration, civil};
 use levada_model::json::{self, Choice, member};

@@ -1,4 +1,5 @@
-//! Why a schema is invalid, and why a key or a value does not fit a schema. The messages that several languages need are here too.
+//! Why a schema is invalid, and why a key or a value does not fit a schema. The messages that several languages need
+//! are here too.
 
 use std::fmt;
 

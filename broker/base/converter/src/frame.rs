@@ -1,5 +1,5 @@
-//! Confluent's frame, which names the schema of a key or a value: byte 0 and an id, or byte 1 and a GUID. It stands before the
-//! payload, or in a header. Not here: the message indexes that follow it in Protobuf.
+//! Confluent's frame, which names the schema of a key or a value: byte 0 and an id, or byte 1 and a GUID. It stands
+//! before the payload, or in a header. Not here: the message indexes that follow it in Protobuf.
 
 use std::fmt;
 

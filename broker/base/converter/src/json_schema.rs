@@ -1,6 +1,7 @@
 //! JSON Schema, drafts 4 to 2020-12. A payload is JSON text, so decoding needs only its syntax.
 //!
-//! `parser` resolves the references and the differences of the drafts, and gives a `graph`. All other parts read only that graph.
+//! `parser` resolves the references and the differences of the drafts, and gives a `graph`. All other parts read only
+//! that graph.
 
 mod assertions;
 mod cells;

@@ -1,8 +1,8 @@
-//! Converts between JSON text and keys or values in Avro, Protobuf and JSON Schema, as Confluent's serializers write them. It also
-//! compares the versions of a schema.
+//! Converts between JSON text and keys or values in Avro, Protobuf and JSON Schema, as Confluent's serializers write
+//! them. It also compares the versions of a schema.
 //!
-//! Except in `module_config`, all work is bounded, and nothing is allocated by a length that the input declares. Not here: I/O, and
-//! which schema has which id (`levada_schema_registry`).
+//! Except in `module_config`, all work is bounded, and nothing is allocated by a length that the input declares. Not
+//! here: I/O, and which schema has which id (`levada_schema_registry`).
 
 mod avro;
 mod connect;

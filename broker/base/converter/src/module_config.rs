@@ -1,5 +1,5 @@
-//! Checks the config of a module against the module's JSON Schema. A small schema can request a check that never ends, so only the
-//! compiler's process calls this, under its limits.
+//! Checks the config of a module against the module's JSON Schema. A small schema can request a check that never ends,
+//! so only the compiler's process calls this, under its limits.
 
 use serde_json::Value;
 

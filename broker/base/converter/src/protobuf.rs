@@ -1,5 +1,5 @@
-//! Protobuf. A library parses a schema; then it becomes tables, with which records are converted directly between their bytes and
-//! JSON text.
+//! Protobuf. A library parses a schema; then it becomes tables, with which records are converted directly between their
+//! bytes and JSON text.
 
 mod built_in;
 mod compatibility;
@@ -42,8 +42,8 @@ pub(crate) struct Protobuf {
     resolved: Vec<u8>,
     /// The same with the values of its options. None if the schema breaks a rule of the linker.
     linked: Option<Vec<u8>>,
-    /// The text of the linked descriptor. Unlike its bytes, the text has one order for the entries of maps in options. Without such a
-    /// descriptor, it is the tokens of the schema.
+    /// The text of the linked descriptor. Unlike its bytes, the text has one order for the entries of maps in options.
+    /// Without such a descriptor, it is the tokens of the schema.
     pub(crate) normal_form: Vec<u8>,
     /// Why no record can have the schema. The other fields are then those of a [repaired](repairs) text.
     pub(crate) flaw: Option<String>,
@@ -140,8 +140,9 @@ impl Protobuf {
         compatibility::conflicts(&self.types, &writer.types, names)
     }
 
-    /// Most serializers count the nested types of the descriptor, which has one for the entries of each map. Java's serializer may
-    /// count the messages of the text instead. No record is an entry, so indexes that lead to one are read in Java's way.
+    /// Most serializers count the nested types of the descriptor, which has one for the entries of each map. Java's
+    /// serializer may count the messages of the text instead. No record is an entry, so indexes that lead to one are
+    /// read in Java's way.
     pub(crate) fn read_message(&self, bytes: &mut &[u8]) -> Result<Message, Mismatch> {
         self.message(Message::default())?;
         let all = *bytes;
@@ -214,8 +215,8 @@ impl Protobuf {
 
 /// The text of a file descriptor in base64; none if `text` is something else.
 ///
-/// The libraries get only texts, so that one set of checks protects them. The first text lacks the custom options: to read them,
-/// the printer needs their definitions, which that text has or imports.
+/// The libraries get only texts, so that one set of checks protects them. The first text lacks the custom options: to
+/// read them, the printer needs their definitions, which that text has or imports.
 pub(crate) fn print_serialized(text: &str, references: &[Reference]) -> Result<Option<String>, InvalidSchema> {
     let Some(bytes) = parse_base64(&text.replace(['\r', '\n'], "")) else { return Ok(None) };
     let draft = printer::print(&linker::read_descriptor(&bytes, &DescriptorPool::global())?)?;
@@ -264,7 +265,8 @@ fn file_of_records<'a>(files: &'a [FileDescriptorProto], own: &'a FileDescriptor
     }
 }
 
-/// Runs the libraries. They panic on a few schemas, such as one that defines `google.protobuf.FileOptions` with other types.
+/// Runs the libraries. They panic on a few schemas, such as one that defines `google.protobuf.FileOptions` with other
+/// types.
 fn guard<T>(work: impl FnOnce() -> T + UnwindSafe) -> Option<T> {
     catch_unwind(work).ok()
 }

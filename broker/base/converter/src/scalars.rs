@@ -12,8 +12,8 @@ use levada_model::{decimal, json};
 
 use crate::error::{Mismatch, shorten};
 
-/// No scalar grows 32 times when it is encoded and decoded. So up to this size of JSON, with what decoding adds to it, readers can get
-/// the value. An encoder decodes a larger value, to be sure of that.
+/// No scalar grows 32 times when it is encoded and decoded. So up to this size of JSON, with what decoding adds to it,
+/// readers can get the value. An encoder decodes a larger value, to be sure of that.
 pub(crate) const SURELY_READABLE_BYTES: usize = DECODED_BYTES_MAX / 32;
 pub(crate) const SECONDS_PER_DAY: i64 = 86_400;
 /// The days since 1970 of the years 0 to 9999, which RFC 3339 can express.
@@ -46,7 +46,8 @@ pub(crate) fn write_varint(number: u64, out: &mut Vec<u8>) {
     varint::put(out, number);
 }
 
-/// Replaces the byte at this position by a count or a length of what follows it. Most need one byte, so the rest rarely moves.
+/// Replaces the byte at this position by a count or a length of what follows it. Most need one byte, so the rest rarely
+/// moves.
 #[inline]
 pub(crate) fn fill_varint(number: u64, at: usize, out: &mut Vec<u8>) {
     out[at] = number as u8;

@@ -26,9 +26,9 @@ pub(crate) const WARNINGS_MAX: usize = 20;
 
 /// A compiled schema. Its functions that take `out` append to it, and after an error they may have appended a part.
 ///
-/// No call panics, overflows the stack, or works for longer than its input and the limits allow. Decoding gives compact JSON of at most
-/// `JSON_DEPTH_MAX` levels and `DECODED_BYTES_MAX` bytes. That JSON encodes to bytes that decode to the same JSON, unless the value
-/// breaks a rule that decoding does not need. The fuzz crate checks this.
+/// No call panics, overflows the stack, or works for longer than its input and the limits allow. Decoding gives compact
+/// JSON of at most `JSON_DEPTH_MAX` levels and `DECODED_BYTES_MAX` bytes. That JSON encodes to bytes that decode to the
+/// same JSON, unless the value breaks a rule that decoding does not need. The fuzz crate checks this.
 pub struct Schema {
     kind: SchemaType,
     text: Arc<str>,
@@ -45,8 +45,8 @@ enum Compiled {
 }
 
 impl Schema {
-    /// Compiles a schema. `references` are all that it needs, also indirectly, each after those that it uses itself. Protobuf may
-    /// also be a file descriptor in base64.
+    /// Compiles a schema. `references` are all that it needs, also indirectly, each after those that it uses itself.
+    /// Protobuf may also be a file descriptor in base64.
     ///
     /// # Errors
     /// If it is invalid, or exceeds a limit.
@@ -69,8 +69,8 @@ impl Schema {
         Ok(Self { kind, was_descriptor: text != given, text, compiled, places: OnceLock::new() })
     }
 
-    /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its type.
-    /// The schema encodes all JSON that the shape describes, but JSON Schema has no NaN and no infinities.
+    /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its
+    /// type. The schema encodes all JSON that the shape describes, but JSON Schema has no NaN and no infinities.
     ///
     /// # Errors
     /// If the language cannot express a name or a type.
@@ -109,7 +109,8 @@ impl Schema {
         self.protobuf()?.serialized()
     }
 
-    /// Bytes that are equal for all spellings of a schema. Docs, defaults and the order of fields count, and references do not.
+    /// Bytes that are equal for all spellings of a schema. Docs, defaults and the order of fields count, and references
+    /// do not.
     pub fn normal_form(&self) -> Vec<u8> {
         match &self.compiled {
             Compiled::Avro(avro) => avro.normal_form.clone(),
@@ -139,7 +140,8 @@ impl Schema {
         all.take(WARNINGS_MAX).map(printable).collect()
     }
 
-    /// The schema as nodes of feature level 15 apply it: they do not check `unevaluatedProperties` and `unevaluatedItems`.
+    /// The schema as nodes of feature level 15 apply it: they do not check `unevaluatedProperties` and
+    /// `unevaluatedItems`.
     #[must_use]
     pub fn without_unevaluated(mut self) -> Self {
         if let Compiled::Json(json) = &mut self.compiled {
@@ -148,7 +150,8 @@ impl Schema {
         self
     }
 
-    /// The schema as nodes below feature level 15 apply it: a JSON Schema with one rule that they cannot check has no rules.
+    /// The schema as nodes below feature level 15 apply it: a JSON Schema with one rule that they cannot check has no
+    /// rules.
     #[must_use]
     pub fn with_released_rules(mut self) -> Self {
         if let Compiled::Json(json) = &mut self.compiled {
@@ -166,8 +169,9 @@ impl Schema {
         }
     }
 
-    /// Why a reader with this schema cannot read all records of `writer`; nothing if it can. Each reason names the field and the
-    /// remedy. `names` are what the reasons call this schema and the writer's, such as "the new schema" and "version 2".
+    /// Why a reader with this schema cannot read all records of `writer`; nothing if it can. Each reason names the
+    /// field and the remedy. `names` are what the reasons call this schema and the writer's, such as "the new schema"
+    /// and "version 2".
     pub fn conflicts(&self, writer: &Self, policy: CompatibilityPolicy, names: [&str; 2]) -> Vec<String> {
         let [own, other] = names;
         let lines = match (&self.compiled, &writer.compiled) {

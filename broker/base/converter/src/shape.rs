@@ -88,7 +88,8 @@ impl Shape {
         Self::Connect(Box::new(ConnectShape { kind, stored, column: self }))
     }
 
-    /// For a JSON Schema of values that are copied from `origin`: each part that is any JSON here, and a decimal there, is a decimal.
+    /// For a JSON Schema of values that are copied from `origin`: each part that is any JSON here, and a decimal there,
+    /// is a decimal.
     #[must_use]
     pub fn with_decimals_of(self, origin: &Self) -> Self {
         let (precision, scale) = match (&self, origin) {

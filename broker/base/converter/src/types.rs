@@ -17,7 +17,8 @@ pub struct Reference {
 pub enum Strictness {
     /// By all rules, as for a new schema.
     New,
-    /// Without the rules for Avro's names and defaults and for JSON Schema's patterns, which other registries do not check.
+    /// Without the rules for Avro's names and defaults and for JSON Schema's patterns, which other registries do not
+    /// check.
     Stored,
 }
 
@@ -31,15 +32,18 @@ pub enum Input {
     /// What decoding gives. A time may also be a number, and a union may be wrapped as in Avro's own JSON.
     #[default]
     Plain,
-    /// The same, but the fields that the schema lacks are ignored. A missing field of Avro takes the member of one of its aliases.
+    /// The same, but the fields that the schema lacks are ignored. A missing field of Avro takes the member of one of
+    /// its aliases.
     WithSurplus,
     /// The input of REST Proxy. In Avro, bytes and decimals are strings with one character for each byte.
     RestProxy,
-    /// A row of SQL. A time loses the digits that its field lacks, and null is an absent field of Protobuf, whatever its type.
+    /// A row of SQL. A time loses the digits that its field lacks, and null is an absent field of Protobuf, whatever
+    /// its type.
     Row,
 }
 
-/// Where the JSON that is encoded comes from. Decoded JSON lacks some of what its bytes had, such as the branch of a union.
+/// Where the JSON that is encoded comes from. Decoded JSON lacks some of what its bytes had, such as the branch of a
+/// union.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Origin<'a> {
     /// A producer has written it. A union takes the first branch that fits.
@@ -47,7 +51,8 @@ pub enum Origin<'a> {
     Producer,
     /// It was made from this payload. What is unchanged keeps its bytes, and what has moved keeps its branch.
     Payload(&'a Schema, Message, &'a [u8]),
-    /// The same, but a value may have taken the place of another one. If both have the same JSON, its branch is not known.
+    /// The same, but a value may have taken the place of another one. If both have the same JSON, its branch is not
+    /// known.
     Rearranged(&'a Schema, Message, &'a [u8]),
     /// It may be made from payloads that are not known. A value that fits several branches of a union is an error.
     Unknown,

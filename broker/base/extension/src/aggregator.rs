@@ -21,10 +21,11 @@ pub use ranges::{RangeFold, merge_into_ranges};
 
 /// Computes accumulators from the records of groups, and values from accumulators.
 ///
-/// Rules for implementations: no state between calls, so that each call can be repeated. The result has one item for each
-/// group, in order (with `each_record`, one for each record, group by group). Folding records in one call or in several gives
-/// the same value. `merge` gives the same value as folding all records, and `subtract` reverts `fold`. `merge`, `subtract` and
-/// `migrate` may return [`Unsupported`](ModuleCallError::Unsupported); `merge` then also does so without groups.
+/// Rules for implementations: no state between calls, so that each call can be repeated. The result has one item for
+/// each group, in order (with `each_record`, one for each record, group by group). Folding records in one call or in
+/// several gives the same value. `merge` gives the same value as folding all records, and `subtract` reverts `fold`.
+/// `merge`, `subtract` and `migrate` may return [`Unsupported`](ModuleCallError::Unsupported); `merge` then also does
+/// so without groups.
 pub trait Aggregator: Send + Sync {
     /// The version of the accumulators.
     fn state_version(&self) -> u32;
@@ -34,8 +35,8 @@ pub trait Aggregator: Send + Sync {
         Duration::ZERO
     }
 
-    /// The accumulators after the groups' records, whose indexes refer to `batch`. A group has one accumulator, or none if it
-    /// is new.
+    /// The accumulators after the groups' records, whose indexes refer to `batch`. A group has one accumulator, or none
+    /// if it is new.
     ///
     /// # Errors
     /// If the call has no result. One group or record may be the cause; smaller calls find it.
@@ -65,7 +66,8 @@ pub trait Aggregator: Send + Sync {
     /// If the call has no result.
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError>;
 
-    /// Whether it reads the topic, partition and offset of records. If not, records of several partitions may share a section.
+    /// Whether it reads the topic, partition and offset of records. If not, records of several partitions may share a
+    /// section.
     fn reads_places(&self) -> bool {
         true
     }

@@ -19,10 +19,11 @@ pub use unsticky::{RangeAssignor, RoundRobinAssignor};
 
 /// Distributes the partitions of topics to the members of a group.
 ///
-/// Rules for implementations: every partition of a subscribed topic is in exactly one list, that of a member which subscribes
-/// to the topic, and nothing else is in any list. Equal inputs have equal results. The call returns promptly, because the group
-/// waits. The partitions that members claim to own may be wrong in every way. The caller checks each assignment with
-/// [`check_assignment`] and replaces an invalid one by that of [`CooperativeStickyAssignor`].
+/// Rules for implementations: every partition of a subscribed topic is in exactly one list, that of a member which
+/// subscribes to the topic, and nothing else is in any list. Equal inputs have equal results. The call returns
+/// promptly, because the group waits. The partitions that members claim to own may be wrong in every way. The caller
+/// checks each assignment with [`check_assignment`] and replaces an invalid one by that of
+/// [`CooperativeStickyAssignor`].
 pub trait Assignor: Send + Sync {
     /// The name by which members request it.
     fn name(&self) -> &str;
@@ -51,7 +52,8 @@ pub struct TopicPartition {
     pub partition: PartitionIndex,
 }
 
-/// The members and topics of an assignment. [`new`](Self::new) sorts them into the order that the built-in assignors expect.
+/// The members and topics of an assignment. [`new`](Self::new) sorts them into the order that the built-in assignors
+/// expect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AssignorInput {
     /// First static members by instance id, then the others by member id. So a static member keeps its position after a

@@ -1,7 +1,7 @@
 //! The input of a call of a transform or an aggregator: batches of records, the time, and a random seed.
 //!
-//! Everything is owned or shared, because calls wait in queues and run on other threads. Not here: the bytes that modules receive
-//! (`layout`).
+//! Everything is owned or shared, because calls wait in queues and run on other threads. Not here: the bytes that
+//! modules receive (`layout`).
 
 use std::ops::BitOr;
 
@@ -40,7 +40,8 @@ pub struct CallSection {
     pub base_offset: Offset,
     /// Whether the records are stored at these offsets. Otherwise they have no offsets yet.
     pub is_stored: bool,
-    /// The timestamp to which the records' deltas are added. With [`TimestampType::LogAppendTime`], all records have this one.
+    /// The timestamp to which the records' deltas are added. With [`TimestampType::LogAppendTime`], all records have
+    /// this one.
     pub base_timestamp: Timestamp,
     /// Whether the timestamps are the producer's or the broker's.
     pub timestamp_type: TimestampType,
@@ -102,8 +103,8 @@ impl ModuleCallError {
 }
 
 impl CallBatch {
-    /// Whether its caller can divide it. The records that an earlier step has made of one record have its offset, and always come in
-    /// one call.
+    /// Whether its caller can divide it. The records that an earlier step has made of one record have its offset, and
+    /// always come in one call.
     pub fn has_several_inputs(&self) -> bool {
         let mut places = self.records().flatten().map(|record| (record.topic, record.partition, record.offset));
         let first = places.next();
@@ -114,8 +115,8 @@ impl CallBatch {
         self.sections.iter().map(|section| section.record_count as usize).sum()
     }
 
-    /// Splits the batch before the record with index `place`. Both parts have the same moment and share the bytes. If a call
-    /// fails, the caller halves the batch until it has found the record that causes the failure.
+    /// Splits the batch before the record with index `place`. Both parts have the same moment and share the bytes. If a
+    /// call fails, the caller halves the batch until it has found the record that causes the failure.
     ///
     /// # Errors
     /// If a record before `place` is malformed.

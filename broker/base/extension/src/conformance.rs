@@ -16,7 +16,8 @@ use crate::{
 
 const MOMENT: Moment = Moment { time: Timestamp(1_700_000_000_000), seed: 42 };
 
-/// Different records: JSON with a number `n` and other values, plain text, arbitrary bytes, null and empty parts, headers.
+/// Different records: JSON with a number `n` and other values, plain text, arbitrary bytes, null and empty parts,
+/// headers.
 fn some_records() -> Vec<(Timestamp, Record)> {
     let mut records: Vec<Record> = Vec::new();
     for n in -3_i64..4 {

@@ -1,16 +1,16 @@
-//! The bytes that modules receive and return, from the broker's side: input is encoded here, and results are decoded and
-//! checked. `plugins/wit/0.1.0/layouts.md` describes them byte for byte.
+//! The bytes that modules receive and return, from the broker's side: input is encoded here, and results are decoded
+//! and checked. `plugins/wit/0.1.0/layouts.md` describes them byte for byte.
 //!
-//! Decoders accept any bytes: they return a value or a typed error, and never allocate memory by a declared size. Not here: the
-//! calls themselves (in the module host).
+//! Decoders accept any bytes: they return a value or a typed error, and never allocate memory by a declared size. Not
+//! here: the calls themselves (in the module host).
 //!
 //! How the host uses this for each call:
 //!
 //! - `transform`: [`CallBatch::encode`](crate::CallBatch::encode). [`check_verdicts`] checks a result of `keep`,
 //!   [`decode_verdicts`] reads and checks one of `each`.
-//! - `transform-json`: [`encode_json`] and [`decode_json_verdicts`]. If a record has no JSON form, the error names it, and
-//!   [`CallBatch::split_at`](crate::CallBatch::split_at) separates it from the others. The host uses the same method to find
-//!   the record that causes a failure.
+//! - `transform-json`: [`encode_json`] and [`decode_json_verdicts`]. If a record has no JSON form, the error names it,
+//!   and [`CallBatch::split_at`](crate::CallBatch::split_at) separates it from the others. The host uses the same
+//!   method to find the record that causes a failure.
 //! - `partitioner`: [`Keys::encode`], then [`check_partitions`](crate::check_partitions).
 //! - `assignor`: typed. Topics are indexes in `input.topics`; unknown topics of a member are left out.
 //!   [`read_assignment`](crate::read_assignment) reads the result.
@@ -21,8 +21,8 @@
 //!
 //! A guest's `fault` becomes [`ModuleCallError::Unsupported`](crate::ModuleCallError::Unsupported) or
 //! [`Failed`](crate::ModuleCallError::Failed). Its reason is the guest's, cut to
-//! [`MODULE_REASON_BYTES_MAX`](levada_model::limits::MODULE_REASON_BYTES_MAX). The host must limit the size of a call before it
-//! encodes it: a batch that is larger than the guest's memory looks like a trap of the guest.
+//! [`MODULE_REASON_BYTES_MAX`](levada_model::limits::MODULE_REASON_BYTES_MAX). The host must limit the size of a call
+//! before it encodes it: a batch that is larger than the guest's memory looks like a trap of the guest.
 
 mod decode;
 mod encode;

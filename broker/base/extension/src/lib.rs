@@ -1,5 +1,5 @@
-//! The extension points of the broker as traits. Each has a native implementation, checks for all results, and a conformance
-//! suite that all implementations run. This crate also has the layouts of the calls to modules.
+//! The extension points of the broker as traits. Each has a native implementation, checks for all results, and a
+//! conformance suite that all implementations run. This crate also has the layouts of the calls to modules.
 //!
 //! Not here: I/O and WebAssembly. The module host implements these traits.
 

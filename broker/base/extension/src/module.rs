@@ -1,13 +1,13 @@
-//! The interface of a module host: it compiles modules, creates extensions from them, and reports their logs and statistics.
-//! This crate has no WebAssembly; the host implements these traits.
+//! The interface of a module host: it compiles modules, creates extensions from them, and reports their logs and
+//! statistics. This crate has no WebAssembly; the host implements these traits.
 //!
 //! Which calls block:
 //!
-//! - [`ModuleHost::compile`], [`ModuleHost::load`], [`ModuleVersion::dry_run`] and the methods that create extensions (such as
-//!   [`ModuleVersion::transform`]) block; compiling takes seconds. The calls of extensions block, too. Never call these on
-//!   async threads or in a partition's owner.
-//! - [`ModuleVersion::run`] never blocks. Async code calls modules through it: the job runs on one of the host's threads, where
-//!   calls of extensions run directly, and returns its result through a channel.
+//! - [`ModuleHost::compile`], [`ModuleHost::load`], [`ModuleVersion::dry_run`] and the methods that create extensions
+//!   (such as [`ModuleVersion::transform`]) block; compiling takes seconds. The calls of extensions block, too. Never
+//!   call these on async threads or in a partition's owner.
+//! - [`ModuleVersion::run`] never blocks. Async code calls modules through it: the job runs on one of the host's
+//!   threads, where calls of extensions run directly, and returns its result through a channel.
 //! - All other methods return at once.
 
 mod description;
@@ -77,22 +77,23 @@ impl ModuleTimeLimits {
 
 /// Runs modules.
 ///
-/// Rules for implementations: a module never uses more than the host's limits allow. It affects other modules and the caller
-/// only through typed errors. Modules run only on the host's own threads. A host has a [cancellation point](levada_model::cancellation_point_now) before each
-/// call, and [offers its turn](levada_model::pause_point) every few milliseconds during the call.
+/// Rules for implementations: a module never uses more than the host's limits allow. It affects other modules and the
+/// caller only through typed errors. Modules run only on the host's own threads. A host has a [cancellation
+/// point](levada_model::cancellation_point_now) before each call, and [offers its turn](levada_model::pause_point)
+/// every few milliseconds during the call.
 pub trait ModuleHost: Send + Sync {
-    /// Checks, compiles and describes a module: a component, or a core module with the section that `wit-bindgen` writes. Only
-    /// one module is compiled at a time, and the call blocks until this is done. The host stores the compiled module for
-    /// [`load`](Self::load), and replaces a missing one even if versions of the module are in use. Equal bytes have equal
-    /// descriptions.
+    /// Checks, compiles and describes a module: a component, or a core module with the section that `wit-bindgen`
+    /// writes. Only one module is compiled at a time, and the call blocks until this is done. The host stores the
+    /// compiled module for [`load`](Self::load), and replaces a missing one even if versions of the module are in use.
+    /// Equal bytes have equal descriptions.
     ///
     /// # Errors
     /// If the module is invalid; then nothing is stored.
     fn compile(&self, wasm: &Bytes) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError>;
 
-    /// Loads a module that this process or an earlier one has compiled. The host calls `wasm` for the module's bytes only if
-    /// its compiled form is missing, damaged, or from another version of the host; then it compiles the module again. The call
-    /// blocks, usually for a short time.
+    /// Loads a module that this process or an earlier one has compiled. The host calls `wasm` for the module's bytes
+    /// only if its compiled form is missing, damaged, or from another version of the host; then it compiles the module
+    /// again. The call blocks, usually for a short time.
     ///
     /// # Errors
     /// As [`compile`](Self::compile); and if the bytes cannot be read or do not match `digest`.
@@ -102,7 +103,8 @@ pub trait ModuleHost: Send + Sync {
         wasm: &dyn Fn() -> io::Result<Bytes>,
     ) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError>;
 
-    /// The interpreter for new scripts, and its bytes. The first call compiles it, and blocks. [`keep_only`](Self::keep_only) keeps it.
+    /// The interpreter for new scripts, and its bytes. The first call compiles it, and blocks.
+    /// [`keep_only`](Self::keep_only) keeps it.
     ///
     /// # Errors
     /// As [`compile`](Self::compile); and if the host has none.
@@ -110,8 +112,8 @@ pub trait ModuleHost: Send + Sync {
         Err(ModuleLoadError::NoInterpreter)
     }
 
-    /// Deletes the compiled forms of all other modules, which must not be compiled at the same time. Versions in use continue to
-    /// work.
+    /// Deletes the compiled forms of all other modules, which must not be compiled at the same time. Versions in use
+    /// continue to work.
     fn keep_only(&self, known: &BTreeSet<ModuleDigest>);
 
     /// The resources that all modules together use now.
@@ -128,9 +130,9 @@ pub trait ModuleHost: Send + Sync {
 
 /// A compiled module. Its extensions may live longer, and share its log and its statistics.
 ///
-/// The methods that create extensions check the config (JSON text, `{}` if there is none) against the module's schema, and set
-/// up an instance with it. The calls of one principal with equal configs share their instances, so creating the same
-/// extension again is cheap. The principal of a call is that of its [job](Self::run). Principals never share an
+/// The methods that create extensions check the config (JSON text, `{}` if there is none) against the module's schema,
+/// and set up an instance with it. The calls of one principal with equal configs share their instances, so creating the
+/// same extension again is cheap. The principal of a call is that of its [job](Self::run). Principals never share an
 /// instance, and the instance of a script ends when a call fails.
 pub trait ModuleVersion: Send + Sync {
     /// The module's description of itself.
@@ -141,19 +143,21 @@ pub trait ModuleVersion: Send + Sync {
         false
     }
 
-    /// Runs `job` on one of the host's threads for this kind of work, and returns at once. Each caller has few threads and a
-    /// limited queue for each kind of work, and callers take turns between jobs. So a job should use no more than 50 ms of CPU
-    /// time ([`thread_cpu`](Self::thread_cpu)). On the thread, calls of any extension of this host run directly. If the host
-    /// stops, it drops waiting jobs; the receiver of such a job's channel sees that it is closed.
+    /// Runs `job` on one of the host's threads for this kind of work, and returns at once. Each caller has few threads
+    /// and a limited queue for each kind of work, and callers take turns between jobs. So a job should use no more than
+    /// 50 ms of CPU time ([`thread_cpu`](Self::thread_cpu)). On the thread, calls of any extension of this host run
+    /// directly. If the host stops, it drops waiting jobs; the receiver of such a job's channel sees that it is closed.
     ///
     /// # Errors
     /// If too many jobs of this caller are waiting; the job was not queued.
     fn run(&self, work: ModuleWork, caller: ModuleCaller, job: ModuleJob) -> Result<(), ModuleBusy>;
 
-    /// A copy with the same code, and with its own instances, log, statistics and time limits. Modules with equal bytes each have one.
+    /// A copy with the same code, and with its own instances, log, statistics and time limits. Modules with equal bytes
+    /// each have one.
     fn copy(&self) -> Arc<dyn ModuleVersion>;
 
-    /// Of an interpreter: the [`Script`] with this text, as a module with its own instances. Blocks while the script starts once.
+    /// Of an interpreter: the [`Script`] with this text, as a module with its own instances. Blocks while the script
+    /// starts once.
     ///
     /// # Errors
     /// If the script is invalid, or this module is no interpreter.
@@ -162,12 +166,12 @@ pub trait ModuleVersion: Send + Sync {
     /// Sets the limits of the next calls, also for extensions that exist.
     fn set_time_limits(&self, limits: ModuleTimeLimits);
 
-    /// The CPU time that the calling thread has used. It must be one of the host's threads. Always zero in a dry run, whose
-    /// result must not depend on time.
+    /// The CPU time that the calling thread has used. It must be one of the host's threads. Always zero in a dry run,
+    /// whose result must not depend on time.
     fn thread_cpu(&self) -> Duration;
 
-    /// Creates a partitioner from the module. [`Partitioner::place`] passes all fields that the module declares and returns
-    /// typed errors. The host checks the results of both methods. Blocks.
+    /// Creates a partitioner from the module. [`Partitioner::place`] passes all fields that the module declares and
+    /// returns typed errors. The host checks the results of both methods. Blocks.
     ///
     /// # Errors
     /// If the module is not a partitioner, or rejects the config.
@@ -197,18 +201,19 @@ pub trait ModuleVersion: Send + Sync {
     /// If the module is not stateful, or rejects the config.
     fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError>;
 
-    /// Ends the idle instances that have this config, to free their memory. A later call with the config starts a new instance.
+    /// Ends the idle instances that have this config, to free their memory. A later call with the config starts a new
+    /// instance.
     fn end_instances(&self, _config: &str) {}
 
-    /// A copy of the module for one dry run. It has its own new instances, log and statistics, and counts instructions. A call
-    /// that can be divided fails with [`Deadline`](crate::StopCause::Deadline) if it has so many that one record may be too slow. The
-    /// same calls have the same results, logs and instructions on every machine, unless they are near a time limit. Drop it after the
-    /// dry run. The first call compiles the module a second time and blocks. After a call that cannot be divided has
-    /// used up its time or memory, all further calls fail at once.
+    /// A copy of the module for one dry run. It has its own new instances, log and statistics, and counts instructions.
+    /// A call that can be divided fails with [`Deadline`](crate::StopCause::Deadline) if it has so many that one record
+    /// may be too slow. The same calls have the same results, logs and instructions on every machine, unless they are
+    /// near a time limit. Drop it after the dry run. The first call compiles the module a second time and blocks. After
+    /// a call that cannot be divided has used up its time or memory, all further calls fail at once.
     ///
     /// # Errors
-    /// If the module cannot be compiled for a dry run. [`ModuleLoadError::Host`] also if its compiled form is missing; then call
-    /// [`ModuleHost::compile`].
+    /// If the module cannot be compiled for a dry run. [`ModuleLoadError::Host`] also if its compiled form is missing;
+    /// then call [`ModuleHost::compile`].
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError>;
 
     /// Lines of the log, starting with number `from`, at most `lines_max`.

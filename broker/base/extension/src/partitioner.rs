@@ -9,9 +9,9 @@ use crate::{Keys, ModuleCallError};
 
 /// Chooses partitions for the records of one request.
 ///
-/// Rules for implementations: the result has a partition for each key, in order, each below `partition_count`. Equal keys get
-/// equal partitions while the number of partitions is the same. The call returns promptly, because a producer waits. The caller
-/// checks each result with [`check_partitions`] and replaces an invalid one by that of [`Murmur2`].
+/// Rules for implementations: the result has a partition for each key, in order, each below `partition_count`. Equal
+/// keys get equal partitions while the number of partitions is the same. The call returns promptly, because a producer
+/// waits. The caller checks each result with [`check_partitions`] and replaces an invalid one by that of [`Murmur2`].
 pub trait Partitioner: Send + Sync {
     /// The partition for each key (none: a record without a key). `partition_count` is at least 1.
     fn partition(&self, keys: &[Option<&[u8]>], partition_count: u32) -> Vec<PartitionIndex>;
@@ -63,8 +63,8 @@ pub fn check_partitions(answer: &[PartitionIndex], keys: usize, partition_count:
     }
 }
 
-/// Kafka's default: murmur2 of the key. Records without a key in one call go to one partition, those of the next call to the
-/// next partition (the sticky partitioner of KIP-480, with a request as the batch).
+/// Kafka's default: murmur2 of the key. Records without a key in one call go to one partition, those of the next call
+/// to the next partition (the sticky partitioner of KIP-480, with a request as the batch).
 #[derive(Debug, Default)]
 pub struct Murmur2 {
     turn: AtomicU32,

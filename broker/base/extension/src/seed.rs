@@ -55,7 +55,8 @@ impl CallBatch {
         })
     }
 
-    /// Splits a batch of several records so that no [seed of a record](Self::record_seeds) repeats, or depends on other inputs.
+    /// Splits a batch of several records so that no [seed of a record](Self::record_seeds) repeats, or depends on other
+    /// inputs.
     ///
     /// # Errors
     /// If a record is malformed.

@@ -1,5 +1,5 @@
-//! Stateful modules: they get the state of one key and one event, and return a new state, a timer and records. Not here: the rules
-//! of time (`levada_streams`), and the JSON form (`layout`).
+//! Stateful modules: they get the state of one key and one event, and return a new state, a timer and records. Not
+//! here: the rules of time (`levada_streams`), and the JSON form (`layout`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use crate::{Aggregator, CallBatch, EmittedRecord, Groups, ModuleCallError, Modul
 
 /// Handles the events of keys.
 ///
-/// Rules for implementations: no state between calls, so that each call can be repeated. The result has one item for each event or
-/// state, in order, and has passed [`check_reactions`].
+/// Rules for implementations: no state between calls, so that each call can be repeated. The result has one item for
+/// each event or state, in order, and has passed [`check_reactions`].
 pub trait Stateful: Send + Sync {
     /// The version of the states.
     fn state_version(&self) -> u32;
@@ -117,8 +117,8 @@ pub enum Update<T> {
     Set(T),
 }
 
-/// A stateful module in the place of a processor's aggregator. The state of a key is its accumulator, which is empty if the key has
-/// only a timer. So both kinds of modules have the same versions and migrations.
+/// A stateful module in the place of a processor's aggregator. The state of a key is its accumulator, which is empty if
+/// the key has only a timer. So both kinds of modules have the same versions and migrations.
 pub struct StatefulAggregator {
     pub module: Arc<dyn Stateful>,
     /// For its calls.

@@ -17,10 +17,10 @@ pub(crate) use outputs::{check_timestamp, held};
 
 /// Decides what happens to each record.
 ///
-/// Rules for implementations: the result has a verdict for each record of the batch, in order. A verdict depends only on the
-/// record and on the call's moment, because the caller chooses the batches and repeats calls with smaller ones. Equal calls
-/// have equal results. The caller checks each result with [`check_verdicts`](crate::check_verdicts). It reserves memory in an
-/// [`OutputRoom`] before it creates the emitted records.
+/// Rules for implementations: the result has a verdict for each record of the batch, in order. A verdict depends only
+/// on the record and on the call's moment, because the caller chooses the batches and repeats calls with smaller ones.
+/// Equal calls have equal results. The caller checks each result with [`check_verdicts`](crate::check_verdicts). It
+/// reserves memory in an [`OutputRoom`] before it creates the emitted records.
 pub trait Transform: Send + Sync {
     /// The verdicts for the records of a batch.
     ///

@@ -1,4 +1,5 @@
-//! Converts input to UTF-8 without a byte order mark. Bytes that an encoding does not have are an error, and are never replaced.
+//! Converts input to UTF-8 without a byte order mark. Bytes that an encoding does not have are an error, and are never
+//! replaced.
 
 use std::io::{self, BufRead as _, Read};
 use std::str::FromStr;

@@ -4,7 +4,8 @@ use std::{fmt, io};
 
 use levada_model::limits::ECHO_CHARS_MAX;
 
-/// Input that cannot be read. `Display` has the line and the cause; [`message`](Self::message) has the cause and the remedy.
+/// Input that cannot be read. `Display` has the line and the cause; [`message`](Self::message) has the cause and the
+/// remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct InputError {
     /// Counted from 1. None if the error is about the input as a whole.

@@ -1,4 +1,5 @@
-//! An HTML form (`application/x-www-form-urlencoded`) as a JSON object. All values are strings. A repeated name gives an array.
+//! An HTML form (`application/x-www-form-urlencoded`) as a JSON object. All values are strings. A repeated name gives
+//! an array.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use crate::{Encoding, InputError, encoding};
 /// A field takes much more memory than `a&`.
 const FIELDS_MAX: usize = 10_000;
 
-/// The object has its names in alphabetical order. `stated` is the encoding of the bytes after their escapes are removed.
+/// The object has its names in alphabetical order. `stated` is the encoding of the bytes after their escapes are
+/// removed.
 pub(crate) fn object(form: &[u8], stated: Option<Encoding>) -> Result<Box<RawValue>, InputError> {
     if form.split(|byte| *byte == b'&').nth(FIELDS_MAX).is_some() {
         return Err(InputError::value(format!("the form has more than {FIELDS_MAX} fields; send JSON")));

@@ -1,5 +1,5 @@
-//! Splits input into JSON values. A value ends with the line that closes its brackets, so NDJSON and indented values need no
-//! option. The elements of an array are read byte by byte, because a long array often has one line.
+//! Splits input into JSON values. A value ends with the line that closes its brackets, so NDJSON and indented values
+//! need no option. The elements of an array are read byte by byte, because a long array often has one line.
 //!
 //! Not here: the syntax, which `serde_json` checks.
 
@@ -114,7 +114,8 @@ impl<'a> JsonValues<'a> {
         nesting.read_lines(&lines);
         let mut count = 1_u64;
         let fault = loop {
-            // A cut line of NDJSON never closes, so the first lines are checked at once. Later checks are rare, to stay linear.
+            // A cut line of NDJSON never closes, so the first lines are checked at once. Later checks are rare, to stay
+            // linear.
             if nesting.depth <= 0 || count <= 4 || count.is_power_of_two() {
                 match check_values(&lines) {
                     Ok(()) => return Ok(lines),
@@ -240,7 +241,8 @@ pub(crate) fn parse_line(line: &[u8]) -> Result<Box<RawValue>, InputError> {
     }
 }
 
-/// Checks that the text is one value, or objects and arrays in a row. Other values in a row, like `1 2`, are more likely a table.
+/// Checks that the text is one value, or objects and arrays in a row. Other values in a row, like `1 2`, are more
+/// likely a table.
 fn check_values(text: &[u8]) -> Result<(), Fault> {
     let mut at = 0;
     let mut has_scalar = false;
@@ -298,7 +300,8 @@ fn is_line_of_log(start: &[u8]) -> bool {
     !brackets[1..].contains(&b'[') && (is_word || !matches!(after.trim_ascii(), [] | [b'[' | b'{', ..]))
 }
 
-/// Whether valid lines begin with an array of objects that has several lines: the form in which programs export records.
+/// Whether valid lines begin with an array of objects that has several lines: the form in which programs export
+/// records.
 fn is_list_of_objects(lines: &[u8]) -> bool {
     let text = lines.trim_ascii();
     text.contains(&b'\n') && text.strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{"))

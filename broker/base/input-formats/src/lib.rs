@@ -1,8 +1,8 @@
-//! Reads files and bodies as people and programs write them: packed or not, in several encodings, as JSON, CSV or lines of text.
-//! The command line and the HTTP server both read through it, so that a file means the same to both.
+//! Reads files and bodies as people and programs write them: packed or not, in several encodings, as JSON, CSV or lines
+//! of text. The command line and the HTTP server both read through it, so that a file means the same to both.
 //!
-//! A [`Reader`] streams values in bounded memory. [`read_document`] reads one document, such as a config. Numbers keep their
-//! digits. Input that could mean two things is an error, which names the option that decides.
+//! A [`Reader`] streams values in bounded memory. [`read_document`] reads one document, such as a config. Numbers keep
+//! their digits. Input that could mean two things is an error, which names the option that decides.
 //!
 //! Not here: async code, the command line's flags, and the limits of topics.
 

@@ -16,7 +16,8 @@ pub struct Options {
     pub encoding: Option<Encoding>,
     /// For [`Format::Csv`].
     pub csv: CsvOptions,
-    /// Where the values are in each JSON value: the elements of an array, or one other value. `*` is each element of an array on the way.
+    /// Where the values are in each JSON value: the elements of an array, or one other value. `*` is each element of an
+    /// array on the way.
     pub values_pointer: Option<JsonPointer>,
     /// The members around those values that [`Reader::members`](crate::Reader::members) returns.
     pub kept_members: KeptMembers,
@@ -44,7 +45,8 @@ pub struct Options {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// JSON values: one in each line, indented, or several in a row. An array of objects that spans lines gives its elements.
+    /// JSON values: one in each line, indented, or several in a row. An array of objects that spans lines gives its
+    /// elements.
     #[default]
     Json,
     /// The same, but each array gives its elements, and can have any length.

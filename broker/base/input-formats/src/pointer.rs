@@ -1,4 +1,5 @@
-//! The key and the time of a record, from the fields of its JSON value. Not here: pointers themselves (`levada_model::json`).
+//! The key and the time of a record, from the fields of its JSON value. Not here: pointers themselves
+//! (`levada_model::json`).
 
 use std::borrow::Cow;
 

@@ -13,11 +13,11 @@ use crate::source::Source;
 use crate::table::Table;
 use crate::{ErrorKind, Format, InputError, Options, encoding, form, packing};
 
-/// An iterator over the values of input. It blocks, and returns a line as soon as the line is complete. After an error of another
-/// kind than [`ErrorKind::Value`] it ends.
+/// An iterator over the values of input. It blocks, and returns a line as soon as the line is complete. After an error
+/// of another kind than [`ErrorKind::Value`] it ends.
 ///
-/// The form of a table is decided by its first rows. Live input can report a pause with `io::ErrorKind::Interrupted`: then the
-/// rows before the pause decide.
+/// The form of a table is decided by its first rows. Live input can report a pause with `io::ErrorKind::Interrupted`:
+/// then the rows before the pause decide.
 ///
 /// ```
 /// use levada_input_formats::{Format, Options, Reader};
@@ -107,7 +107,8 @@ impl<'a> Reader<'a> {
         Ok(Self::of(values, options, notes))
     }
 
-    /// What the reader has decided so far and a user should know, such as that it skips a title. Each note is returned once.
+    /// What the reader has decided so far and a user should know, such as that it skips a title. Each note is returned
+    /// once.
     pub fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
     }

@@ -1,5 +1,5 @@
-//! Reads CSV as one JSON object for each row. The first rows decide the delimiter, the header and the decimal mark. What is
-//! ambiguous in them is an error before the first row is returned.
+//! Reads CSV as one JSON object for each row. The first rows decide the delimiter, the header and the decimal mark.
+//! What is ambiguous in them is an error before the first row is returned.
 
 mod cells;
 mod columns;

@@ -1,4 +1,5 @@
-//! What identifies things: ids, counters, the names that users choose, the digests of modules, and the features of releases.
+//! What identifies things: ids, counters, the names that users choose, the digests of modules, and the features of
+//! releases.
 
 pub(crate) mod feature;
 pub(crate) mod ids;

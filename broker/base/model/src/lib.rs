@@ -1,5 +1,5 @@
-//! The types that all crates share: names, ids, offsets, records, topic configuration, limits and the clock. Also the readers of
-//! times, numbers, JSON and CSV, so that a value has one meaning at every door.
+//! The types that all crates share: names, ids, offsets, records, topic configuration, limits and the clock. Also the
+//! readers of times, numbers, JSON and CSV, so that a value has one meaning at every door.
 //!
 //! Not here: I/O, async code, wire types, and the behaviour of single components.
 

@@ -1,7 +1,7 @@
 //! All limits of the broker, with the unit last in each name.
 //!
-//! The edge checks a limit and rejects requests that exceed it; inner code asserts it. Operators can change some limits: then
-//! the constant is the default, and its comment names the setting.
+//! The edge checks a limit and rejects requests that exceed it; inner code asserts it. Operators can change some
+//! limits: then the constant is the default, and its comment names the setting.
 
 use std::ops::RangeInclusive;
 
@@ -23,8 +23,8 @@ pub const JSON_DEPTH_MAX: usize = 128;
 pub const CSV_SAMPLE_BYTES: usize = 256 << 10;
 /// Default of `--max-body-bytes`: largest request body, after decompression.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
-/// Most memory for unfinished input of all clients together: request bodies, long lines of streams, and WebSocket messages.
-/// Above it, large ones are rejected.
+/// Most memory for unfinished input of all clients together: request bodies, long lines of streams, and WebSocket
+/// messages. Above it, large ones are rejected.
 pub const INCOMING_BYTES_MAX: usize = 256 << 20;
 /// Memory that each body, line or message may always use, beside that shared limit.
 pub const INCOMING_BYTES_FREE: usize = 64 << 10;
@@ -32,7 +32,8 @@ pub const INCOMING_BYTES_FREE: usize = 64 << 10;
 pub const PARSING_BYTES_MAX: usize = 2 << 30;
 /// How long a body waits for that memory, before it is rejected with 503.
 pub const PARSING_WAIT_MS: u64 = 10_000;
-/// Most memory for the decompression of all compressed NDJSON streams together. Above it, a stream that needs much is closed.
+/// Most memory for the decompression of all compressed NDJSON streams together. Above it, a stream that needs much is
+/// closed.
 pub const WINDOWS_BYTES_MAX: usize = 256 << 20;
 /// Lowest average speed of a request body, after the time that every body may take (`--body-timeout-ms`).
 pub const INCOMING_BYTES_A_SECOND_MIN: u64 = 32 << 10;
@@ -46,20 +47,21 @@ pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
 pub const MESSAGE_BYTES_CEILING: usize = 256 << 20;
 /// Largest record batch, as stored and decompressed. Also the most that one read takes from a file.
 pub const BATCH_BYTES_MAX: usize = 512 << 20;
-/// Largest decompressed size of a produced batch: each read of one of its records decompresses all of them. A batch of one
-/// record may always contain `max.message.bytes`.
+/// Largest decompressed size of a produced batch: each read of one of its records decompresses all of them. A batch of
+/// one record may always contain `max.message.bytes`.
 pub const UNPACKED_BYTES_MAX: usize = 64 << 20;
-/// Most records of one request whose response is complete (JSON, record batches), since each needs space in it. NDJSON has no
-/// such limit. An inlet, and `…/values` with `on_error=dead-letter`, store more values in portions of this size.
+/// Most records of one request whose response is complete (JSON, record batches), since each needs space in it. NDJSON
+/// has no such limit. An inlet, and `…/values` with `on_error=dead-letter`, store more values in portions of this size.
 pub const REQUEST_RECORDS_MAX: usize = 100_000;
 /// Most invalid records that the response to a request with `on_error` lists.
 pub const LISTED_INVALID_RECORDS_MAX: usize = 10_000;
-/// How many times `--max-body-bytes` the records of a body of `…/values` may have. Each row of CSV repeats the names of the columns, and each
-/// record the headers.
+/// How many times `--max-body-bytes` the records of a body of `…/values` may have. Each row of CSV repeats the names of
+/// the columns, and each record the headers.
 pub const GROWTH_FACTOR_MAX: usize = 4;
 /// The same for all portions of a body that is stored in portions. A body that grows more becomes one dead letter.
 pub const PORTIONS_GROWTH_FACTOR_MAX: usize = 64;
-/// Longest time to count the records of a topic by period. It is longer than the wait for a leader, whose error is more exact.
+/// Longest time to count the records of a topic by period. It is longer than the wait for a leader, whose error is more
+/// exact.
 pub const VOLUME_MS_MAX: u64 = 15_000;
 /// Most entries in the `errors` of a problem.
 pub const PROBLEM_ERRORS_MAX: usize = 100;
@@ -73,8 +75,8 @@ pub const RECORD_HEADERS_MAX: usize = 1_000;
 pub const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 /// Largest window of a batch: that of zstd's highest level, and the largest that Kafka's consumers accept.
 pub const BATCH_WINDOW_LOG_MAX: u32 = 27;
-/// Most bytes of a decompressed stream for each compressed byte, beyond `--max-body-bytes`. Real data stays far below it, and
-/// without it a few kilobytes could fill the disk.
+/// Most bytes of a decompressed stream for each compressed byte, beyond `--max-body-bytes`. Real data stays far below
+/// it, and without it a few kilobytes could fill the disk.
 pub const COMPRESSION_RATIO_MAX: u64 = 200;
 /// Default `max_records` of a read.
 pub const READ_RECORDS_DEFAULT: usize = 500;
@@ -84,8 +86,8 @@ pub const READ_RECORDS_MAX: usize = 10_000;
 pub const READ_BYTES_DEFAULT: usize = 1 << 20;
 /// Largest `max_bytes` of a read; larger values are reduced to it.
 pub const READ_BYTES_MAX: usize = 64 << 20;
-/// Most memory for all reads whose clients have not received them yet. Reads of more than [`READ_BYTES_DEFAULT`] share half of
-/// it: the more is used, the less each one returns.
+/// Most memory for all reads whose clients have not received them yet. Reads of more than [`READ_BYTES_DEFAULT`] share
+/// half of it: the more is used, the less each one returns.
 pub const READS_BYTES_MAX: usize = 256 << 20;
 /// Each read may always use this much.
 pub const READ_BYTES_FREE: usize = 64 << 10;
@@ -94,8 +96,8 @@ pub const READ_WAIT_MS_MAX: u64 = 60_000;
 /// Longest cursor in a URL or in `Last-Event-ID`; URLs have at most 65,534 characters. The cursor of a topic with
 /// [`PARTITIONS_MAX`] partitions fits, with up to 2^36 records in each.
 pub const CURSOR_CHARS_MAX: usize = 64_000;
-/// Most bytes of a topic that a read scans to find the last N records of its partitions (`tail:N`). Before them, each offset
-/// counts as a record.
+/// Most bytes of a topic that a read scans to find the last N records of its partitions (`tail:N`). Before them, each
+/// offset counts as a record.
 pub const TAIL_READ_BYTES_MAX: u64 = 64 << 20;
 /// Default `limit` of a list.
 pub const LIST_LIMIT_DEFAULT: usize = 100;
@@ -103,8 +105,8 @@ pub const LIST_LIMIT_DEFAULT: usize = 100;
 pub const LIST_LIMIT_MAX: usize = 1_000;
 /// Batches of each producer whose sequences a partition remembers (five, as in Kafka).
 pub const PRODUCER_BATCHES_REMEMBERED: usize = 5;
-/// Default of `--producer-id-expiration-ms` (`producer.id.expiration.ms`): how long a partition remembers a producer after its
-/// last append.
+/// Default of `--producer-id-expiration-ms` (`producer.id.expiration.ms`): how long a partition remembers a producer
+/// after its last append.
 pub const PRODUCER_EXPIRATION_MS: i64 = 24 * 60 * 60 * 1000;
 /// Most producers that one partition remembers; a new one replaces the one with the oldest append.
 pub const PRODUCERS_MAX: usize = 100_000;
@@ -116,7 +118,8 @@ pub const IDEMPOTENCY_KEYS_MAX: usize = 10_000_000;
 pub const PRODUCER_MEMORY_BYTES_MAX: usize = 256 << 20;
 /// Longest `Idempotency-Key`, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
-/// How long a request waits for the leader of a partition, over all its tries. A silent node is replaced within this time.
+/// How long a request waits for the leader of a partition, over all its tries. A silent node is replaced within this
+/// time.
 pub const LEADER_WAIT_MS: u64 = 20_000;
 /// Most bytes of batches in one call that forwards appends or returns a read; a single append or batch is always sent.
 pub const FORWARD_CALL_BYTES_MAX: usize = 4 << 20;
@@ -128,8 +131,8 @@ pub const PARTITION_QUEUE_APPENDS_MAX: usize = 4_096;
 pub const PARTITION_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Most memory of the broker for recent batches, which readers at the end of a log get without a file.
 pub const TAIL_CACHE_BYTES_MAX: usize = 64 << 20;
-/// Largest default of `--compaction-memory-bytes`: memory for the keys during a compaction (Kafka's `log.cleaner.dedupe.buffer.size`,
-/// which is 128 MiB).
+/// Largest default of `--compaction-memory-bytes`: memory for the keys during a compaction (Kafka's
+/// `log.cleaner.dedupe.buffer.size`, which is 128 MiB).
 pub const COMPACTION_MEMORY_BYTES: usize = 64 << 20;
 /// Default and largest `wait_ms` of a requested compaction; larger values are reduced to it.
 pub const COMPACT_WAIT_MS_MAX: u64 = 30_000;
@@ -149,7 +152,8 @@ pub const DELETED_PROCESSOR_ID_MS: u64 = 30_000;
 pub const TRANSACTION_TIMEOUT_MS: RangeInclusive<u64> = 100..=15 * 60 * 1000;
 /// Default transaction time-out (Kafka's `transaction.timeout.ms`).
 pub const TRANSACTION_TIMEOUT_MS_DEFAULT: u64 = 60_000;
-/// Most aborted transactions in the headers of a read of record batches: many clients reject headers of more than 8 KiB.
+/// Most aborted transactions in the headers of a read of record batches: many clients reject headers of more than 8
+/// KiB.
 pub const READ_ABORTED_MAX: usize = 64;
 /// Most partitions of one transaction.
 pub const TRANSACTION_PARTITIONS_MAX: usize = 10_000;
@@ -169,8 +173,8 @@ pub const MARKER_ANSWER_MS_MAX: u64 = 30_000;
 pub const MARKERS_IN_FLIGHT_MAX: usize = 16_384;
 /// Time-out of a transaction of one request.
 pub const EXECUTE_TIMEOUT_MS: u64 = 60_000;
-/// In a cluster, how long such a transaction waits for an earlier one with its id before it aborts that one. The node of the
-/// earlier one may be dead.
+/// In a cluster, how long such a transaction waits for an earlier one with its id before it aborts that one. The node
+/// of the earlier one may be dead.
 pub const EXECUTE_TAKEOVER_MS: u64 = 3_000;
 /// Most transactions of one request at once; more must wait.
 pub const EXECUTE_AT_ONCE_MAX: usize = 1_024;
@@ -178,8 +182,8 @@ pub const EXECUTE_AT_ONCE_MAX: usize = 1_024;
 pub const EXECUTE_ANSWER_MS: u64 = 24 * 60 * 60 * 1000;
 /// Largest response that is stored for the `Idempotency-Key` of a transaction of one request.
 pub const EXECUTE_ANSWER_BYTES_MAX: usize = 256 << 10;
-/// Most memory for such responses in all transaction coordinators together, with [`EXECUTE_ENTRY_BYTES`] for each response.
-/// Each coordinator has an equal part; the oldest responses are removed first.
+/// Most memory for such responses in all transaction coordinators together, with [`EXECUTE_ENTRY_BYTES`] for each
+/// response. Each coordinator has an equal part; the oldest responses are removed first.
 pub const EXECUTE_ANSWERS_BYTES_MAX: usize = 128 << 20;
 /// The measured memory of a stored response besides its bytes.
 pub const EXECUTE_ENTRY_BYTES: usize = 1_024;
@@ -197,9 +201,11 @@ pub const CLIENT_BYTES_MAX: usize = 256;
 pub const ASSIGNOR_NAME_BYTES_MAX: usize = 267;
 /// Longest config of a member for its assignor, as JSON text. Every member's record contains it.
 pub const ASSIGNOR_CONFIG_BYTES_MAX: usize = 16 << 10;
-/// Member ids of earlier processes that are remembered for each instance id. Older ones get the error for unknown members.
+/// Member ids of earlier processes that are remembered for each instance id. Older ones get the error for unknown
+/// members.
 pub const REPLACED_MEMBERS_REMEMBERED: usize = 16;
-/// Largest metadata of a member of Kafka's classic group protocol, for all its protocols together, and largest assignment.
+/// Largest metadata of a member of Kafka's classic group protocol, for all its protocols together, and largest
+/// assignment.
 pub const CLASSIC_METADATA_BYTES_MAX: usize = 1 << 20;
 /// Largest metadata of all classic members of one group together: a rebalance writes it in one batch.
 pub const CLASSIC_GROUP_BYTES_MAX: usize = 64 << 20;
@@ -217,7 +223,8 @@ pub const CONSUMER_REBALANCE_HEARTBEAT_INTERVAL_MS: u64 = 250;
 pub const CONSUMER_PARTITIONS_MAX: usize = 100_000;
 /// Longest regular expression for topic names or transactional ids.
 pub const PATTERN_BYTES_MAX: usize = 16 << 10;
-/// Most classes of very many characters, such as `\p{L}` and `[\s\S]`, in a regular expression that ignores case; also in SQL.
+/// Most classes of very many characters, such as `\p{L}` and `[\s\S]`, in a regular expression that ignores case; also
+/// in SQL.
 pub const PATTERN_LARGE_CLASSES_MAX: usize = 16;
 /// Longest time to match all names with one regular expression.
 pub const PATTERN_MATCH_MS_MAX: u64 = 2_000;
@@ -263,8 +270,8 @@ pub const MODULES_INSTANCES_MAX: usize = 256;
 pub const MODULE_CALL_BYTES_MAX: usize = 16 << 20;
 /// Most records in one call of a module.
 pub const MODULE_CALL_RECORDS_MAX: usize = 10_000;
-/// CPU time after which a job of a module ends and leaves the remaining records to the next job. Other modules run between the
-/// two.
+/// CPU time after which a job of a module ends and leaves the remaining records to the next job. Other modules run
+/// between the two.
 pub const MODULE_SLICE_MS: u64 = 30;
 /// Most records in the first call of a job. A module that was slow in its last call gets fewer.
 pub const MODULE_SLICE_RECORDS_FIRST: usize = 64;
@@ -276,7 +283,8 @@ pub const DRY_RUN_MEMBERS_MAX: usize = 1_000;
 pub const DRY_RUN_PARTITIONS_MAX: u64 = 100_000;
 /// Most bytes of stored records that a dry run reads; the first record of each partition is always read.
 pub const DRY_RUN_BYTES_MAX: usize = 16 << 20;
-/// Most bytes of records and reasons in the result of a processor's dry run. Above it, the dry run ends and reports this.
+/// Most bytes of records and reasons in the result of a processor's dry run. Above it, the dry run ends and reports
+/// this.
 pub const DRY_RUN_OUTPUT_BYTES_MAX: usize = 32 << 20;
 /// Most dry runs and explanations at once, of modules and processors together; the others wait.
 pub const DRY_RUNS_AT_ONCE_MAX: usize = 2;
@@ -292,8 +300,8 @@ pub const DRY_RUN_STATE_BYTES_MAX: usize = 64 << 20;
 pub const EXPLAINED_RECORDS_MAX: usize = 1_000;
 /// Most waiting jobs of one use of a module; more are rejected.
 pub const MODULE_QUEUE_JOBS_MAX: usize = 256;
-/// How long a produce request, a read or a group waits for a module: until it is loaded, and until it returns. A read waits as
-/// long again for memory.
+/// How long a produce request, a read or a group waits for a module: until it is loaded, and until it returns. A read
+/// waits as long again for memory.
 pub const MODULE_WAIT_MS_MAX: u64 = 30_000;
 /// Most reads with the same module as filter at once; the others wait.
 pub const FILTERED_READS_AT_ONCE_MAX: usize = 16;
@@ -315,7 +323,8 @@ pub const MODULE_CALL_RECORDS_MS_MAX: u64 = 10_000;
 pub const MODULE_GROWTH_MIB_MS: u64 = 20;
 /// A call of an assignor has the CPU time of so many records.
 pub const MODULE_ASSIGN_RECORDS: u32 = 5;
-/// Instructions for each millisecond of the limit for a record, after which a dry run divides a call with several records.
+/// Instructions for each millisecond of the limit for a record, after which a dry run divides a call with several
+/// records.
 pub const MODULE_DRY_RUN_CALL_INSTRUCTIONS: u64 = 500_000;
 /// Instructions that a call counts as in a dry run if its time limit stops it.
 pub const MODULE_STOPPED_INSTRUCTIONS: u64 = 2_000_000_000;
@@ -335,9 +344,11 @@ pub const MODULE_COUNTERS_MAX: usize = 64;
 pub const MODULE_COUNTER_NAME_BYTES_MAX: usize = 64;
 /// Longest config of a module, as JSON text.
 pub const MODULE_CONFIG_BYTES_MAX: usize = 64 << 10;
-/// Most bytes of the current rules in a `rules_topic`: their keys and values together. A module gets them besides its config.
+/// Most bytes of the current rules in a `rules_topic`: their keys and values together. A module gets them besides its
+/// config.
 pub const MODULE_RULES_BYTES_MAX: usize = 1 << 20;
-/// Most memory for the rules while a processor reads a `rules_topic`. Rules that later records delete count until they are deleted.
+/// Most memory for the rules while a processor reads a `rules_topic`. Rules that later records delete count until they
+/// are deleted.
 pub const MODULE_RULES_READ_BYTES_MAX: usize = 16 << 20;
 /// Longest schema of a module's config.
 pub const MODULE_SCHEMA_BYTES_MAX: usize = 64 << 10;
@@ -351,7 +362,8 @@ pub const MODULE_OUTPUT_BYTES_MAX: usize = 32 << 20;
 pub const MODULE_ANSWER_BYTES_MAX: usize = 32 << 20;
 /// Longest reason that a module may return.
 pub const MODULE_REASON_BYTES_MAX: usize = 1 << 10;
-/// Default of the largest accumulator of an aggregator outside SQL, and of the largest state of one key of a stateful module.
+/// Default of the largest accumulator of an aggregator outside SQL, and of the largest state of one key of a stateful
+/// module.
 pub const MODULE_ACCUMULATOR_BYTES_MAX: usize = 64 << 10;
 /// Longest trial of a module's version.
 pub const MODULE_TRIAL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
@@ -389,8 +401,8 @@ pub const PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT: u64 = 100;
 pub const PROCESSOR_COMMIT_INTERVAL_MS_MAX: u64 = 60_000;
 /// Time-out of a processor's transactions.
 pub const PROCESSOR_TRANSACTION_TIMEOUT_MS: u64 = 5 * 60 * 1000;
-/// Most batches that all processors without modules work on at once; the others wait. Those with modules have as many, besides
-/// their first batches.
+/// Most batches that all processors without modules work on at once; the others wait. Those with modules have as many,
+/// besides their first batches.
 pub const PROCESSOR_BATCHES_AT_ONCE_MAX: usize = 16;
 /// Most processors with modules that work on a batch at once without a wait for the batches of others.
 pub const PROCESSOR_FIRST_BATCHES_MAX: usize = 64;
@@ -412,8 +424,8 @@ pub const PROCESSOR_SEGMENT_BYTES: u64 = 16 << 20;
 pub const PROCESSOR_REGROUPED_BYTES_MAX: u64 = 1 << 30;
 /// Most lines in the log of a processor; newer ones replace the oldest.
 pub const PROCESSOR_LOG_LINES_MAX: usize = 1_000;
-/// Most hopping or sliding windows that one record may change. For final rows of sliding windows with a built-in aggregate, it is
-/// [`WINDOW_PLAN_ROWS_MAX`].
+/// Most hopping or sliding windows that one record may change. For final rows of sliding windows with a built-in
+/// aggregate, it is [`WINDOW_PLAN_ROWS_MAX`].
 pub const WINDOWS_PER_RECORD_MAX: usize = 10_000;
 /// Rows and accumulators at which one plan of the window operator ends. The next plan continues.
 pub const WINDOW_PLAN_ROWS_MAX: usize = 100_000;
@@ -453,7 +465,8 @@ pub const QUEUE_OPEN_RECORDS_MAX: u64 = 100_000;
 pub const QUEUE_MEMORY_DIVISOR: usize = 16;
 /// Most records that such a partition opens at once.
 pub const QUEUE_OPEN_RECORDS_FREE: u64 = 100;
-/// Most entries of the outline that a queue keeps of one partition: batches, or records if it needs their keys or times.
+/// Most entries of the outline that a queue keeps of one partition: batches, or records if it needs their keys or
+/// times.
 pub const QUEUE_OUTLINE_ENTRIES_MAX: u64 = 4_096;
 /// Most receipts in one request, and largest `max_records` of a receive.
 pub const QUEUE_RECEIPTS_MAX: usize = 10_000;
@@ -497,7 +510,8 @@ pub const INLET_ID_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 pub const INLET_OLD_SECRET_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
 /// How far a signed time may be from the broker's, unless the inlet sets `max_age_ms`.
 pub const INLET_AGE_MS_DEFAULT: u64 = 300_000;
-/// Deliveries that a node lists for an inlet: so many good ones, so many failed ones, and so many without a valid credential.
+/// Deliveries that a node lists for an inlet: so many good ones, so many failed ones, and so many without a valid
+/// credential.
 pub const INLET_DELIVERIES_LISTED_MAX: usize = 20;
 /// Most mirrors of a cluster.
 pub const MIRRORS_MAX: usize = 100;
@@ -551,9 +565,11 @@ pub const WS_INFLIGHT_PRODUCES_MAX: usize = 64;
 pub const WS_INFLIGHT_BYTES_MAX: usize = 16 << 20;
 /// Most bytes of responses that a WebSocket has not read; then the broker stops reading.
 pub const WS_ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Most memory of a node for the recent records, and their JSON, that event streams, subscriptions and push queries share.
+/// Most memory of a node for the recent records, and their JSON, that event streams, subscriptions and push queries
+/// share.
 pub const FEED_BYTES_MAX: usize = 32 << 20;
-/// Most different columns by which a node routes the records of one topic. A push query with a further one examines all records.
+/// Most different columns by which a node routes the records of one topic. A push query with a further one examines all
+/// records.
 pub const FEED_COLUMNS_MAX: usize = 16;
 /// Longest time from the first to the last byte of a WebSocket message.
 pub const WS_MESSAGE_TIMEOUT_MS: u64 = 120_000;
@@ -572,9 +588,11 @@ pub const SAMPLES_BYTES_MAX: usize = 32 << 20;
 pub const SAMPLE_ENTRIES_MAX: usize = 100;
 /// Most topics, most groups, most processors and most tables with their own series in the `/metrics` of a node.
 pub const METRIC_NAMES_MAX: usize = 1_000;
-/// Most groups without members whose lag a node checks for one sample, besides those of the last sample. More groups take turns.
+/// Most groups without members whose lag a node checks for one sample, besides those of the last sample. More groups
+/// take turns.
 pub const IDLE_GROUPS_VISITED_MAX: usize = 200;
-/// About the most partitions of idle topics that a node checks in a second, for their size or for uploads. More take turns.
+/// About the most partitions of idle topics that a node checks in a second, for their size or for uploads. More take
+/// turns.
 pub const IDLE_PARTITIONS_VISITED_MAX: usize = 500;
 /// The rates of a forecast are averages over this time.
 pub const RATE_WINDOW_MS: u64 = 60_000;
@@ -618,7 +636,8 @@ pub const CONTROLLER_CHANGES_MAX: usize = 1_000;
 pub const PREFERRED_ELECTIONS_MAX: usize = 100;
 /// Most partitions that one rebalance changes. A further rebalance continues.
 pub const REBALANCE_MOVES_MAX: usize = 20_000;
-/// Most candidates that the plan of a rebalance checks, for replicas and again for leaders. A further rebalance continues.
+/// Most candidates that the plan of a rebalance checks, for replicas and again for leaders. A further rebalance
+/// continues.
 pub const REBALANCE_CHECKS_MAX: u64 = 200_000_000;
 /// A rebalance accepts that the bytes of a node differ from the mean by so many percent.
 pub const REBALANCE_TOLERANCE_PERCENT: u64 = 10;
@@ -631,7 +650,8 @@ pub const REBALANCE_MOVES_LISTED_MAX: usize = 1_000;
 
 /// Most bytes of batches in the response to a follower's fetch. The last batch may exceed it.
 pub const REPLICA_FETCH_BYTES_MAX: usize = 8 << 20;
-/// Most partitions of a node that are not in sync and store batches at the same time. The other log threads stay free for appends.
+/// Most partitions of a node that are not in sync and store batches at the same time. The other log threads stay free
+/// for appends.
 pub const CATCH_UP_PARTITIONS_MAX: usize = 8;
 
 /// Longest name of a principal or of a group of principals, in characters.
@@ -644,7 +664,8 @@ pub const PRINCIPAL_GROUPS_MAX: usize = 200;
 pub const GRANTS_MAX: usize = 1_000;
 /// Most changes of principals, grants and quotas in one request.
 pub const ACCESS_CHANGES_MAX: usize = 1_000;
-/// Most tokens of one principal; a further one replaces an expired one. It can have as many sessions; a further one ends the oldest.
+/// Most tokens of one principal; a further one replaces an expired one. It can have as many sessions; a further one
+/// ends the oldest.
 pub const TOKENS_MAX: usize = 100;
 /// Longest description of a token, in characters.
 pub const TOKEN_DESCRIPTION_CHARS_MAX: usize = 200;
@@ -670,7 +691,8 @@ pub const TICKET_TOPICS_MAX: usize = 20;
 pub const TICKET_QUERIES_MAX: usize = 100;
 /// Most topics that one ticket writes.
 pub const TICKET_WRITES_MAX: usize = 20;
-/// The keys of omitted records that a persistent query remembers for one partition. With more, all holders of tickets get its warning.
+/// The keys of omitted records that a persistent query remembers for one partition. With more, all holders of tickets
+/// get its warning.
 pub const OMITTED_KEYS_BYTES_MAX: usize = 4 << 10;
 /// The source partitions of a persistent aggregate that remembers the keys of omitted records.
 pub const OMITTED_KEYS_PARTITIONS_MAX: usize = 64;
@@ -708,7 +730,8 @@ pub const KEY_FETCH_INTERVAL_MS: u64 = 60_000;
 pub const KEY_FETCH_PAUSE_MS: u64 = 5_000;
 /// Most storage quotas.
 pub const STORAGE_QUOTAS_MAX: usize = 1_000;
-/// Longest pause of a stream or a Kafka connection at a quota. Then it repeats its checks, and so notices a changed quota.
+/// Longest pause of a stream or a Kafka connection at a quota. Then it repeats its checks, and so notices a changed
+/// quota.
 pub const QUOTA_PAUSE_MS_MAX: u64 = 250;
 /// `retention.ms` with which the audit topic is created.
 pub const AUDIT_RETENTION_MS: u64 = 90 * 24 * 60 * 60 * 1000;
@@ -724,7 +747,8 @@ pub const TIER_OBJECT_BYTES_MAX: usize = 64 << 20;
 pub const TIER_UPLOAD_MEMORY_BYTES: usize = 128 << 20;
 /// Most objects that one upload of a partition publishes, unless the topic is compacted.
 pub const TIER_UPLOAD_OBJECTS_MAX: usize = 16;
-/// Most memory for the files that all Iceberg tables of a node write and merge. A table needs none of it between two commits.
+/// Most memory for the files that all Iceberg tables of a node write and merge. A table needs none of it between two
+/// commits.
 pub const TABLES_MEMORY_BYTES: usize = 256 << 20;
 /// Largest `iceberg.schema`, as JSON text.
 pub const TABLE_SCHEMA_BYTES_MAX: usize = 64 << 10;

@@ -1,4 +1,5 @@
-//! What running work needs: cancellation, clocks, backoff, rates and seeded random numbers. Not here: threads (`levada_threads`).
+//! What running work needs: cancellation, clocks, backoff, rates and seeded random numbers. Not here: threads
+//! (`levada_threads`).
 
 pub(crate) mod backoff;
 pub(crate) mod cancellation;

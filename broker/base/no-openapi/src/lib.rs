@@ -1,7 +1,9 @@
-//! Takes the place of `utoipa`'s macros in the program, which serves the committed OpenAPI document. Only a test derives that document.
+//! Takes the place of `utoipa`'s macros in the program, which serves the committed OpenAPI document. Only a test
+//! derives that document.
 //!
-//! rustc compiles each derived description, also if nothing calls it. So `levada_api` and `levada_http` import this crate under the name
-//! `utoipa`, unless they are built for that test. Their types and handlers keep the usual attributes.
+//! rustc compiles each derived description, also if nothing calls it. So `levada_api` and `levada_http` import this
+//! crate under the name `utoipa`, unless they are built for that test. Their types and handlers keep the usual
+//! attributes.
 
 use proc_macro::TokenStream;
 use quote::{format_ident, quote};
@@ -20,8 +22,8 @@ pub fn into_params(_item: TokenStream) -> TokenStream {
     TokenStream::new()
 }
 
-/// Keeps only the route of a description: `#[path(get, path = "/v1/topics", …)]` on the handler `list` adds the constant
-/// `__ROUTE_LIST`, with the method and the path.
+/// Keeps only the route of a description: `#[path(get, path = "/v1/topics", …)]` on the handler `list` adds the
+/// constant `__ROUTE_LIST`, with the method and the path.
 #[proc_macro_attribute]
 pub fn path(arguments: TokenStream, handler: TokenStream) -> TokenStream {
     let (method, path) = parse_macro_input!(arguments with parse_route);

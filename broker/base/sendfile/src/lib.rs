@@ -1,8 +1,8 @@
 //! Parts of files that go from the page cache to a socket without a copy. Only Linux has this.
 //!
-//! hyper and the encoder of Kafka's protocol accept only bytes. So a part is *mapped* into memory, and passes through them as
-//! ordinary [`Bytes`](bytes::Bytes) that no code reads. The socket recognises these bytes by their address, and sends the file
-//! instead. A writer that does read them gets the right bytes too, but may have to wait for the disk.
+//! hyper and the encoder of Kafka's protocol accept only bytes. So a part is *mapped* into memory, and passes through
+//! them as ordinary [`Bytes`](bytes::Bytes) that no code reads. The socket recognises these bytes by their address, and
+//! sends the file instead. A writer that does read them gets the right bytes too, but may have to wait for the disk.
 //!
 //! Not here: which parts may be sent without a check (`levada_log`).
 

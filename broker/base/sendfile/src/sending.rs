@@ -41,7 +41,8 @@ struct MappedPart {
 /// The owner of the bytes of a part. The part is in [`PARTS`] until this is dropped.
 struct ListedPart(Arc<MappedPart>);
 
-/// The bytes of a part, for [`poll_write_vectored`]. None unless all are in the page cache, and the system can send them.
+/// The bytes of a part, for [`poll_write_vectored`]. None unless all are in the page cache, and the system can send
+/// them.
 pub fn map(file: impl FilePart) -> Option<Bytes> {
     if IS_REFUSED.load(Ordering::Relaxed) {
         return None;
@@ -56,8 +57,8 @@ pub fn map(file: impl FilePart) -> Option<Bytes> {
     Some(Bytes::from_owner(ListedPart(part)))
 }
 
-/// As the method of [`AsyncWrite`], but sends the bytes of [`map`] from their file. It never waits for the disk: if the page cache
-/// has lost bytes since, a thread that may block reads and checks them.
+/// As the method of [`AsyncWrite`], but sends the bytes of [`map`] from their file. It never waits for the disk: if the
+/// page cache has lost bytes since, a thread that may block reads and checks them.
 pub fn poll_write_vectored(
     socket: &mut TcpStream,
     cx: &mut Context<'_>,
@@ -103,7 +104,8 @@ fn poll_call<T>(socket: &TcpStream, cx: &mut Context<'_>, call: impl Fn() -> io:
     }
 }
 
-/// Whether `sendfile` does not work here. sendfile(2) advises reading and writing then. A filter of system calls gives `EPERM`.
+/// Whether `sendfile` does not work here. sendfile(2) advises reading and writing then. A filter of system calls gives
+/// `EPERM`.
 fn is_refusal(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::PERM))
 }

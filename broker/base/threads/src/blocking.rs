@@ -1,5 +1,5 @@
-//! Where work runs that blocks or must not be dropped half-way: on threads, or in a [simulation](crate::Simulation) as tasks
-//! of its one thread.
+//! Where work runs that blocks or must not be dropped half-way: on threads, or in a [simulation](crate::Simulation) as
+//! tasks of its one thread.
 //!
 //! Not here: the limit for heavy computing (`cpu_work`).
 
@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 
 use crate::simulation::is_simulated;
 
-/// The result of any task. tokio's code for tasks is large, and is compiled for each type of work and result, so all work here has
-/// the same types.
+/// The result of any task. tokio's code for tasks is large, and is compiled for each type of work and result, so all
+/// work here has the same types.
 pub(crate) type AnyResult = Box<dyn Any + Send>;
 
 /// Runs work that blocks on a thread that may block. It runs to its end even if the returned future is dropped.

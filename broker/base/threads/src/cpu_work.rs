@@ -1,4 +1,5 @@
-//! Decides by its cost where work runs: cheap work on the calling thread, and all other work in [time slices](Scheduler).
+//! Decides by its cost where work runs: cheap work on the calling thread, and all other work in [time
+//! slices](Scheduler).
 //!
 //! Not here: work that waits for files ([`run_blocking`](crate::run_blocking)).
 
@@ -43,8 +44,9 @@ impl CpuWork {
     }
 }
 
-/// Runs work for a principal, whose cost follows from this many bytes. Work of an unknown cost has `usize::MAX` bytes. Small work never
-/// waits for large work. If the future is dropped, the work ends at its next [cancellation point](levada_model::cancellation_point).
+/// Runs work for a principal, whose cost follows from this many bytes. Work of an unknown cost has `usize::MAX` bytes.
+/// Small work never waits for large work. If the future is dropped, the work ends at its next [cancellation
+/// point](levada_model::cancellation_point).
 pub async fn run_for<T: Send + 'static>(
     who: &Principal,
     work: CpuWork,
@@ -59,8 +61,9 @@ pub async fn run_for<T: Send + 'static>(
     scheduler.run(who, run).await
 }
 
-/// The same for work with schemas on so many bytes of records. Few bytes can cost seconds, so the cost is measured: a clone of the work
-/// begins on the calling thread, and if it does not end soon, the work begins again in time slices. So it must have no effects.
+/// The same for work with schemas on so many bytes of records. Few bytes can cost seconds, so the cost is measured: a
+/// clone of the work begins on the calling thread, and if it does not end soon, the work begins again in time slices.
+/// So it must have no effects.
 pub async fn run_schema_work<T: Send + 'static>(
     who: &Principal,
     bytes: usize,

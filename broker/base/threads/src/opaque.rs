@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 /// An `Arc<T>` for the few central types that reach most of the broker, such as the engine.
 ///
-/// rustc does not remember that a type is `Send` if the type contains a `dyn` or a `&'static str`. It visits all fields again for each
-/// future that holds the type, which can take half of a crate's compile time. Behind this pointer, rustc checks `T` only where the
-/// pointer is created. The price is one indirect call for each access.
+/// rustc does not remember that a type is `Send` if the type contains a `dyn` or a `&'static str`. It visits all fields
+/// again for each future that holds the type, which can take half of a crate's compile time. Behind this pointer, rustc
+/// checks `T` only where the pointer is created. The price is one indirect call for each access.
 pub struct Opaque<T>(Arc<dyn Borrow<T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> Opaque<T> {

@@ -1,8 +1,8 @@
 //! Keeps a task that wakes itself on its thread.
 //!
-//! The halves of a connection are futures of one task, and wake each other once or twice for a request. tokio then queues the task
-//! and wakes another thread to steal it, which costs more than a small request does. Not here: `yield_now` and tokio's budget. They
-//! wake a task after its poll, so they cause no further poll here.
+//! The halves of a connection are futures of one task, and wake each other once or twice for a request. tokio then
+//! queues the task and wakes another thread to steal it, which costs more than a small request does. Not here:
+//! `yield_now` and tokio's budget. They wake a task after its poll, so they cause no further poll here.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -1,8 +1,10 @@
-//! The one way to run heavy work: for a principal, in time slices between those of others, and only while its caller waits.
+//! The one way to run heavy work: for a principal, in time slices between those of others, and only while its caller
+//! waits.
 //!
-//! Work first waits for a permit, which stands for a thread and the memory that the work needs. Each principal has a permit of its own, so the
-//! queue of another principal never delays it. Then the work waits for a time slice on a core. It offers the core to others at its
-//! [cancellation points](levada_model::cancellation_point), and it ends there if its caller is gone.
+//! Work first waits for a permit, which stands for a thread and the memory that the work needs. Each principal has a
+//! permit of its own, so the queue of another principal never delays it. Then the work waits for a time slice on a
+//! core. It offers the core to others at its [cancellation points](levada_model::cancellation_point), and it ends there
+//! if its caller is gone.
 //!
 //! A subject of tickets has one job at a time, so the subjects of a principal alternate in using its permits.
 //!
@@ -32,7 +34,8 @@ use crate::work_time::{WorkKind, count_work};
 
 /// About how long a time slice takes.
 pub const TIME_SLICE: Duration = Duration::from_millis(10);
-/// After this time, other principals do not wait for a time slice to end. Some steps cannot be divided, such as the call of a library.
+/// After this time, other principals do not wait for a time slice to end. Some steps cannot be divided, such as the
+/// call of a library.
 const OVERDUE_TIME: Duration = Duration::from_millis(50);
 /// Most principals that have their own permit at the same time.
 const OWN_PERMITS_MAX: usize = 32;
@@ -107,12 +110,14 @@ impl Scheduler {
         }))
     }
 
-    /// Runs work for a principal. If the future is dropped, the work ends at its next [cancellation point](levada_model::cancellation_point).
+    /// Runs work for a principal. If the future is dropped, the work ends at its next [cancellation
+    /// point](levada_model::cancellation_point).
     pub async fn run<T: Send + 'static>(&self, who: &Principal, work: impl FnOnce() -> T + Send + 'static) -> T {
         downcast(self.run_any(who, Box::new(|| Box::new(work()))).await)
     }
 
-    /// Runs work for a principal on this thread, without a permit. Its first time slice begins at once, so short work never waits. Blocks.
+    /// Runs work for a principal on this thread, without a permit. Its first time slice begins at once, so short work
+    /// never waits. Blocks.
     pub fn run_here<T>(&self, who: &Principal, work: impl FnOnce() -> T) -> T {
         let caller = Arc::new(());
         let mut queued = self.job_of(self.0.activate(who), &caller);
@@ -194,7 +199,8 @@ impl Cores {
         principal
     }
 
-    /// Gives the free time slices to waiting jobs: first to the principal with the fewest time slices, then to the one that has waited longest.
+    /// Gives the free time slices to waiting jobs: first to the principal with the fewest time slices, then to the one
+    /// that has waited longest.
     fn assign_slices(&self, queue: &mut Queue) {
         let now = Instant::now();
         loop {
@@ -216,7 +222,8 @@ impl Cores {
         let mut others = 0;
         for (job, began) in &queue.running {
             let is_overdue = now - *began >= OVERDUE_TIME;
-            // A module offers its core often. So its overdue job is blocked, perhaps by a paused job of the same principal.
+            // A module offers its core often. So its overdue job is blocked, perhaps by a paused job of the same
+            // principal.
             if is_overdue && self.kind == WorkKind::Module {
                 continue;
             }
@@ -242,7 +249,8 @@ impl Queue {
 }
 
 impl QueuedJob {
-    /// Returns whether the caller still waits. If the job has no time slice, or its time slice is over, it first waits for the next one.
+    /// Returns whether the caller still waits. If the job has no time slice, or its time slice is over, it first waits
+    /// for the next one.
     fn may_continue(&mut self) -> bool {
         if !is_simulated() && self.slice_began.is_none_or(|began| began.elapsed() >= TIME_SLICE) {
             self.count_slice();
@@ -282,7 +290,8 @@ impl Drop for QueuedJob {
     }
 }
 
-/// The time of this thread, which is stopped while its work waits for a time slice. So the work of others makes no work look slow.
+/// The time of this thread, which is stopped while its work waits for a time slice. So the work of others makes no work
+/// look slow.
 pub fn work_clock() -> tokio::time::Instant {
     tokio::time::Instant::now() - WAITED.get()
 }

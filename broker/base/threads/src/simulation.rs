@@ -1,11 +1,11 @@
 //! The one seam between an engine and what differs from run to run: threads, the clock and random numbers.
 //!
-//! On a thread with a [`Simulation`], blocking work, the log threads and the cleaner are tasks of the thread's tokio runtime,
-//! in which time can be paused, and random ids follow from a seed. So several engines run on one thread, and the same seed gives
-//! the same run.
+//! On a thread with a [`Simulation`], blocking work, the log threads and the cleaner are tasks of the thread's tokio
+//! runtime, in which time can be paused, and random ids follow from a seed. So several engines run on one thread, and
+//! the same seed gives the same run.
 //!
-//! As tokio's clock, a simulation belongs to its thread and not to an engine: code deep within an engine needs no parameter
-//! for it, and all engines of a simulation have one order of events.
+//! As tokio's clock, a simulation belongs to its thread and not to an engine: code deep within an engine needs no
+//! parameter for it, and all engines of a simulation have one order of events.
 
 use std::cell::Cell;
 use std::marker::PhantomData;

@@ -3,8 +3,8 @@
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A value that tasks wait for. It notifies them in the order in which they began to wait. (`tokio::sync::watch` notifies them in
-/// random order, so that no simulation could be repeated.)
+/// A value that tasks wait for. It notifies them in the order in which they began to wait. (`tokio::sync::watch`
+/// notifies them in random order, so that no simulation could be repeated.)
 #[derive(Debug, Default)]
 pub struct WatchedValue<T> {
     value: Mutex<T>,

@@ -56,7 +56,8 @@ struct Loaded {
 }
 
 impl Acceptor {
-    /// Reads the files. With `client_authorities`, a client may send a certificate that one of these has signed. Blocks.
+    /// Reads the files. With `client_authorities`, a client may send a certificate that one of these has signed.
+    /// Blocks.
     ///
     /// # Errors
     /// When a file cannot be used.

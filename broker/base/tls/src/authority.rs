@@ -1,4 +1,5 @@
-//! The certificate authority of `--tls=self-signed`. Clients trust it once, and it signs a new certificate at each start.
+//! The certificate authority of `--tls=self-signed`. Clients trust it once, and it signs a new certificate at each
+//! start.
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +31,8 @@ impl Authority {
         let path = folder.join(AUTHORITY_FILE);
         let is_complete = key_path.exists() && path.exists();
         let key = read_or_create_key(&key_path)?;
-        // Its name follows from its key, so the certificate need not be read, and two authorities never have the same name.
+        // Its name follows from its key, so the certificate need not be read, and two authorities never have the same
+        // name.
         let mut params =
             params(&format!("Levada {:.12}", Fingerprint::of(key.public_key_raw()).to_string()), now, AUTHORITY_DAYS);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -7,8 +7,8 @@ use levada_model::Timestamp;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 
-/// The identity in a client's certificate, whose chain is checked: its only URI, or without a URI its only DNS name. SPIFFE's
-/// certificates have one URI, and often DNS names beside it.
+/// The identity in a client's certificate, whose chain is checked: its only URI, or without a URI its only DNS name.
+/// SPIFFE's certificates have one URI, and often DNS names beside it.
 pub(crate) fn identity(certificate: &CertificateDer<'_>) -> Result<ExternalIdentity, LoginError> {
     let parsed =
         EndEntityCert::try_from(certificate).map_err(|_| LoginError::InvalidCertificate("it is damaged".to_owned()))?;

@@ -1,4 +1,5 @@
-//! Why a handshake has failed, in words, with the remedy. Each client and listener of TLS reports the errors of rustls through this.
+//! Why a handshake has failed, in words, with the remedy. Each client and listener of TLS reports the errors of rustls
+//! through this.
 
 use std::{io, iter};
 
@@ -56,7 +57,8 @@ impl HandshakeError {
         })
     }
 
-    /// What to do. `authorities` is the setting with the trusted authorities, and `address` that with the other end's address.
+    /// What to do. `authorities` is the setting with the trusted authorities, and `address` that with the other end's
+    /// address.
     pub fn remedy(&self, authorities: &str, address: &str) -> String {
         let remedy = match self {
             Self::UnknownAuthority => {

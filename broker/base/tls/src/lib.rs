@@ -1,5 +1,5 @@
-//! TLS for all listeners of a node: the certificate for clients with its reload, client certificates, and the keys of nodes.
-//! Also what its clients share: the words for a failed handshake, and the addresses that they may call.
+//! TLS for all listeners of a node: the certificate for clients with its reload, client certificates, and the keys of
+//! nodes. Also what its clients share: the words for a failed handshake, and the addresses that they may call.
 //!
 //! Not here: time-outs of handshakes, which each listener has, and who may do what (`levada_access`).
 

@@ -1,7 +1,8 @@
-//! TLS between nodes, with raw public keys (RFC 7250). The handshake proves that each end owns its key, and accepts every key.
+//! TLS between nodes, with raw public keys (RFC 7250). The handshake proves that each end owns its key, and accepts
+//! every key.
 //!
-//! Whether a key belongs to a node is checked after it: by the caller before it sends anything, and by the receiver for each call.
-//! So the removal of a node also ends its open connections.
+//! Whether a key belongs to a node is checked after it: by the caller before it sends anything, and by the receiver for
+//! each call. So the removal of a node also ends its open connections.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

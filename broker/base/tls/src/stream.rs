@@ -117,7 +117,8 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            // Many clients close without `close_notify`. HTTP and Kafka have lengths, so they notice a cut by themselves.
+            // Many clients close without `close_notify`. HTTP and Kafka have lengths, so they notice a cut by
+            // themselves.
             Self::Tls(stream) => match Pin::new(stream).poll_read(cx, buf) {
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 read => read,

@@ -46,7 +46,8 @@ impl TestAuthority {
         self.folder.join(AUTHORITY_FILE)
     }
 
-    /// Writes a certificate and its key into one file. It has these host names, addresses and URIs, and is valid for a day.
+    /// Writes a certificate and its key into one file. It has these host names, addresses and URIs, and is valid for a
+    /// day.
     pub fn issue(&self, file: &str, names: &[&str]) -> PathBuf {
         self.issue_at(file, names, SystemClock.now())
     }

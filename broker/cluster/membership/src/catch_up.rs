@@ -1,4 +1,5 @@
-//! Whether a node has caught up since its start, so that another node may stop. Not here: whether it serves (`membership`).
+//! Whether a node has caught up since its start, so that another node may stop. Not here: whether it serves
+//! (`membership`).
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,8 @@ pub enum NotInSync {
     Partitions(usize),
 }
 
-/// What a node has reached since its start. It never checks again what it has reached, because a later failure must not take all
-/// nodes out of their load balancer.
+/// What a node has reached since its start. It never checks again what it has reached, because a later failure must not
+/// take all nodes out of their load balancer.
 #[derive(Default)]
 pub(crate) struct CatchUpProgress {
     /// None until the first success. Then the partitions that the node could not copy, because they had no leader.
@@ -31,8 +32,8 @@ pub(crate) struct CatchUpProgress {
 }
 
 impl CatchUpProgress {
-    /// The image must have the node's registration, which takes it out of the in-sync sets of its last run. A voter with such an image
-    /// has also caught up with the log of the quorum.
+    /// The image must have the node's registration, which takes it out of the in-sync sets of its last run. A voter
+    /// with such an image has also caught up with the log of the quorum.
     pub(crate) fn check(&mut self, image: &Image, quorum: &Members, node: NodeId) -> Result<(), NotInSync> {
         // A draining node enters no in-sync set.
         if self.postponed.as_ref().is_some_and(BTreeSet::is_empty) || image.nodes.is_draining(node) {
@@ -72,8 +73,8 @@ fn awaits_voters(nodes: &Nodes, quorum: &Members, predecessors: &[NodeId]) -> bo
     quorum.is_changing || can_grow || predecessors.iter().any(|old| quorum.voters.contains(old))
 }
 
-/// Whether the partition lacks a copy because of this node: its own, that of a predecessor, or one that had no node before. The
-/// moves of a rebalance do not count, because the old replicas stay in sync meanwhile.
+/// Whether the partition lacks a copy because of this node: its own, that of a predecessor, or one that had no node
+/// before. The moves of a rebalance do not count, because the old replicas stay in sync meanwhile.
 fn awaits_replica(row: &PartitionImage, factor: usize, node: NodeId, predecessors: &[NodeId]) -> bool {
     if row.isr.len() >= factor || row.isr.contains(&node) {
         return false;

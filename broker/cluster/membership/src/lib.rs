@@ -1,7 +1,8 @@
-//! A node as a member of its cluster: it has a copy of the [`Metadata`], and its [`Membership`] joins, registers and leaves. Both
-//! are in one crate because they share the node's identity and its part of the quorum.
+//! A node as a member of its cluster: it has a copy of the [`Metadata`], and its [`Membership`] joins, registers and
+//! leaves. Both are in one crate because they share the node's identity and its part of the quorum.
 //!
-//! Not here: what commands do (`levada_metadata`), Raft (`levada_raft`), heartbeats and the controller's work (the engine).
+//! Not here: what commands do (`levada_metadata`), Raft (`levada_raft`), heartbeats and the controller's work (the
+//! engine).
 
 mod catch_up;
 mod error;

@@ -1,4 +1,5 @@
-//! A node's life in the cluster: it joins, registers, hands its work over when it stops, or learns that it must not continue.
+//! A node's life in the cluster: it joins, registers, hands its work over when it stops, or learns that it must not
+//! continue.
 //!
 //! Not here: heartbeats and what the controller does about replicas (the engine).
 
@@ -417,7 +418,8 @@ impl Membership {
             Ok(()) => tracing::info!(%node, "the node has handed its partitions over"),
             Err(error) => tracing::warn!(%node, %error, "the node stops without handing its partitions over"),
         }
-        // The image is otherwise stored with the next entry. After this, a recovery knows all that the node knew as committed.
+        // The image is otherwise stored with the next entry. After this, a recovery knows all that the node knew as
+        // committed.
         drop(timeout_at(self.after(1), self.metadata.store_identity()).await);
     }
 

@@ -1,5 +1,5 @@
-//! Where the metadata live on this node: commands are proposed through one trait, and everything reads the image. The quorum
-//! orders the commands, also on a single node, and redb stores its log and the image.
+//! Where the metadata live on this node: commands are proposed through one trait, and everything reads the image. The
+//! quorum orders the commands, also on a single node, and redb stores its log and the image.
 //!
 //! Not here: what commands do (`levada_metadata`).
 
@@ -42,8 +42,9 @@ const RETRY_WAIT: Duration = Duration::from_secs(1);
 
 /// The one way to change metadata.
 ///
-/// Duties: commands are applied in the order in which they were accepted; when `propose` returns, the result is durable and
-/// [`image`](Self::image) shows it; a refused command changes nothing; the same commands give the same image everywhere.
+/// Duties: commands are applied in the order in which they were accepted; when `propose` returns, the result is durable
+/// and [`image`](Self::image) shows it; a refused command changes nothing; the same commands give the same image
+/// everywhere.
 pub trait Metadata: Send + Sync {
     /// Applies a command durably, and at most once. After the first poll it continues even if the future is dropped.
     ///
@@ -51,7 +52,8 @@ pub trait Metadata: Send + Sync {
     /// When the command is refused, or no change can be made durable.
     fn propose(&self, command: Command) -> Proposal;
 
-    /// Applies a command if `condition` is true for the image. No command of this method, of any node, is applied in between.
+    /// Applies a command if `condition` is true for the image. No command of this method, of any node, is applied in
+    /// between.
     fn propose_if<'a>(
         &'a self,
         command: Command,
@@ -85,13 +87,14 @@ pub trait Metadata: Send + Sync {
     /// Counts the changes of the image, the controller and the voters. None after the close.
     fn changes(&self) -> Arc<WatchedValue<Option<u64>>>;
 
-    /// Releases the store and rejects all further commands, so that a late one does not write where another engine may have
-    /// begun. The image stays. Blocks until the command that is being applied is durable.
+    /// Releases the store and rejects all further commands, so that a late one does not write where another engine may
+    /// have begun. The image stays. Blocks until the command that is being applied is durable.
     fn close(&self);
 }
 
 impl dyn Metadata {
-    /// Waits until a condition on the image, the controller or the voters is true. Returns false if the metadata close first.
+    /// Waits until a condition on the image, the controller or the voters is true. Returns false if the metadata close
+    /// first.
     pub async fn wait_until(&self, is_true: impl Fn() -> bool) -> bool {
         let changes = self.changes();
         while let Some(seen) = changes.read(|count| *count) {
@@ -137,8 +140,9 @@ pub enum MetadataError {
     },
 }
 
-/// Starts a task that makes a part of the engine match the image: it calls `follow` now and after each change, also if no call
-/// of this node proposed it. `follow` may block. It returns whether the part matches the image; if not, it is called again later.
+/// Starts a task that makes a part of the engine match the image: it calls `follow` now and after each change, also if
+/// no call of this node proposed it. `follow` may block. It returns whether the part matches the image; if not, it is
+/// called again later.
 ///
 /// The task does not keep the part alive.
 pub fn follow_image<T: ?Sized + Send + Sync + 'static>(

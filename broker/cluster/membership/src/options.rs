@@ -27,7 +27,8 @@ pub struct ClusterOptions {
     pub join: Vec<String>,
     /// Lets the cluster accept the key of this node. It is ignored once that has happened.
     pub invitation: Option<Invitation>,
-    /// Whether the transport has a join secret. The node then founds a secured cluster, and joins one without an invitation.
+    /// Whether the transport has a join secret. The node then founds a secured cluster, and joins one without an
+    /// invitation.
     pub has_join_secret: bool,
     /// Stored if this node founds a cluster.
     pub first_admins: FirstAdmins,

@@ -1,7 +1,8 @@
 //! Random commands for property tests, also those of crates that store or send commands.
 //!
-//! A command is drawn for an image. It usually names what exists there, with the current versions and epochs, and sometimes it does
-//! not fit. Each enum of changes is drawn by `one_of!`, so a new variant does not compile until it is generated.
+//! A command is drawn for an image. It usually names what exists there, with the current versions and epochs, and
+//! sometimes it does not fit. Each enum of changes is drawn by `one_of!`, so a new variant does not compile until it is
+//! generated.
 
 mod access;
 mod draw;
@@ -43,8 +44,8 @@ pub struct Kind {
 
 /// Any command. The same seed and image give the same command.
 ///
-/// Names are short and few, so that commands meet. A module has one letter, and each processor has one step and passes records
-/// from topic `a` to topic `b` or back.
+/// Names are short and few, so that commands meet. A module has one letter, and each processor has one step and passes
+/// records from topic `a` to topic `b` or back.
 pub fn command(seed: u64, image: &Image) -> RandomCommand {
     let mut draw = Draw::new(seed, image);
     let command = draw.command();

@@ -77,7 +77,8 @@ pub enum Command {
     TakeProducerIds {
         count: u32,
     },
-    /// Adds a version to a module; the first one creates the module. Bytes that the module already has only get new chunks.
+    /// Adds a version to a module; the first one creates the module. Bytes that the module already has only get new
+    /// chunks.
     PutModule {
         name: ModuleName,
         /// The user who stores it; the owner, if the module is new.
@@ -103,7 +104,8 @@ pub enum Command {
         /// When the trial passes.
         ends_at: Timestamp,
     },
-    /// Makes the previous version of a trial the active one again, if [that trial is unchanged](crate::Image::can_roll_back).
+    /// Makes the previous version of a trial the active one again, if [that trial is
+    /// unchanged](crate::Image::can_roll_back).
     RollBackModule {
         name: ModuleName,
         /// The trial, as the proposer saw it.
@@ -131,8 +133,8 @@ pub enum Command {
         /// The present, for the end of a trial.
         at: Timestamp,
     },
-    /// Raises the version of the topic of modules. An upload that began before this must write its chunks again, so those that
-    /// no module names can be deleted.
+    /// Raises the version of the topic of modules. An upload that began before this must write its chunks again, so
+    /// those that no module names can be deleted.
     SweepModules,
     /// Creates a processor, or replaces its document. The same document again changes nothing.
     PutProcessor {
@@ -144,7 +146,8 @@ pub enum Command {
         /// For the new generation, if the document has an aggregate and no state fits it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         layout: Option<StateLayout>,
-        /// The proposer's limit of processors, so that all nodes decide alike; none: [`PROCESSORS_MAX`](limits::PROCESSORS_MAX).
+        /// The proposer's limit of processors, so that all nodes decide alike; none:
+        /// [`PROCESSORS_MAX`](limits::PROCESSORS_MAX).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         processors_max: Option<usize>,
     },
@@ -171,7 +174,8 @@ pub enum Command {
     /// Makes the operator tasks of a processor read regrouped records. They keep their state.
     RegroupProcessor {
         name: ProcessorName,
-        /// The present layout, with an id for the new topic, and the positions at which the operator tasks have stopped.
+        /// The present layout, with an id for the new topic, and the positions at which the operator tasks have
+        /// stopped.
         layout: StateLayout,
     },
     /// Pauses a processor, or resumes it.
@@ -228,7 +232,8 @@ pub enum Command {
         /// A node that has registered again since is skipped, because it may run another program.
         nodes: Vec<(NodeId, Incarnation)>,
     },
-    /// Replaces the listeners of a node that have a name. A registration cannot have them, because older nodes must read it.
+    /// Replaces the listeners of a node that have a name. A registration cannot have them, because older nodes must
+    /// read it.
     SetListeners {
         node: NodeId,
         /// `HOST:PORT` for Kafka clients, by the name of the listener.
@@ -297,8 +302,9 @@ pub enum Command {
     RestoreTopic(Box<RestoredTopicSpec>),
     /// Begins, continues or ends a rebalance.
     Rebalance(RebalanceChange),
-    /// Applies a command that creates a topic or adds partitions, and spreads the replicas of that topic over the nodes. Without
-    /// it only the load of all topics counts. It is a command so that an older node stops, and does not place them otherwise.
+    /// Applies a command that creates a topic or adds partitions, and spreads the replicas of that topic over the
+    /// nodes. Without it only the load of all topics counts. It is a command so that an older node stops, and does not
+    /// place them otherwise.
     Spread(Box<Command>),
     /// Registers or deletes schemas, or changes the settings of the registry.
     ChangeRegistry(RegistryChange),
@@ -350,7 +356,8 @@ pub enum Applied {
     Processor { is_new: bool },
     /// The directory belongs to a node.
     Node { id: NodeId },
-    /// The registration came from an old copy of the node's directory. Its replicas have left all lists; the node must stop.
+    /// The registration came from an old copy of the node's directory. Its replicas have left all lists; the node must
+    /// stop.
     OldCopy,
     /// The entries were applied that fitted their rows.
     Rows {

@@ -1,5 +1,5 @@
-//! Cycles: processors that pass records back to their own sources. One record may become many on each pass, until the disk
-//! is full.
+//! Cycles: processors that pass records back to their own sources. One record may become many on each pass, until the
+//! disk is full.
 //!
 //! The steps are not considered here: a filter that stops a record today may let the next one pass.
 
@@ -63,8 +63,9 @@ impl fmt::Display for Cycle {
 }
 
 impl Image {
-    /// The warning for a webhook or a processor whose outputs come back to its sources through replies. Such a cycle is allowed,
-    /// because a server can end it, as with the last page of a list. The text has no name, because it goes to every reader.
+    /// The warning for a webhook or a processor whose outputs come back to its sources through replies. Such a cycle is
+    /// allowed, because a server can end it, as with the last page of a list. The text has no name, because it goes to
+    /// every reader.
     pub fn reply_cycle_warning(&self, sources: &[&TopicName], outputs: BTreeSet<TopicName>) -> Option<String> {
         let replies: Vec<_> = self
             .webhooks

@@ -1,5 +1,5 @@
-//! The features that a node must know to read a command or a document. Not here: those within the JSON texts and the SQL of a
-//! document, which the metadata do not parse.
+//! The features that a node must know to read a command or a document. Not here: those within the JSON texts and the
+//! SQL of a document, which the metadata do not parse.
 
 use levada_access::AccessChange;
 use levada_model::{Feature, ModuleWorld};
@@ -12,7 +12,8 @@ use crate::{Command, ModuleUse, OperatorKind, ProcessorSpec, ProcessorStep, Regi
 pub struct DocumentFeature {
     /// What all nodes must know.
     pub feature: Feature,
-    /// The JSON pointer of the field that is wrong while a node is older. Without one, the client is asked to retry after the upgrade.
+    /// The JSON pointer of the field that is wrong while a node is older. Without one, the client is asked to retry
+    /// after the upgrade.
     pub field: Option<String>,
 }
 

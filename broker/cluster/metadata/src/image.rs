@@ -1,5 +1,5 @@
-//! The state that commands build: plain data. Its parts are shared, so that a clone is cheap and a change copies only what
-//! it changes.
+//! The state that commands build: plain data. Its parts are shared, so that a clone is cheap and a change copies only
+//! what it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,7 +68,8 @@ pub struct Image {
     /// The object store; none until the cluster uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Arc<StoreImage>>,
-    /// The rows of the topics that have or had a tier or a table. They are beside the topics, so that an upload changes no topic.
+    /// The rows of the topics that have or had a tier or a table. They are beside the topics, so that an upload changes
+    /// no topic.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub stored: SharedMap<TopicId, Arc<StoredTopic>>,
     /// The last rebalance.
@@ -97,14 +98,15 @@ pub struct TopicImage {
     pub version: u64,
     /// The settings that differ from the defaults.
     pub config: BTreeMap<String, Value>,
-    /// Whether the default of `wire.format` is `confluent`. It never changes, so a tool that resets all settings keeps the bytes.
+    /// Whether the default of `wire.format` is `confluent`. It never changes, so a tool that resets all settings keeps
+    /// the bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_confluent: bool,
     /// Whether the holder of a ticket has written to it. The times in its values may then come from any clock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_page_writes: bool,
-    /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images until
-    /// it changes.
+    /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images
+    /// until it changes.
     pub partitions: Vec<Arc<PartitionImage>>,
 }
 
@@ -145,8 +147,8 @@ pub struct ModuleVersionImage {
     /// A JSON Schema of its config; none accepts every config.
     pub config_schema: Option<Value>,
     pub created_at: Timestamp,
-    /// The records of the [topic of modules](ModuleImage::topic_name) that have its bytes, in order. Empty while only the file of
-    /// a single node has them.
+    /// The records of the [topic of modules](ModuleImage::topic_name) that have its bytes, in order. Empty while only
+    /// the file of a single node has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chunks: Vec<Offset>,
     /// Only of a script: the version of [the module of interpreters](ModuleImage::interpreter_name) that runs it.
@@ -200,8 +202,8 @@ impl Image {
         }
     }
 
-    /// The image for a backup: with principals and grants, but without credentials, logins, keys, invitations, webhooks, waiting audit
-    /// entries, the rebalance and the secrets of inlets and mirrors.
+    /// The image for a backup: with principals and grants, but without credentials, logins, keys, invitations,
+    /// webhooks, waiting audit entries, the rebalance and the secrets of inlets and mirrors.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let settings = AccessSettings { storage_quotas: self.access.settings.storage_quotas.clone(), ticket_key: None };
@@ -241,8 +243,8 @@ impl Image {
         self.nodes.has(Feature::WireFormat)
     }
 
-    /// The format of a topic's records, also of one that a produce would create. Dead letters have the bytes of their source, so they
-    /// have its format.
+    /// The format of a topic's records, also of one that a produce would create. Dead letters have the bytes of their
+    /// source, so they have its format.
     pub fn wire_format_of(&self, topic: &TopicName) -> WireFormat {
         let source = topic.as_str().strip_suffix(dead_letter::SUFFIX).and_then(|source| TopicName::new(source).ok());
         match source.iter().chain([topic]).find_map(|name| self.topics.get(name)) {

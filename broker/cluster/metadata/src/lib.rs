@@ -1,6 +1,7 @@
-//! What the broker knows besides records: nodes, topics with their settings and partitions, modules, processors, webhooks, the
-//! declarations of SQL, schemas, what is in the object store, the cluster's identity, producer ids. A deterministic state machine: a [`Command`] changes the [`Image`], and
-//! the same commands give the same image everywhere.
+//! What the broker knows besides records: nodes, topics with their settings and partitions, modules, processors,
+//! webhooks, the declarations of SQL, schemas, what is in the object store, the cluster's identity, producer ids. A
+//! deterministic state machine: a [`Command`] changes the [`Image`], and the same commands give the same image
+//! everywhere.
 //!
 //! Commands and their results have a serialized form ([`Command::to_bytes`], [`encode_result`]). Not here: I/O, clocks,
 //! random numbers, and how an image is stored.

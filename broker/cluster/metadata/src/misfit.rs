@@ -1,5 +1,5 @@
-//! What is wrong with the result of a processor after a restore, and the words for that. The report of the restore and the warning
-//! of the processor have the same text. Not here: how a restore finds it (`levada_backup`).
+//! What is wrong with the result of a processor after a restore, and the words for that. The report of the restore and
+//! the warning of the processor have the same text. Not here: how a restore finds it (`levada_backup`).
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};

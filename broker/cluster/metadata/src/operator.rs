@@ -1,4 +1,5 @@
-//! The operator of a processor, as the metadata store it. Not here: how its kinds are checked and run (`levada_processors`).
+//! The operator of a processor, as the metadata store it. Not here: how its kinds are checked and run
+//! (`levada_processors`).
 
 use levada_model::{ModuleRef, TopicName};
 use serde::{Deserialize, Serialize};
@@ -53,8 +54,8 @@ pub struct WindowSpec {
     pub shape: WindowShape,
     /// How long a window accepts records after its end, in stream time.
     pub grace_ms: u64,
-    /// Tumbling and hopping windows begin this much after the multiples of their advance. It is less than the advance, and the
-    /// state depends on it.
+    /// Tumbling and hopping windows begin this much after the multiples of their advance. It is less than the advance,
+    /// and the state depends on it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub offset_ms: u64,
 }

@@ -123,7 +123,8 @@ pub enum ProcessorStep {
         /// Its config as JSON text.
         config: String,
     },
-    /// A module with rules from a topic. It is no field of `Transform`, because older nodes ignore unknown fields there.
+    /// A module with rules from a topic. It is no field of `Transform`, because older nodes ignore unknown fields
+    /// there.
     TransformWithRules {
         module: ModuleRef,
         /// Its config as JSON text. It has the member `rules`, without any.
@@ -131,7 +132,8 @@ pub enum ProcessorStep {
         /// The topic with its rules.
         rules_topic: TopicName,
     },
-    /// A module with outputs, or with its own limit of records. Older nodes would ignore these fields in the other variants.
+    /// A module with outputs, or with its own limit of records. Older nodes would ignore these fields in the other
+    /// variants.
     TransformWithOutputs {
         /// Which.
         module: ModuleRef,

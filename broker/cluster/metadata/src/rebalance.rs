@@ -1,4 +1,5 @@
-//! A rebalance in the metadata: its moves, how far they are, and the commands that run it. So it outlives its controller.
+//! A rebalance in the metadata: its moves, how far they are, and the commands that run it. So it outlives its
+//! controller.
 //!
 //! The moves begin in the order of the plan, and each is a usual reassignment. Not here: the plan (`rebalance_plan`).
 
@@ -159,7 +160,8 @@ impl Image {
         })
     }
 
-    /// What the controller should propose for the running rebalance. A move waits while a node that gets a copy is in `full`.
+    /// What the controller should propose for the running rebalance. A move waits while a node that gets a copy is in
+    /// `full`.
     pub fn next_rebalance_change(&self, full: &[NodeId]) -> Option<RebalanceChange> {
         let Rebalance { number, ref moves, begun, .. } = *self.running_rebalance()?;
         if begun == moves.len() {

@@ -1,4 +1,5 @@
-//! The moves that balance the cluster, in the order in which they begin. Not here: which replicas are best (`levada_replication`).
+//! The moves that balance the cluster, in the order in which they begin. Not here: which replicas are best
+//! (`levada_replication`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! Rebuilds of persistent queries. The new stages run as *shadows*: processors with hidden names, which have the final documents, but
-//! use hidden topics in place of the results. At the end, each shadow takes the name of its stage.
+//! Rebuilds of persistent queries. The new stages run as *shadows*: processors with hidden names, which have the final
+//! documents, but use hidden topics in place of the results. At the end, each shadow takes the name of its stage.
 //!
-//! Not here: who takes the steps, and how rows are published (`levada_processors`). Design: `broker/docs/internals/design/rebuild.md`.
+//! Not here: who takes the steps, and how rows are published (`levada_processors`). Design:
+//! `broker/docs/internals/design/rebuild.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

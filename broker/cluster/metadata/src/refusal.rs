@@ -1,4 +1,5 @@
-//! Why the image does not allow a command. Nodes exchange refusals, so the names of variants and fields are part of the serialized form.
+//! Why the image does not allow a command. Nodes exchange refusals, so the names of variants and fields are part of the
+//! serialized form.
 
 use levada_access::AccessRefusal;
 use levada_model::{MirrorName, ModuleName, ModuleRef, PartitionIndex, ProcessorName, TopicName, limits};

@@ -36,8 +36,8 @@ pub struct SchemaImage {
     /// The digest of its language, its normal form and its references.
     pub digest: ModuleDigest,
     pub guid: SchemaGuid,
-    /// Whether it is a JSON Schema or Protobuf that was stored with feature level 15. Only then does a JSON Schema keep its other rules
-    /// if one cannot be checked, and do message indexes count no type that the text hides.
+    /// Whether it is a JSON Schema or Protobuf that was stored with feature level 15. Only then does a JSON Schema keep
+    /// its other rules if one cannot be checked, and do message indexes count no type that the text hides.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revised: bool,
     /// Whether it is a JSON Schema that was stored from feature level 16 on. Only then are `unevaluatedProperties` and
@@ -113,7 +113,8 @@ impl RegistryImage {
         self.schemas.get(&self.version(&reference.subject, reference.version)?.id)
     }
 
-    /// The schemas that these references name, also indirectly. Each comes after those that it uses, and each name comes once.
+    /// The schemas that these references name, also indirectly. Each comes after those that it uses, and each name
+    /// comes once.
     ///
     /// # Errors
     /// The first reference that names no version.

@@ -1,4 +1,5 @@
-//! The changes of the schema registry: which id and version a schema gets, and what modes, references and limits forbid.
+//! The changes of the schema registry: which id and version a schema gets, and what modes, references and limits
+//! forbid.
 //!
 //! Not here: whether a schema is valid and compatible. The proposer checks that (`levada_schema_registry`).
 

@@ -1,5 +1,5 @@
-//! The rows of all partitions: new ones get their replicas, and commands change them. Not here: how one row changes, and
-//! which node is best (`levada_replication`).
+//! The rows of all partitions: new ones get their replicas, and commands change them. Not here: how one row changes,
+//! and which node is best (`levada_replication`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ pub(crate) struct NewReplicas<'a> {
 }
 
 impl Image {
-    /// The command to propose instead of this one: its new partitions are [spread](Command::Spread), if all nodes know that.
+    /// The command to propose instead of this one: its new partitions are [spread](Command::Spread), if all nodes know
+    /// that.
     pub fn with_spread(&self, command: Command) -> Command {
         match command {
             _ if self.was_always_alone() || !self.nodes.has(Feature::Rebalances) => command,
@@ -81,8 +82,8 @@ impl Image {
         assignments.iter().try_for_each(|replicas| self.check_assignment(topic, replicas))
     }
 
-    /// Makes the first `count` partitions active and all others retire. One that becomes active again gets a new epoch, and
-    /// keeps its replicas if it has a log.
+    /// Makes the first `count` partitions active and all others retire. One that becomes active again gets a new epoch,
+    /// and keeps its replicas if it has a log.
     pub(crate) fn resize(&self, topic: &mut TopicImage, count: u32, new: NewReplicas<'_>) {
         let NewReplicas { assignments, is_spread } = new;
         let active = topic.active_count() as usize;

@@ -29,7 +29,8 @@ pub struct RestoredTopicSpec {
     pub follows_confluent: bool,
     /// By number; the active ones come first.
     pub partitions: Vec<RestoredPartition>,
-    /// The node that has the logs of a compacted topic. The incarnation must be live, because a start moves unknown logs aside.
+    /// The node that has the logs of a compacted topic. The incarnation must be live, because a start moves unknown
+    /// logs aside.
     pub holder: Option<(NodeId, Incarnation)>,
     /// What the topic leaves wrong in the processors that read or write its name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -100,7 +101,8 @@ impl Image {
     }
 }
 
-/// Only the node with the log leads and is in sync. If it is no replica, a reassignment moves the partition away from it.
+/// Only the node with the log leads and is in sync. If it is no replica, a reassignment moves the partition away from
+/// it.
 fn begin_at(row: &mut PartitionImage, holder: NodeId) {
     if !row.replicas.contains(&holder) {
         // One replica counts as new, so the row has the minimum of in-sync replicas that it keeps afterwards.

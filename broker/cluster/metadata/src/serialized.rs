@@ -1,7 +1,8 @@
-//! The serialized form of commands and their results: JSON with a format number. A form that this version does not know is
-//! an error and never skipped, since a node that skipped a command would have another image than all others.
+//! The serialized form of commands and their results: JSON with a format number. A form that this version does not know
+//! is an error and never skipped, since a node that skipped a command would have another image than all others.
 //!
-//! Each command has the oldest format that has all its features, so that the nodes of an older version can read it during an upgrade.
+//! Each command has the oldest format that has all its features, so that the nodes of an older version can read it
+//! during an upgrade.
 
 use levada_model::{FEATURE_LEVEL, Feature};
 use serde::de::DeserializeOwned;

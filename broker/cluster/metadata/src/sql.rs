@@ -1,7 +1,8 @@
-//! What SQL adds to the metadata: the parts of a processor's document that have expressions, and the stages of persistent queries.
+//! What SQL adds to the metadata: the parts of a processor's document that have expressions, and the stages of
+//! persistent queries.
 //!
-//! The metadata have fields only for what their own rules read. All else is JSON text in the form of the document, which the
-//! processors read.
+//! The metadata have fields only for what their own rules read. All else is JSON text in the form of the document,
+//! which the processors read.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ pub struct SqlSpec {
     pub row: Option<String>,
     /// How rows become the records of the sink, as JSON text.
     pub sink_row: Option<String>,
-    /// What the state depends on within the JSON texts: JSON pointers into the document, each with a text that must not change.
+    /// What the state depends on within the JSON texts: JSON pointers into the document, each with a text that must not
+    /// change.
     pub fixed: Vec<(String, String)>,
     /// The persistent query of which the processor is a stage.
     pub query: Option<QuerySpec>,

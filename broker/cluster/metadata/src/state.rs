@@ -1,5 +1,5 @@
-//! What the metadata know of a processor's state: its generation, its tasks, its internal topics, and where it begins. Not here:
-//! the windows, which are in the change log.
+//! What the metadata know of a processor's state: its generation, its tasks, its internal topics, and where it begins.
+//! Not here: the windows, which are in the change log.
 //!
 //! The command that begins or ends a generation also creates or deletes its topics. So no crash leaves half of a reset.
 
@@ -135,8 +135,8 @@ impl StateLayout {
 }
 
 impl StateImage {
-    /// A JSON pointer to the first field of a document that does not fit this state. The version of a module may differ, and
-    /// so may the config of a stateful module.
+    /// A JSON pointer to the first field of a document that does not fit this state. The version of a module may
+    /// differ, and so may the config of a stateful module.
     pub fn conflict(&self, next: &ProcessorSpec) -> Option<String> {
         let (Some(old), Some(new)) = (&self.spec.operator, &next.operator) else {
             return Some(self.spec.operator.as_ref().map_or("/aggregate", |old| old.kind.field()).to_owned());
@@ -186,8 +186,8 @@ impl Image {
         all.map(|(name, _)| name).filter(|name| !self.is_shadow(name))
     }
 
-    /// Notes which generations a restore has begun since the image of its backup. The election of the recovery before this call has
-    /// lost no record of an internal topic: each is new, or has all that its tasks had committed.
+    /// Notes which generations a restore has begun since the image of its backup. The election of the recovery before
+    /// this call has lost no record of an internal topic: each is new, or has all that its tasks had committed.
     pub fn note_restored_states(&mut self, backup: &Self) {
         for (name, state) in &self.states.clone() {
             if backup.topics.by_id(state.layout.change_log).is_none() {
@@ -334,8 +334,8 @@ impl Image {
         Ok(())
     }
 
-    /// Creates a topic without retention: the tasks remove what they no longer need. Its partitions begin on the nodes of
-    /// those of `beside`, so that a task reads and writes on its own node.
+    /// Creates a topic without retention: the tasks remove what they no longer need. Its partitions begin on the nodes
+    /// of those of `beside`, so that a task reads and writes on its own node.
     fn create_internal(&mut self, name: TopicName, id: TopicId, partitions: u32, beside: Option<&TopicName>) {
         let config = BTreeMap::from([
             ("retention.ms".to_owned(), json!(-1)),
@@ -368,8 +368,8 @@ fn is_same_json(a: &str, b: &str) -> bool {
     a == b
 }
 
-/// A JSON pointer to the field of `next` that gives the records of one of its sources another time, group key or name. A field may
-/// move between the document and its sources.
+/// A JSON pointer to the field of `next` that gives the records of one of its sources another time, group key or name.
+/// A field may move between the document and its sources.
 fn source_conflict(old: &ProcessorSpec, next: &ProcessorSpec, index: usize) -> Option<String> {
     let source = &next.sources[index];
     let earlier = old.source(&source.topic)?;

@@ -1,4 +1,5 @@
-//! The object store as a whole: its identity, who owns it, and the backups of this cluster. Not here: the rows of topics (`stored`).
+//! The object store as a whole: its identity, who owns it, and the backups of this cluster. Not here: the rows of
+//! topics (`stored`).
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ pub struct StoreImage {
     pub last_backup: Option<FinishedBackup>,
     /// Whether another cluster uses the store. Then this one publishes and deletes nothing.
     pub is_taken_over: bool,
-    /// Deleted topics that had rows, each with the [last number](Self::last_number) at its deletion. A topic that is being
-    /// restored counts as deleted until it exists, so a sweep keeps its objects.
+    /// Deleted topics that had rows, each with the [last number](Self::last_number) at its deletion. A topic that is
+    /// being restored counts as deleted until it exists, so a sweep keeps its objects.
     pub deletions: Vec<(TopicId, u64)>,
     /// What checks and sweeps have found. It is empty, and not stored, while a node does not know it.
     #[serde(default, skip_serializing_if = "StoreHealth::is_empty")]

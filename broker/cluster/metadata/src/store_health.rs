@@ -1,4 +1,5 @@
-//! Whether the object store is whole, and whether its sweeps succeed. Not here: the check that finds out (`levada_backup`).
+//! Whether the object store is whole, and whether its sweeps succeed. Not here: the check that finds out
+//! (`levada_backup`).
 
 use std::fmt::{self, Display, Formatter};
 use std::ops::Range;

@@ -1,8 +1,9 @@
-//! What each topic has in the object store: a row for the tier of each partition, and one for its table. Not here: the store
-//! as a whole (`store`), and the objects (`levada_object_store`).
+//! What each topic has in the object store: a row for the tier of each partition, and one for its table. Not here: the
+//! store as a whole (`store`), and the objects (`levada_object_store`).
 //!
-//! Objects never change, and count only from the command that makes a row reach them. A writer notes the row's version first,
-//! and its command applies only to that version. Versions never fall, so an unpublished object of a lower one is garbage.
+//! Objects never change, and count only from the command that makes a row reach them. A writer notes the row's version
+//! first, and its command applies only to that version. Versions never fall, so an unpublished object of a lower one is
+//! garbage.
 
 use std::sync::Arc;
 
@@ -65,7 +66,8 @@ pub struct TierEntry {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum TierChange {
-    /// Replaces the objects of the row, unless the store is taken over. Only the start and the end of a compacted topic may fall.
+    /// Replaces the objects of the row, unless the store is taken over. Only the start and the end of a compacted topic
+    /// may fall.
     Publish {
         /// The log start.
         start: Offset,

@@ -1,7 +1,8 @@
-//! The trial of a module's version: until it ends, the previous version repeats the calls that fail. Not here: these calls
-//! (`levada_module_registry`).
+//! The trial of a module's version: until it ends, the previous version repeats the calls that fail. Not here: these
+//! calls (`levada_module_registry`).
 //!
-//! No command ends a trial that passes: each node compares its clock with the end. So restarts need nothing. A restore moves the end.
+//! No command ends a trial that passes: each node compares its clock with the end. So restarts need nothing. A restore
+//! moves the end.
 
 use std::sync::Arc;
 

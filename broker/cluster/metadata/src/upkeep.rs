@@ -1,4 +1,5 @@
-//! What follows from the number of nodes: the replicas of internal topics, the end of replaced nodes, and the work that cannot end without an operator.
+//! What follows from the number of nodes: the replicas of internal topics, the end of replaced nodes, and the work that
+//! cannot end without an operator.
 //!
 //! Nothing here is part of `apply`: the controller proposes usual commands, so these rules can change between versions.
 
@@ -25,7 +26,8 @@ impl Image {
         internal.filter_map(|(name, topic)| follow_voters(name, topic, factor)).collect()
     }
 
-    /// Removes each replaced node that has no vote and no replica left. A node with a partition's last whole replica keeps that.
+    /// Removes each replaced node that has no vote and no replica left. A node with a partition's last whole replica
+    /// keeps that.
     pub fn removals_of_replaced(&self, voters: &[NodeId]) -> Vec<Command> {
         let replaced = self.nodes.working().flat_map(|node| self.nodes.predecessors(node));
         let unused =
@@ -92,7 +94,8 @@ impl Image {
     }
 }
 
-/// The minimum is a majority. It is set only when it lowers the default: before, it would stop partitions that still grow.
+/// The minimum is a majority. It is set only when it lowers the default: before, it would stop partitions that still
+/// grow.
 fn follow_voters(name: &TopicName, topic: &TopicImage, factor: usize) -> Option<Command> {
     let is_raised = factor > limits::REPLICATION_FACTOR_DEFAULT as usize;
     let majority = factor / 2 + 1;

@@ -1,5 +1,5 @@
-//! The webhook of a queue as the metadata store it. Not here: how it is checked and run (`levada_webhooks`), and the queue itself,
-//! which its coordinator stores.
+//! The webhook of a queue as the metadata store it. Not here: how it is checked and run (`levada_webhooks`), and the
+//! queue itself, which its coordinator stores.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,10 @@
 //! Decides whether the time of day can be trusted for deletions.
 //!
-//! Data with a limited age (records, offsets, producers, tombstones) is deleted by the time of day, which may be wrong at
-//! the start or be changed while the broker runs. So the clock is compared with the expected time: the time that was saved
-//! last, plus the milliseconds since. If they differ by more than a day, the clock is doubted until the difference has
-//! stayed the same for some hours of uptime, or is gone. While it is doubted, the time of day is a range.
+//! Data with a limited age (records, offsets, producers, tombstones) is deleted by the time of day, which may be wrong
+//! at the start or be changed while the broker runs. So the clock is compared with the expected time: the time that was
+//! saved last, plus the milliseconds since. If they differ by more than a day, the clock is doubted until the
+//! difference has stayed the same for some hours of uptime, or is gone. While it is doubted, the time of day is a
+//! range.
 //!
 //! Not here: what is deleted when, and a clock that differs from those of other nodes. `node_clock` corrects that
 //! first, so in a cluster the guard doubts the majority's time.

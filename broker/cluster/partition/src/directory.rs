@@ -202,8 +202,8 @@ impl LogDirectory {
         PartitionLog::open(storage, path, identity, options, now, trust_clean_marker)
     }
 
-    /// Replays the journal, before any log is opened. From then on small appends share it, until it has `bytes_max`; zero: none do.
-    /// `is_expected` and `raise_format` are those of [`Journal::open`] and its host. Blocks.
+    /// Replays the journal, before any log is opened. From then on small appends share it, until it has `bytes_max`;
+    /// zero: none do. `is_expected` and `raise_format` are those of [`Journal::open`] and its host. Blocks.
     ///
     /// # Errors
     /// As [`Journal::open`].
@@ -267,7 +267,8 @@ impl LogDirectory {
         self.clock.wall()
     }
 
-    /// The range that contains the time of day: new data is stored with the latest time, and ages count up to the earliest.
+    /// The range that contains the time of day: new data is stored with the latest time, and ages count up to the
+    /// earliest.
     pub fn time_range(&self) -> TimeRange {
         self.clock.range()
     }
@@ -391,8 +392,8 @@ impl LogDirectory {
         self.is_fenced.load(Ordering::Acquire) && self.fence.lock().as_ref().is_some_and(|fence| fence.is_full)
     }
 
-    /// Rejects all writes from now on: if the disk is full, until it has space; else until a restart. Returns the reason: the
-    /// first one, unless it was a full disk and this is not.
+    /// Rejects all writes from now on: if the disk is full, until it has space; else until a restart. Returns the
+    /// reason: the first one, unless it was a full disk and this is not.
     pub fn fence(&self, failure: &impl WriteFailure) -> Arc<str> {
         self.fence_as(failure, failure.is_out_of_space())
     }

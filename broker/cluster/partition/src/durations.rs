@@ -1,5 +1,5 @@
-//! Histograms of durations for the metrics page, and the times of the disk's syncs. Not here: the finer histogram from which the
-//! dashboard takes a percentile each second (`latency`).
+//! Histograms of durations for the metrics page, and the times of the disk's syncs. Not here: the finer histogram from
+//! which the dashboard takes a percentile each second (`latency`).
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Finds a disk that hangs: a write or sync that does not return. It reports no error, so only the time shows it.
 //!
-//! A thread of its own checks, because a hung write can block any other thread. It counts its checks and reads no clock, so a
-//! process that was paused does not blame its disk.
+//! A thread of its own checks, because a hung write can block any other thread. It counts its checks and reads no
+//! clock, so a process that was paused does not blame its disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -17,8 +17,9 @@ const CHECKS: u32 = 20;
 
 /// The changes of a disk that have not returned, and whether it hangs.
 ///
-/// A call is counted in one of two generations. New calls join the newer one. The generations change places at each check that
-/// finds the older one empty. So a busy or slow disk, which always has some call running, does not count as hung.
+/// A call is counted in one of two generations. New calls join the newer one. The generations change places at each
+/// check that finds the older one empty. So a busy or slow disk, which always has some call running, does not count as
+/// hung.
 pub(crate) struct HangDetector {
     limit: Duration,
     running: [AtomicUsize; 2],

@@ -1,5 +1,5 @@
-//! A histogram of latencies that many threads add to without a lock. Its counts never go back, so the difference of two snapshots
-//! describes the time between them.
+//! A histogram of latencies that many threads add to without a lock. Its counts never go back, so the difference of two
+//! snapshots describes the time between them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -35,7 +35,8 @@ impl LatencyCounters {
 }
 
 impl Latencies {
-    /// The end of the bucket with the 99th percentile of the latencies since an earlier snapshot; none if there were none.
+    /// The end of the bucket with the 99th percentile of the latencies since an earlier snapshot; none if there were
+    /// none.
     pub fn p99_since(&self, earlier: &Self) -> Option<Duration> {
         let mut counts = self.0.iter().zip(&earlier.0).map(|(now, before)| now - before);
         let total = counts.clone().sum::<u64>();

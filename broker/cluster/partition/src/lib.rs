@@ -1,5 +1,6 @@
-//! The running partitions of a node. Each has an owner that appends, a queue before it, marks that say what is committed, a tail
-//! cache, waiting readers and compaction passes. The partitions of a directory share log threads, open files, memory and clock.
+//! The running partitions of a node. Each has an owner that appends, a queue before it, marks that say what is
+//! committed, a tail cache, waiting readers and compaction passes. The partitions of a directory share log threads,
+//! open files, memory and clock.
 //!
 //! Not here: topics, groups, transactions (the engine), and the format of the files (`levada_log`).
 

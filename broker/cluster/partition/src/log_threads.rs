@@ -3,7 +3,8 @@
 //! A sync waits for the device and not for a core, so there are more threads than cores
 //! (`broker/docs/internals/design/log.md#one-writer-for-each-partition`).
 //! Small appends are stored in rounds, which share a sync; those that arrive during one form the next.
-//! In a [simulation](levada_threads::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
+//! In a [simulation](levada_threads::Simulation) no thread runs: each job has a task, and a caller that waits for a job
+//! runs it itself.
 
 mod fair_queue;
 
@@ -26,7 +27,8 @@ use crate::{LogDirectory, Partition};
 use fair_queue::FairQueue;
 
 const LOG_THREADS: usize = 16;
-/// Most threads with jobs that no append waits for. These can take seconds, and the other threads stay free for appends.
+/// Most threads with jobs that no append waits for. These can take seconds, and the other threads stay free for
+/// appends.
 const BACKGROUND_THREADS_MAX: usize = LOG_THREADS / 2;
 /// Most jobs of a round. It limits how long the first one waits, and how far the journal exceeds its size.
 const ROUND_JOBS_MAX: usize = 128;
@@ -36,7 +38,8 @@ const LONE_ROUNDS_MAX: usize = 2;
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
 /// What each announced append adds to that wait: about the CPU time of a commit, because all tasks take turns.
 const WAIT_PER_APPEND: Duration = Duration::from_micros(250);
-/// The limit of that wait with all its extensions. It is long enough for some hundred tasks to reach their commits on two cores.
+/// The limit of that wait with all its extensions. It is long enough for some hundred tasks to reach their commits on
+/// two cores.
 const EXTENDED_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// What a log thread does for a partition.
@@ -64,7 +67,8 @@ pub(crate) struct RunQueue {
 struct State {
     /// Jobs with the end of their linger, in order, and whether they are for a round.
     lingering: VecDeque<(Instant, Arc<Partition>, Job, bool)>,
-    /// Jobs that wait only for a thread. One request can schedule thousands, and other topics must not wait for them all.
+    /// Jobs that wait only for a thread. One request can schedule thousands, and other topics must not wait for them
+    /// all.
     ready: FairQueue<TopicId, (Arc<Partition>, Job)>,
     /// Jobs that wait for the next round.
     small: FairQueue<TopicId, (Arc<Partition>, Job)>,
@@ -277,7 +281,8 @@ impl RunQueue {
 
     fn run_alone(&self, partition: Arc<Partition>, job: Job) {
         let is_background = job.is_background();
-        // After a panic, which is a bug, the partition has fenced the directory. The other partitions still need this thread.
+        // After a panic, which is a bug, the partition has fenced the directory. The other partitions still need this
+        // thread.
         let has_more = panic::catch_unwind(AssertUnwindSafe(|| {
             match job {
                 Job::Append => return partition.store_group(),

@@ -1,8 +1,8 @@
-//! Limits the files that the logs keep open. They are counted when they are opened, and the least recently used logs are
-//! closed first, so that enough file descriptors are left for connections.
+//! Limits the files that the logs keep open. They are counted when they are opened, and the least recently used logs
+//! are closed first, so that enough file descriptors are left for connections.
 //!
-//! A closed log opens two files when it is used again; its segments stay known in memory. Not here: the value of the limit,
-//! which the server sets.
+//! A closed log opens two files when it is used again; its segments stay known in memory. Not here: the value of the
+//! limit, which the server sets.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
@@ -19,7 +19,8 @@ const STEP_FILES: usize = 10;
 pub(crate) struct OpenFiles {
     max: usize,
     count: Arc<AtomicUsize>,
-    /// A queue: the first log is closed next, unless it was used since it was added. Then it is added again (second chance).
+    /// A queue: the first log is closed next, unless it was used since it was added. Then it is added again (second
+    /// chance).
     logs: Mutex<VecDeque<Weak<Partition>>>,
 }
 
@@ -45,7 +46,8 @@ impl OpenFiles {
         let usage = &partition.usage().0;
         if usage.load(Ordering::Relaxed) != USED && usage.swap(USED, Ordering::AcqRel) == CLOSED {
             let mut logs = self.logs.lock();
-            // A weak pointer keeps the allocation of a deleted partition, and below the limit of files nothing else removes it.
+            // A weak pointer keeps the allocation of a deleted partition, and below the limit of files nothing else
+            // removes it.
             if logs.len() == logs.capacity() {
                 logs.retain(|log| log.strong_count() > 0);
                 // Otherwise each new log could repeat this scan.
@@ -61,8 +63,8 @@ impl OpenFiles {
         self.count.load(Ordering::Relaxed).saturating_add(STEP_FILES) > self.max
     }
 
-    /// Closes files until a log may open its own. Logs that other threads use keep their files. Unsynced records are synced
-    /// before their log is closed, so this blocks.
+    /// Closes files until a log may open its own. Logs that other threads use keep their files. Unsynced records are
+    /// synced before their log is closed, so this blocks.
     pub(crate) fn make_room(&self) {
         if !self.is_full() {
             return;

@@ -1,7 +1,7 @@
 //! A partition: its log with the owner and its queue, its marks, tail cache and waiting readers.
 //!
-//! Only the owner appends to the log: one thread at a time. A partition has no task or thread of its own, so an idle one costs
-//! only memory.
+//! Only the owner appends to the log: one thread at a time. A partition has no task or thread of its own, so an idle
+//! one costs only memory.
 
 mod committing;
 mod compaction;
@@ -119,11 +119,12 @@ pub struct PartitionSpec<'a> {
 }
 
 impl Partition {
-    /// Opens and recovers the partition's log, or creates it. Its records are synced if the topic promises that, before they can
-    /// be read. Blocks.
+    /// Opens and recovers the partition's log, or creates it. Its records are synced if the topic promises that, before
+    /// they can be read. Blocks.
     ///
     /// # Errors
-    /// When the disk fails. If the log is another partition's or cannot be opened, the partition opens and is unavailable.
+    /// When the disk fails. If the log is another partition's or cannot be opened, the partition opens and is
+    /// unavailable.
     pub fn open(directory: &Arc<LogDirectory>, spec: &PartitionSpec<'_>) -> Result<Arc<Self>, OpenError> {
         let path = directory.partition_dir(spec.topic, spec.index);
         let row = spec.assignment.view.row;
@@ -138,7 +139,8 @@ impl Partition {
             if !page_cache && log.marks().synced_end < log.marks().log_end {
                 log.sync()?;
             }
-            // Sealed segments are measured once: here, and not on the thread of the first caller that needs their sizes.
+            // Sealed segments are measured once: here, and not on the thread of the first caller that needs their
+            // sizes.
             let _ = reader.size_bytes();
         }
         // The process that stopped cleanly has seen it.
@@ -219,7 +221,8 @@ impl Partition {
         &self.path
     }
 
-    /// The offset after the last tombstone or marker that compaction has removed. A reader before it may have missed one.
+    /// The offset after the last tombstone or marker that compaction has removed. A reader before it may have missed
+    /// one.
     pub fn dropped_end(&self) -> Offset {
         self.reader.dropped_end()
     }
@@ -334,8 +337,8 @@ impl Partition {
         }
     }
 
-    /// Accepts no more appends, and returns when all accepted ones are stored or rejected. Unless the partition retires,
-    /// results that wait for the high watermark become errors. Blocks.
+    /// Accepts no more appends, and returns when all accepted ones are stored or rejected. Unless the partition
+    /// retires, results that wait for the high watermark become errors. Blocks.
     pub fn stop_appends(&self, why: StopReason) {
         let mut queue = self.queue.lock();
         queue.stopped = Some(why);
@@ -353,8 +356,8 @@ impl Partition {
         }
     }
 
-    /// Recovers the log if its last write found no space. Meanwhile the directory must reject writes. Returns false if a
-    /// compaction has to end first. Blocks.
+    /// Recovers the log if its last write found no space. Meanwhile the directory must reject writes. Returns false if
+    /// a compaction has to end first. Blocks.
     pub fn reopen(&self) -> Result<bool, OpenError> {
         let mut held = self.log.lock();
         let Some(log) = held.as_mut().filter(|log| log.is_out_of_space()) else { return Ok(true) };
@@ -377,8 +380,8 @@ impl Partition {
         self.with_log(work)
     }
 
-    /// Does the work with the log. Returns none if the log is closed. A thread that waits for the log gets it next, even if this is
-    /// called again at once.
+    /// Does the work with the log. Returns none if the log is closed. A thread that waits for the log gets it next,
+    /// even if this is called again at once.
     fn with_log<T>(
         &self,
         work: impl FnOnce(&mut PartitionLog) -> Result<T, Arc<StorageError>>,

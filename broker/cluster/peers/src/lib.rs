@@ -33,9 +33,9 @@ pub const JOIN_SECRET_CALLS: [&str; 2] = [FOUNDING_CALL, ENROLL_CALL];
 
 /// The transport between nodes: HTTP in the program, a seeded network in the simulation.
 ///
-/// Duties: a message arrives whole or not at all; a call that waits delays no other call; an error never says "not sent"
-/// of a message that may arrive. Messages may be late, lost and reordered. A transport never sends one again: only the
-/// caller knows whether that is safe.
+/// Duties: a message arrives whole or not at all; a call that waits delays no other call; an error never says "not
+/// sent" of a message that may arrive. Messages may be late, lost and reordered. A transport never sends one again:
+/// only the caller knows whether that is safe.
 pub trait Peers: Send + Sync {
     /// Gives `message` to `Engine::serve_peer` of the node at `address` (`host:port`), and
     /// returns its response. It needs no time-out: the caller drops the future at its deadline.

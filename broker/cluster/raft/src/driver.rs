@@ -1,7 +1,8 @@
 //! The task that runs the Raft core and owns its timers.
 //!
-//! The timers of `openraft` 0.9 are off. They lack two rules: a node asks before it begins an election, so that it does not
-//! depose a working leader, and a leader without a majority steps down. Timers only decide when to try; safety is Raft's.
+//! The timers of `openraft` 0.9 are off. They lack two rules: a node asks before it begins an election, so that it does
+//! not depose a working leader, and a leader without a majority steps down. Timers only decide when to try; safety is
+//! Raft's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,7 +98,8 @@ async fn run_core(member: &Arc<Member>, node: u32, raft: Raft) -> Result<(), Str
     };
     drop(timers);
     let stepped_down = member.status.modify(|status| status.raft.take().is_some());
-    // Only a fault of the disk leaves the only voter its term. A step-down can come while further voters are being added.
+    // Only a fault of the disk leaves the only voter its term. A step-down can come while further voters are being
+    // added.
     if stepped_down || !member.status.read(Status::leads_alone) {
         member.set_leader(None);
     }

@@ -31,7 +31,8 @@ pub trait Host: Send + Sync {
     /// When it is not known to be durable.
     fn write(&self, write: &Write) -> Result<(), WriteError>;
 
-    /// Gives a request to [`Quorum::serve`](crate::Quorum::serve) of another node. Returns at the deadline at the latest.
+    /// Gives a request to [`Quorum::serve`](crate::Quorum::serve) of another node. Returns at the deadline at the
+    /// latest.
     fn send(self: Arc<Self>, to: NodeId, request: Vec<Bytes>, deadline: Instant) -> SendFuture;
 
     /// Reads what [`State::encode`] wrote.

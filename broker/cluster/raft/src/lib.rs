@@ -1,7 +1,7 @@
 //! A log of commands that all nodes apply in the same order. This is the only crate that knows `openraft`.
 //!
-//! Nothing in its interface is generic, so Raft is compiled here once. Not here: what commands mean ([`State`]), the disk and
-//! the network ([`Host`]), and which nodes should vote.
+//! Nothing in its interface is generic, so Raft is compiled here once. Not here: what commands mean ([`State`]), the
+//! disk and the network ([`Host`]), and which nodes should vote.
 
 // What the crate needs, and what it stores and sends.
 mod error;

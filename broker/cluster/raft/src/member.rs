@@ -1,7 +1,7 @@
 //! One node's copy of the log and of the state, and how they reach the disk.
 //!
-//! Both are in memory, and outlive the Raft core: after a full disk a new core continues with them. Applying an entry writes
-//! nothing. The state is stored with the next write of the log, so a command costs one durable write.
+//! Both are in memory, and outlive the Raft core: after a full disk a new core continues with them. Applying an entry
+//! writes nothing. The state is stored with the next write of the log, so a command costs one durable write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use crate::types::{Entry, LogHead, LogId, Machine, Membership, Progress, Raft, V
 pub struct QuorumOptions {
     /// How long a leader must be silent before an election. All other waits are parts or multiples of it.
     pub election_timeout: Duration,
-    /// The log keeps between this number of applied entries and twice as many. A node that needs older ones gets a snapshot.
+    /// The log keeps between this number of applied entries and twice as many. A node that needs older ones gets a
+    /// snapshot.
     pub kept_entries: u64,
 }
 
@@ -37,8 +38,8 @@ impl QuorumOptions {
         self.election_timeout / 5
     }
 
-    /// How long a node rejects candidates after a request of its leader. Nodes get a heartbeat at slightly different times,
-    /// so this is shorter than the election timeout.
+    /// How long a node rejects candidates after a request of its leader. Nodes get a heartbeat at slightly different
+    /// times, so this is shorter than the election timeout.
     pub(crate) fn lease(&self) -> Duration {
         self.election_timeout * 9 / 10
     }
@@ -249,7 +250,8 @@ impl Member {
             state: (progress.last != *stored).then(|| (encode(&progress), state)),
         };
         let mut written = self.host.write(&write);
-        // The state can wait while the log has its entries. The little space may be enough for a command that frees more.
+        // The state can wait while the log has its entries. The little space may be enough for a command that frees
+        // more.
         if written.as_ref().is_err_and(|error| error.is_full) && *stored >= head.purged && write.state.take().is_some()
         {
             written = self.host.write(&write);

@@ -130,7 +130,8 @@ impl Member {
 
     /// The last entry of a candidate, as this node counts it for its vote.
     fn credited_last(&self, last: Option<LogId>) -> Option<LogId> {
-        // Locked first. Otherwise a snapshot could replace entries that the state below has not applied, also a change of the voters.
+        // Locked first. Otherwise a snapshot could replace entries that the state below has not applied, also a change
+        // of the voters.
         let log = self.log.lock();
         let node = self.status.read(|status| status.node);
         let machine = self.machine();

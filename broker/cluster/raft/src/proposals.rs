@@ -1,5 +1,5 @@
-//! Proposals and read barriers at any node: both go to the leader, are repeated over elections, and end when this node's own
-//! state has the result.
+//! Proposals and read barriers at any node: both go to the leader, are repeated over elections, and end when this
+//! node's own state has the result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

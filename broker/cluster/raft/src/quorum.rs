@@ -72,8 +72,8 @@ impl Quorum {
         log.members_after(machine.progress.last).unwrap_or(machine.members()).clone()
     }
 
-    /// Before the start, makes `node` the only voter and the leader of a new term. It applies the whole log and then `change`.
-    /// The result replaces the log as a snapshot. The caller must [`flush`](Self::flush) it.
+    /// Before the start, makes `node` the only voter and the leader of a new term. It applies the whole log and then
+    /// `change`. The result replaces the log as a snapshot. The caller must [`flush`](Self::flush) it.
     ///
     /// This is safe for a node that [is the only voter](Self::is_only_voter), and for one that founds a new cluster.
     ///
@@ -102,8 +102,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Before the start of an empty node, begins a new quorum with this state. The first `voters` of its `nodes` vote, and elect a
-    /// leader as usual. The caller must [`flush`](Self::flush) it.
+    /// Before the start of an empty node, begins a new quorum with this state. The first `voters` of its `nodes` vote,
+    /// and elect a leader as usual. The caller must [`flush`](Self::flush) it.
     pub fn begin(&self, state: Arc<dyn State>, nodes: &[NodeId], voters: usize) {
         let last = Some(LogId::new(Vote::new(1, nodes[0].0).leader_id, 0));
         let voters: BTreeSet<_> = nodes[..voters].iter().map(|node| node.0).collect();
@@ -118,7 +118,8 @@ impl Quorum {
         vec![encode(&progress).into(), state.encode().into()]
     }
 
-    /// As [`begin`](Self::begin), with the snapshot of any member. That needs no leader, because applied entries are committed.
+    /// As [`begin`](Self::begin), with the snapshot of any member. That needs no leader, because applied entries are
+    /// committed.
     ///
     /// # Errors
     /// When this version cannot read it. Nothing has changed then.
@@ -160,10 +161,11 @@ impl Quorum {
         self.member.stop("the metadata are closed");
     }
 
-    /// Applies a command at most once on all nodes, and returns its answer when this node's state has it. After the first
-    /// poll it continues even if the future is dropped.
+    /// Applies a command at most once on all nodes, and returns its answer when this node's state has it. After the
+    /// first poll it continues even if the future is dropped.
     ///
-    /// With `if_revision`, the command is applied only at that [`revision`](Self::revision); otherwise there is no answer.
+    /// With `if_revision`, the command is applied only at that [`revision`](Self::revision); otherwise there is no
+    /// answer.
     pub fn propose(&self, command: Arc<str>, if_revision: Option<u64>) -> Call<Option<Arc<str>>> {
         let proposer = self.proposer();
         Box::pin(run_to_completion(async move { proposer?.propose(command, if_revision).await }))
@@ -222,8 +224,8 @@ impl Quorum {
         followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect()
     }
 
-    /// At the leader: whether a member responds now, and stores the present log within an election timeout. One that has just
-    /// failed still counts as [caught up](Self::caught_up).
+    /// At the leader: whether a member responds now, and stores the present log within an election timeout. One that
+    /// has just failed still counts as [caught up](Self::caught_up).
     pub fn probe(&self, NodeId(node): NodeId) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         let member = self.member.clone();
         let needed = self.member.log.lock().last();
@@ -244,10 +246,11 @@ impl Quorum {
         })
     }
 
-    /// At a leader that is about to stop: makes another voter the leader, if there are three and all respond. It gives up after
-    /// half of an election timeout.
+    /// At a leader that is about to stop: makes another voter the leader, if there are three and all respond. It gives
+    /// up after half of an election timeout.
     ///
-    /// A follower rejects candidates while it has a leader. So the votes of the leader and its successor must be a majority.
+    /// A follower rejects candidates while it has a leader. So the votes of the leader and its successor must be a
+    /// majority.
     pub fn hand_over(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let member = self.member.clone();
         let leader = self.leader();
@@ -278,7 +281,8 @@ impl Quorum {
     }
 
     fn change_members(&self, change: ChangeMembers<u32, EmptyNode>) -> Call<()> {
-        // A new leader first commits an entry of its own term. Otherwise two leaders could continue one change differently.
+        // A new leader first commits an entry of its own term. Otherwise two leaders could continue one change
+        // differently.
         let leads = self.member.status.read(Status::leads);
         let raft = match self.member.raft() {
             Some(raft) if leads => Ok(raft),

@@ -67,8 +67,8 @@ impl RaftLogStorage<Types> for LogStorage {
         self.0.write(LogChange { vote: Some(*vote), ..LogChange::default() }).await.map_err(storage_error)
     }
 
-    /// A new core would continue to lead with a committed vote for itself. It does not know which entries were committed,
-    /// so it could confirm a stale read. Therefore it needs a new election, unless it is the only voter.
+    /// A new core would continue to lead with a committed vote for itself. It does not know which entries were
+    /// committed, so it could confirm a stale read. Therefore it needs a new election, unless it is the only voter.
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
         let (node, leads_alone) = self.0.status.read(|status| (status.node, status.leads_alone()));
         let mut vote = self.0.log.lock().head.vote;
@@ -115,8 +115,8 @@ impl RaftStateMachine<Types> for StateStorage {
     {
         let machine = self.member.machine();
         let entries: Vec<_> = entries.into_iter().collect();
-        // On a thread of requests, a large command would delay them, and leave its rows scattered over the memory that they use.
-        // It takes no turns, because every later change of the metadata waits for it.
+        // On a thread of requests, a large command would delay them, and leave its rows scattered over the memory that
+        // they use. It takes no turns, because every later change of the metadata waits for it.
         let (applied, machine) = if entries.iter().map(command_bytes).sum::<usize>() <= IN_PLACE_BYTES_MAX {
             apply_all(machine, &entries)
         } else {

@@ -1,4 +1,5 @@
-//! What the log has, and what applying it gives. The names of fields are part of the formats on the disk and on the wire.
+//! What the log has, and what applying it gives. The names of fields are part of the formats on the disk and on the
+//! wire.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -18,7 +18,8 @@ pub(crate) enum LaneKind {
 pub struct FetchCall {
     pub(crate) fetcher: Fetcher,
     pub(crate) lane: LaneKind,
-    /// The serial of the previous fetch, if this one names only the partitions that got a reply to it. The others still wait.
+    /// The serial of the previous fetch, if this one names only the partitions that got a reply to it. The others still
+    /// wait.
     pub(crate) continues: Option<u64>,
     pub(crate) wait_ms_max: u64,
     pub(crate) bytes_max: usize,

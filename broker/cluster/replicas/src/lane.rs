@@ -1,7 +1,7 @@
 //! A follower's lane to one leader: one fetch at a time, and all replies are stored before the next.
 //!
-//! A round begins with a fetch that names all partitions, which shows the leader that the follower is alive. The other fetches of
-//! the round name only the partitions that have moved.
+//! A round begins with a fetch that names all partitions, which shows the leader that the follower is alive. The other
+//! fetches of the round name only the partitions that have moved.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use crate::fetch::{FetchCall, FetchReplies, LaneKind};
 const ROUNDS_PER_CONTACT: u64 = 4;
 /// The waits after failed fetches.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
-/// The time for a response to arrive. It is short at first, because a lost one delays acknowledgements, and grows for slow links.
+/// The time for a response to arrive. It is short at first, because a lost one delays acknowledgements, and grows for
+/// slow links.
 const TRANSFER: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(8));
 /// How long a fetch continues after a partition was added. A failover adds many, one topic after another.
 const ADDED_DELAY: Duration = Duration::from_millis(5);
@@ -43,7 +44,8 @@ pub(crate) struct Lane {
 /// The limit of all lanes that catch up.
 pub(crate) struct Throttle {
     bytes_per_second: Option<u64>,
-    /// When the bytes so far are within the limit. Locked while a response is stored, which limits the partitions that copy at once.
+    /// When the bytes so far are within the limit. Locked while a response is stored, which limits the partitions that
+    /// copy at once.
     paid_at: tokio::sync::Mutex<Instant>,
 }
 
@@ -189,7 +191,8 @@ fn fetch_bytes_max(rate: Option<u64>) -> usize {
     burst.unwrap_or(usize::MAX).clamp(1, limits::REPLICA_FETCH_BYTES_MAX)
 }
 
-/// Stores all replies at the same time. Returns the partitions to fetch again; one that has failed waits for the next round.
+/// Stores all replies at the same time. Returns the partitions to fetch again; one that has failed waits for the next
+/// round.
 async fn store(replies: FetchReplies, parts: Vec<Bytes>, unanswered: &mut Unanswered) -> Vec<PartitionKey> {
     let storing = replies.into_iter().zip(parts).filter_map(|((key, reply), bytes)| {
         let (partition, serial, position) = unanswered.remove(&key)?;

@@ -1,7 +1,8 @@
-//! Replication between nodes: followers fetch in lanes, leaders answer from sessions, and both propose changes of the in-sync sets.
+//! Replication between nodes: followers fetch in lanes, leaders answer from sessions, and both propose changes of the
+//! in-sync sets.
 //!
-//! Only partitions with more than one replica are known here, so a single node does no work for this. Not here: what a replica
-//! does with its log (`levada_partition`), and which replicas this node has (the engine's reconciler).
+//! Only partitions with more than one replica are known here, so a single node does no work for this. Not here: what a
+//! replica does with its log (`levada_partition`), and which replicas this node has (the engine's reconciler).
 
 mod fetch;
 mod lane;

@@ -1,5 +1,6 @@
-//! What replicas propose to the metadata: leaders their in-sync sets and the starts of their epochs, and damaged copies their
-//! resignation. One command has the changes of all partitions. A change is proposed again until its row has a higher version.
+//! What replicas propose to the metadata: leaders their in-sync sets and the starts of their epochs, and damaged copies
+//! their resignation. One command has the changes of all partitions. A change is proposed again until its row has a
+//! higher version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,8 +50,8 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
     }
 }
 
-/// The commands to propose, and the versions that they end. A version that is `applied` has ended already, and its replica will
-/// soon get the newer row. Blocks.
+/// The commands to propose, and the versions that they end. A version that is `applied` has ended already, and its
+/// replica will soon get the newer row. Blocks.
 fn collect(replicas: &Replicas, applied: &Versions) -> (Vec<Command>, Versions) {
     let all: Vec<_> = replicas.state.lock().replicas.values().cloned().collect();
     let mut resignations = Vec::new();

@@ -1,5 +1,5 @@
-//! The leader's end of a lane. The position of each partition waits in a session until it gets a reply, also over several fetches.
-//! So a fetch costs only as much as the partitions that have moved.
+//! The leader's end of a lane. The position of each partition waits in a session until it gets a reply, also over
+//! several fetches. So a fetch costs only as much as the partitions that have moved.
 //!
 //! A session may be lost at any time: the follower then names all its partitions again.
 
@@ -71,8 +71,8 @@ impl Replicas {
         }
     }
 
-    /// After a silence, a fetch may have been delayed since before another leader was elected, and must not settle this one.
-    /// So the roles are made current first. Without a controller, only the follower's next fetch counts.
+    /// After a silence, a fetch may have been delayed since before another leader was elected, and must not settle this
+    /// one. So the roles are made current first. Without a controller, only the follower's next fetch counts.
     async fn counts_as_contact(
         &self,
         call: &FetchCall,
@@ -172,8 +172,8 @@ impl Session {
                 let first = keys.partition_point(|key| Some(*key) <= self.last_sent);
                 keys.rotate_left(first);
             }
-            // One copy after another, so that each is in sync as early as possible. Groups and transactions come first, then
-            // the shortest copy: a partition that grows faster than it is copied must not stop the others.
+            // One copy after another, so that each is in sync as early as possible. Groups and transactions come first,
+            // then the shortest copy: a partition that grows faster than it is copied must not stop the others.
             LaneKind::CatchingUp => {
                 partitions_left = limits::CATCH_UP_PARTITIONS_MAX;
                 keys.sort_by_cached_key(|key| (!self.waiting[key].is_internal, self.waiting[key].lag()));

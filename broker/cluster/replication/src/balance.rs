@@ -70,7 +70,8 @@ struct Step {
 /// How many candidates a search may still check. Its result is valid after each step.
 struct Checks(Cell<u64>);
 
-/// The best replicas for each of these partitions. Only nodes that accept work take part, and those in `full` get no copy.
+/// The best replicas for each of these partitions. Only nodes that accept work take part, and those in `full` get no
+/// copy.
 pub fn balance(nodes: &Nodes, full: &[NodeId], partitions: &[PartitionLoad]) -> Vec<Vec<NodeId>> {
     let ids: Vec<_> = nodes.working().collect();
     let mut search = Search::new(nodes, &ids, full, partitions);

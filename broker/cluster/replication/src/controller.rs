@@ -1,5 +1,5 @@
-//! What the controller changes by itself: it gives each partition its number of replicas, moves work away from draining,
-//! dead and unreachable nodes, ends reassignments, and returns leaderships to the preferred replicas.
+//! What the controller changes by itself: it gives each partition its number of replicas, moves work away from
+//! draining, dead and unreachable nodes, ends reassignments, and returns leaderships to the preferred replicas.
 //!
 //! Not here: which nodes are dead (`sessions`), and the election when a leader is gone (`transitions`).
 
@@ -55,9 +55,9 @@ impl Controller {
         self.links = links;
     }
 
-    /// The next changes, at most one for each partition. If there are too many, earlier topics come first. `loads` are those of all
-    /// topics. After a call that found nothing and does not [wait](Self::is_waiting), `topics` may lack the unchanged ones, if nodes
-    /// and links are unchanged too.
+    /// The next changes, at most one for each partition. If there are too many, earlier topics come first. `loads` are
+    /// those of all topics. After a call that found nothing and does not [wait](Self::is_waiting), `topics` may lack
+    /// the unchanged ones, if nodes and links are unchanged too.
     pub fn react(
         &mut self,
         nodes: &Nodes,
@@ -127,8 +127,9 @@ impl RowView<'_> {
             .then_some(first)
     }
 
-    /// The replica that an unclean election makes the leader, if there is no leader. An unfinished copy is the last choice,
-    /// and only if a reassignment replaces all old replicas. So an operator can give up a partition whose disks are all lost.
+    /// The replica that an unclean election makes the leader, if there is no leader. An unfinished copy is the last
+    /// choice, and only if a reassignment replaces all old replicas. So an operator can give up a partition whose disks
+    /// are all lost.
     pub fn unclean_candidate(&self) -> Option<NodeId> {
         let Self { row, nodes, .. } = *self;
         if row.live_leader(nodes).is_some() {
@@ -176,7 +177,8 @@ impl RowView<'_> {
             && (row.removing.is_empty() || in_sync >= rules.minimum_of(target.len()))
     }
 
-    /// The replicas that the partition should have instead of these. A copy on a leaving node stays if no node can replace it.
+    /// The replicas that the partition should have instead of these. A copy on a leaving node stays if no node can
+    /// replace it.
     fn improve(&self, target: &[NodeId], leaving: &[NodeId], placement: &mut Placement<'_>) -> Vec<NodeId> {
         let row = self.row;
         let factor = self.rules.factor();

@@ -1,5 +1,5 @@
-//! Mistakes that a test plants, to show that its checks find them. Without the feature `sim` none can be planted, and the
-//! compiler removes them.
+//! Mistakes that a test plants, to show that its checks find them. Without the feature `sim` none can be planted, and
+//! the compiler removes them.
 
 /// A rule that is broken on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -86,8 +86,8 @@ impl Follower {
         }
     }
 
-    /// The high watermark after an accepted response with batches, also with none. No other response moves it: before a cut
-    /// the log can have other records at the same offsets.
+    /// The high watermark after an accepted response with batches, also with none. No other response moves it: before a
+    /// cut the log can have other records at the same offsets.
     pub fn high_watermark(own: Offset, of_leader: Offset, safe_end: Offset) -> Offset {
         own.max(of_leader.min(safe_end))
     }

@@ -1,4 +1,5 @@
-//! The leader of one partition in one epoch: it answers fetches, moves the high watermark, and proposes the in-sync set.
+//! The leader of one partition in one epoch: it answers fetches, moves the high watermark, and proposes the in-sync
+//! set.
 //!
 //! Not here: the log. The caller says what the log has, and sends the batches.
 
@@ -67,7 +68,8 @@ pub struct LeaderLog {
     pub epoch_end: Option<(LeaderEpoch, Offset)>,
     /// The end of what the store has, if the partition has a tier.
     pub stored_end: Option<Offset>,
-    /// An empty follower below this offset begins there, because local retention would soon remove the records before it.
+    /// An empty follower below this offset begins there, because local retention would soon remove the records before
+    /// it.
     pub copy_start: Offset,
 }
 
@@ -117,7 +119,8 @@ struct Progress {
 }
 
 impl Leader {
-    /// Begins to lead in the row's epoch. The caller syncs the log: else nothing makes its tail safe until the next append.
+    /// Begins to lead in the row's epoch. The caller syncs the log: else nothing makes its tail safe until the next
+    /// append.
     pub fn new(
         node: NodeId,
         view: RowView<'_>,
@@ -195,7 +198,8 @@ impl Leader {
         if differs && fetch.from > log.start {
             return FetchVerdict::Diverged(Divergence { epoch, end });
         }
-        // Other batches below the log start have left other states of producers. With a tier, clients could also read them.
+        // Other batches below the log start have left other states of producers. With a tier, clients could also read
+        // them.
         let cannot_continue = !(log.start..=log.end).contains(&fetch.from)
             || (differs && (epoch.is_some() || log.stored_end.is_some()))
             || (fetch.last_epoch.is_none() && fetch.from < log.copy_start);
@@ -250,7 +254,8 @@ impl Leader {
     pub fn is_settled(&self, now: Tick, timing: &ClusterTiming) -> bool {
         let silent = self.followers.iter().filter(|follower| now.0 >= follower.fetched_at.0 + timing.contact_ms);
         let silent_in_sync = silent.clone().filter(|follower| follower.is_in_sync).count();
-        // A follower that still fetches may be cut off too, while the silent ones are enough to commit under a new leader.
+        // A follower that still fetches may be cut off too, while the silent ones are enough to commit under a new
+        // leader.
         let may_be_replaced =
             silent_in_sync > 0 && (silent_in_sync + 1 == self.in_sync_count() || silent.count() >= self.minimum);
         (self.high_watermark >= self.election_end || PlantedFault::SettledEarly.is_planted())
@@ -258,10 +263,12 @@ impl Leader {
             && !self.is_comparing()
     }
 
-    /// Whether no record of an earlier epoch that this log lacks can be committed later, except after an unclean election.
+    /// Whether no record of an earlier epoch that this log lacks can be committed later, except after an unclean
+    /// election.
     ///
-    /// Before that, another replica may still have such records, and may lead next. A committed record of this epoch takes their
-    /// place, as in Raft (Ongaro and Ousterhout 2014, section 5.4.2). An [`EpochStart`] in the row does the same without an offset.
+    /// Before that, another replica may still have such records, and may lead next. A committed record of this epoch
+    /// takes their place, as in Raft (Ongaro and Ousterhout 2014, section 5.4.2). An [`EpochStart`] in the row does the
+    /// same without an offset.
     pub fn is_final(&self) -> bool {
         self.epoch == LeaderEpoch(0)
             || self.high_watermark > self.election_end
@@ -294,7 +301,8 @@ impl Leader {
     }
 
     fn belongs_in_sync(&self, follower: &Progress, now: Tick, timing: &ClusterTiming) -> bool {
-        // A silent follower leaves even if it lacks nothing: else the leader of an idle partition would never settle again.
+        // A silent follower leaves even if it lacks nothing: else the leader of an idle partition would never settle
+        // again.
         if follower.is_in_sync {
             return now.0 < follower.complete_at.0 + timing.replica_lag_ms;
         }
@@ -305,7 +313,8 @@ impl Leader {
             && (follower.from >= Some(self.election_end) || PlantedFault::AddedBelowElectionEnd.is_planted())
     }
 
-    /// `epoch_start` only prevents a hand-over. In-sync and eligible replicas can still be elected, so they must have cut their logs.
+    /// `epoch_start` only prevents a hand-over. In-sync and eligible replicas can still be elected, so they must have
+    /// cut their logs.
     fn can_store_epoch_start(&self) -> bool {
         let mut electable = self.followers.iter().filter(|follower| follower.is_in_sync || follower.is_eligible);
         self.is_final_requested

@@ -1,5 +1,5 @@
-//! The rules of replication as state machines: the row of a partition, its [`Leader`], its [`Follower`]s, and the controller.
-//! The engine and the model checker run the same code.
+//! The rules of replication as state machines: the row of a partition, its [`Leader`], its [`Follower`]s, and the
+//! controller. The engine and the model checker run the same code.
 //!
 //! Not here: I/O, clocks, random numbers, and Raft, except for one rule of its voting ([`VoterLog`]).
 

@@ -22,8 +22,8 @@ impl BrokenLinks {
         }
     }
 
-    /// A replica that enough others can call, if too few can call the leader. It may be an eligible one, because the leader
-    /// may have dropped its followers already.
+    /// A replica that enough others can call, if too few can call the leader. It may be an eligible one, because the
+    /// leader may have dropped its followers already.
     pub(crate) fn successor(&self, view: RowView<'_>) -> Option<NodeId> {
         let RowView { row, rules, nodes } = view;
         // Even if the minimum is 1, a leader with a follower is better than one without.

@@ -1,6 +1,8 @@
-//! Which nodes get a replica: different racks first, then the nodes with the least of the topic, then those with the least load.
+//! Which nodes get a replica: different racks first, then the nodes with the least of the topic, then those with the
+//! least load.
 //!
-//! [`Placement::place`] is part of applying a command. Its results must never change, or a replay would give another image.
+//! [`Placement::place`] is part of applying a command. Its results must never change, or a replay would give another
+//! image.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -55,8 +57,8 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// The replicas of a new partition, leader first; fewer than `factor` if there are fewer nodes. Draining and dead nodes
-    /// are the last choice.
+    /// The replicas of a new partition, leader first; fewer than `factor` if there are fewer nodes. Draining and dead
+    /// nodes are the last choice.
     pub fn place(&mut self, factor: usize) -> Vec<NodeId> {
         let leader = self.loads.iter().min_by_key(|(node, load)| {
             (unfitness(self.nodes, **node), load.topic_leaders, load.topic_replicas, load.leaders, load.replicas)
@@ -85,8 +87,8 @@ impl<'a> Placement<'a> {
         Some(node)
     }
 
-    /// Moves the replica that is the preferred leader of the fewest partitions, first of this topic, to the front. `former` was
-    /// there before.
+    /// Moves the replica that is the preferred leader of the fewest partitions, first of this topic, to the front.
+    /// `former` was there before.
     pub(crate) fn choose_leader(&mut self, former: NodeId, replicas: &mut [NodeId]) {
         if let Some(load) = self.loads.get_mut(&former) {
             load.leaders = load.leaders.saturating_sub(1);

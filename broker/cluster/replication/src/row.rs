@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::nodes::{FIRST_NODE, Nodes};
 
-/// A partition in the metadata. The serialized form omits what a partition of a single node has, so rows from before there
-/// were clusters are valid.
+/// A partition in the metadata. The serialized form omits what a partition of a single node has, so rows from before
+/// there were clusters are valid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionImage {
@@ -42,8 +42,8 @@ pub struct PartitionImage {
     /// The epoch that the last unclean election began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unclean: Option<LeaderEpoch>,
-    /// From this epoch on, a record can have the offset of a lost one. The first unclean election or recovery sets it. It never
-    /// changes afterwards, because the ids of webhooks depend on it.
+    /// From this epoch on, a record can have the offset of a lost one. The first unclean election or recovery sets it.
+    /// It never changes afterwards, because the ids of webhooks depend on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reused_from: Option<LeaderEpoch>,
     /// The newest start of an epoch that a leader has stored. An unclean election removes it.
@@ -51,7 +51,8 @@ pub struct PartitionImage {
     pub epoch_start: Option<EpochStart>,
 }
 
-/// Where a leader's epoch begins. All records below are committed. Records of earlier epochs from here on never will be.
+/// Where a leader's epoch begins. All records below are committed. Records of earlier epochs from here on never will
+/// be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EpochStart {

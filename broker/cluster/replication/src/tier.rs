@@ -1,7 +1,7 @@
 //! What the object store has of a partition, and what follows from that for its replicas. Not here: the objects.
 //!
-//! A replica has two starts. The *log start* is the first offset that clients can read. The *local start* is the first offset on
-//! its disk. The store has all records between them.
+//! A replica has two starts. The *log start* is the first offset that clients can read. The *local start* is the first
+//! offset on its disk. The store has all records between them.
 
 use levada_model::{LeaderEpoch, Offset};
 
@@ -57,8 +57,8 @@ impl TierFacts {
 }
 
 impl StoredRange {
-    /// Whether a replica must drop its log and begin at `end` before it leads. Else it would give stored offsets to other records.
-    /// `last_epoch` is the epoch that its log has before `end`, if it knows one.
+    /// Whether a replica must drop its log and begin at `end` before it leads. Else it would give stored offsets to
+    /// other records. `last_epoch` is the epoch that its log has before `end`, if it knows one.
     pub fn replaces_log(&self, log_end: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
         let differs = last_epoch.zip(self.last_epoch).is_some_and(|(own, stored)| own != stored);
         (log_end < self.end || differs) && !PlantedFault::ShortLogLeads.is_planted()

@@ -27,8 +27,8 @@ pub struct RowChange<T> {
 #[serde(deny_unknown_fields)]
 pub struct IsrProposal {
     pub epoch: LeaderEpoch,
-    /// The new set, each member with the incarnation whose progress the leader knows (KIP-903). A leader that hands over
-    /// names only its successor.
+    /// The new set, each member with the incarnation whose progress the leader knows (KIP-903). A leader that hands
+    /// over names only its successor.
     pub members: Vec<(NodeId, Incarnation)>,
     /// The offset of an [`EpochStart`] to store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,8 +61,8 @@ pub enum Departure {
 }
 
 impl IsrProposal {
-    /// The change to propose in its place, if the leader of an unclean election hands over. The successor can know more as
-    /// committed, so that leader must not become eligible.
+    /// The change to propose in its place, if the leader of an unclean election hands over. The successor can know more
+    /// as committed, so that leader must not become eligible.
     pub fn unclean_election(&self, row: &PartitionImage) -> Option<ReplicaChange> {
         let [(node, _)] = self.members[..] else { return None };
         (row.unclean == Some(self.epoch) && row.leader != Some(node)).then_some(ReplicaChange::ElectUnclean(node))
@@ -77,7 +77,8 @@ impl RowView<'_> {
             Departure::UnsyncedLost => self.rules.is_page_cache,
             Departure::OldCopy => true,
         };
-        // No other replica can take over, or have a record that this one has lost. So a single node starts with one small commit.
+        // No other replica can take over, or have a record that this one has lost. So a single node starts with one
+        // small commit.
         let is_alone = self.row.replicas == [node] && self.row.leader == Some(node);
         if !self.row.replicas.contains(&node) || (is_alone && !has_lost) {
             return None;
@@ -88,7 +89,8 @@ impl RowView<'_> {
         (PartitionImage { version: self.row.version, ..next.clone() } != *self.row).then_some(next)
     }
 
-    /// A leader's proposal. One with an unfit member changes no set, but raises the version, which ends it for the leader.
+    /// A leader's proposal. One with an unfit member changes no set, but raises the version, which ends it for the
+    /// leader.
     pub fn alter_isr(&self, version: u64, proposal: &IsrProposal) -> Option<PartitionImage> {
         let is_current = version == self.row.version || PlantedFault::OldAlterIsr.is_planted();
         if !is_current || proposal.epoch != self.row.leader_epoch {
@@ -122,7 +124,8 @@ impl RowView<'_> {
         Some(self.finish(next, Some(node)))
     }
 
-    /// A decision that was computed from this version of the row. The version does not cover the nodes, so they are checked here.
+    /// A decision that was computed from this version of the row. The version does not cover the nodes, so they are
+    /// checked here.
     pub fn change_replicas(&self, version: u64, change: &ReplicaChange) -> Option<PartitionImage> {
         if version != self.row.version && !PlantedFault::OldChangeReplicas.is_planted() {
             return None;

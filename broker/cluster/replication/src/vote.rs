@@ -17,7 +17,8 @@ pub enum EntryKind {
     },
 }
 
-/// The metadata log of a node that is asked for its vote. `Id` orders entries as Raft does: by leader, and then by index.
+/// The metadata log of a node that is asked for its vote. `Id` orders entries as Raft does: by leader, and then by
+/// index.
 pub struct VoterLog<'a, Id> {
     /// The last entry that it has applied.
     pub applied: Option<Id>,
@@ -30,8 +31,8 @@ pub struct VoterLog<'a, Id> {
 impl<Id: Copy + Ord> VoterLog<'_, Id> {
     /// The last entry of a candidate, as this node counts it for its vote.
     ///
-    /// A node that is no voter in its own log cannot lead, but others can need its vote during a change of the voters. So it must not
-    /// reject them only because it has more uncommitted entries.
+    /// A node that is no voter in its own log cannot lead, but others can need its vote during a change of the voters.
+    /// So it must not reject them only because it has more uncommitted entries.
     pub fn credited_last(&self, candidate: Option<Id>) -> Option<Id> {
         let (is_voter, before) = self.newest_members();
         let has_base = candidate >= self.base(before) || PlantedFault::CreditWithoutBase.is_planted();

@@ -142,12 +142,14 @@ impl Access {
         self.needs_login_in(&self.metadata.image().access)
     }
 
-    /// Whether a principal is stored. Until then each principal has all permissions or none, and a node may be too old for logins.
+    /// Whether a principal is stored. Until then each principal has all permissions or none, and a node may be too old
+    /// for logins.
     pub fn has_principals(&self) -> bool {
         self.metadata.image().access.has_principals()
     }
 
-    /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.
+    /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is
+    /// needed.
     pub fn owner(&self, stored: &Principal) -> Principal {
         if stored.is_anonymous() && self.needs_login() { Principal::operator() } else { stored.clone() }
     }
@@ -176,7 +178,8 @@ impl Access {
         checked.map_err(|cause| self.reject(Denied::new(who, Operation::Describe, Resource::Cluster, cause)))
     }
 
-    /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who` expires.
+    /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who`
+    /// expires.
     #[boxed]
     pub async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
         loop {
@@ -194,8 +197,8 @@ impl Access {
         }
     }
 
-    /// Runs work that may wait, until `check` fails. It also runs after the work, so no result outlives the permission. Work that
-    /// is ready at once costs only that one check.
+    /// Runs work that may wait, until `check` fails. It also runs after the work, so no result outlives the permission.
+    /// Work that is ready at once costs only that one check.
     pub async fn while_allowed<T>(
         &self,
         who: &Principal,
@@ -230,7 +233,8 @@ impl Access {
         }
     }
 
-    /// Forgets the balances of idle principals. Also repeats the waiting checks after a jump of the clock, which their timers miss.
+    /// Forgets the balances of idle principals. Also repeats the waiting checks after a jump of the clock, which their
+    /// timers miss.
     pub fn maintain(&self) {
         self.forget_idle_usage();
         // The checks of 100,000 viewers delay all deliveries for half a second.

@@ -1,4 +1,5 @@
-//! What a principal may do and use at this node: logins, checks of permissions, quotas, and its share of limited permits.
+//! What a principal may do and use at this node: logins, checks of permissions, quotas, and its share of limited
+//! permits.
 //!
 //! Not here: the rules, which need no I/O (`levada_access`), and the calls that change principals (`levada_engine`).
 

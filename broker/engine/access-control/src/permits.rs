@@ -1,5 +1,6 @@
-//! A number of permits that principals share, such as those of running queries. Each principal leaves the [reserve](levada_model::share_of) to the
-//! others, and so does each subject of its tickets. Waiting calls of different principals and subjects take turns.
+//! A number of permits that principals share, such as those of running queries. Each principal leaves the
+//! [reserve](levada_model::share_of) to the others, and so does each subject of its tickets. Waiting calls of different
+//! principals and subjects take turns.
 //!
 //! Not here: shared memory (`levada_model::ByteBudget`).
 
@@ -65,7 +66,8 @@ struct State {
     taken: usize,
     taken_by: HashMap<Principal, usize>,
     taken_by_subject: HashMap<TicketSubject, usize>,
-    /// The principal whose turn is next comes first. Each waits because no permit is free, or because it has its whole share.
+    /// The principal whose turn is next comes first. Each waits because no permit is free, or because it has its whole
+    /// share.
     waiting: VecDeque<(Principal, VecDeque<oneshot::Sender<Permit>>)>,
 }
 

@@ -1,7 +1,7 @@
 //! The cost of a group for the coordinator, with 100 members and 1,000 partitions, and with ten times as many.
 //!
-//! `cargo bench -p levada-coordinator`; each result is the median of several runs. A rebalance includes the task, the built-in
-//! assignor, the check, the change of owners, and the records.
+//! `cargo bench -p levada-coordinator`; each result is the median of several runs. A rebalance includes the task, the
+//! built-in assignor, the check, the change of owners, and the records.
 #![expect(clippy::print_stdout, reason = "a bench reports on its standard output")]
 
 use std::hint::black_box;

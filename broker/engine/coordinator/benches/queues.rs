@@ -1,7 +1,7 @@
 //! The cost of a queue for the coordinator, while one record is stuck and ten million others pass.
 //!
-//! `cargo bench -p levada-coordinator --bench queues`. The times include the outlines and the records for the log. The memory,
-//! the keys in the log and the time of a load must be the same after each million.
+//! `cargo bench -p levada-coordinator --bench queues`. The times include the outlines and the records for the log. The
+//! memory, the keys in the log and the time of a load must be the same after each million.
 #![expect(clippy::print_stdout, reason = "a bench reports on its standard output")]
 
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! The coordinator of one partition of `__consumer_offsets`: passes each event to its group and collects the effects.
 //!
-//! Requests of Kafka clients are in `kafka`, those to queues in `queues`. The file is long because all events share the groups, timers and producers.
+//! Requests of Kafka clients are in `kafka`, those to queues in `queues`. The file is long because all events share the
+//! groups, timers and producers.
 
 mod index;
 mod kafka;
@@ -78,7 +79,8 @@ impl Coordinator {
         }
     }
 
-    /// The same coordinator, which forgets a producer that has been idle for so long. Its log must have forgotten the producer by then.
+    /// The same coordinator, which forgets a producer that has been idle for so long. Its log must have forgotten the
+    /// producer by then.
     #[must_use]
     pub fn with_producer_expiration(self, expiration_ms: u64) -> Self {
         Self { producer_expiration_ms: Some(expiration_ms), ..self }
@@ -116,8 +118,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Applies one record of a transactional batch of the partition, in order with all others. An unreadable record changes
-    /// nothing.
+    /// Applies one record of a transactional batch of the partition, in order with all others. An unreadable record
+    /// changes nothing.
     ///
     /// # Errors
     /// A description of what is wrong with the record.
@@ -143,8 +145,8 @@ impl Coordinator {
         self.load_end(marker.producer, marker.outcome, groups);
     }
 
-    /// Ends the replay: all sessions start again, and unfinished rebalances continue. The step has records only if the log was
-    /// damaged, or if a queue has accepts of transactions.
+    /// Ends the replay: all sessions start again, and unfinished rebalances continue. The step has records only if the
+    /// log was damaged, or if a queue has accepts of transactions.
     pub fn loaded(&mut self, now: Now) -> Step<()> {
         let names: Vec<_> = self.groups.keys().cloned().collect();
         let mut all = Step::empty(());
@@ -157,7 +159,8 @@ impl Coordinator {
         all
     }
 
-    /// When [`tick`](Self::tick) has pending work; none without timers. A new [`TopicsView::version`] is pending work, too.
+    /// When [`tick`](Self::tick) has pending work; none without timers. A new [`TopicsView::version`] is pending work,
+    /// too.
     pub fn next_due(&self) -> Option<Tick> {
         if !self.outdated_groups.is_empty() || !self.outdated_queues.is_empty() {
             return Some(Tick(0));
@@ -165,8 +168,9 @@ impl Coordinator {
         self.due.next().into_iter().chain(self.queues_due.next()).min()
     }
 
-    /// Does the pending work: expired sessions, revocation deadlines, rebalances, expired offsets, offsets of deleted topics,
-    /// changed topics, and the locks and delays of queues. A step is never much larger than what one group writes; the rest stays pending.
+    /// Does the pending work: expired sessions, revocation deadlines, rebalances, expired offsets, offsets of deleted
+    /// topics, changed topics, and the locks and delays of queues. A step is never much larger than what one group
+    /// writes; the rest stays pending.
     pub fn tick(&mut self, now: Now, topics: &dyn TopicsView) -> Step<()> {
         let mut all = Step::empty(());
         let version = topics.version();
@@ -213,12 +217,12 @@ impl Coordinator {
 
     /// A member joins. The call never waits.
     ///
-    /// The first join fixes where the group starts in topics that are new to it: it reads all records that are stored from now
-    /// on.
+    /// The first join fixes where the group starts in topics that are new to it: it reads all records that are stored
+    /// from now on.
     ///
-    /// The first member of an empty group waits for `initial_rebalance_delay_ms` before partitions are assigned. A member with
-    /// the instance id of another member takes over its partitions with their epochs. No rebalance follows if subscription and
-    /// assignor are the same.
+    /// The first member of an empty group waits for `initial_rebalance_delay_ms` before partitions are assigned. A
+    /// member with the instance id of another member takes over its partitions with their epochs. No rebalance follows
+    /// if subscription and assignor are the same.
     pub fn join(
         &mut self,
         now: Now,
@@ -238,12 +242,12 @@ impl Coordinator {
         self.at(now, group, |group, ctx| group.join(ctx, topics, member))
     }
 
-    /// A member fetches. This counts as a heartbeat, and releases the partitions whose revocation an earlier response reported.
-    /// `again` marks a later check by the same waiting fetch, which releases nothing.
+    /// A member fetches. This counts as a heartbeat, and releases the partitions whose revocation an earlier response
+    /// reported. `again` marks a later check by the same waiting fetch, which releases nothing.
     ///
-    /// Every response to a fetch or heartbeat reports revocations, even if the member never receives it. A lost response costs
-    /// the member the offsets that it has not committed yet in the revoked partitions; their next owner reads these records
-    /// again.
+    /// Every response to a fetch or heartbeat reports revocations, even if the member never receives it. A lost
+    /// response costs the member the offsets that it has not committed yet in the revoked partitions; their next owner
+    /// reads these records again.
     pub fn poll(
         &mut self,
         now: Now,
@@ -279,8 +283,8 @@ impl Coordinator {
         self.at_member(now, group, member, |group, ctx| group.leave(ctx, member))
     }
 
-    /// The result of an [`AssignTask`](crate::AssignTask). It is checked here; the built-in assignor replaces an invalid one.
-    /// The result of an outdated task changes nothing.
+    /// The result of an [`AssignTask`](crate::AssignTask). It is checked here; the built-in assignor replaces an
+    /// invalid one. The result of an outdated task changes nothing.
     pub fn assigned(
         &mut self,
         now: Now,
@@ -294,8 +298,8 @@ impl Coordinator {
         self.at(now, group, |group, ctx| group.assigned(ctx, token, result))
     }
 
-    /// Commits offsets without being a member: an operator's reset, or a consumer that assigns its partitions itself. Offsets
-    /// may go back.
+    /// Commits offsets without being a member: an operator's reset, or a consumer that assigns its partitions itself.
+    /// Offsets may go back.
     pub fn commit_standalone(
         &mut self,
         now: Now,
@@ -310,8 +314,9 @@ impl Coordinator {
         self.at(now, group, |group, ctx| group.commit_standalone(ctx, topics, commits))
     }
 
-    /// Adds offsets to a transaction, all or none. They take effect when it commits, in the order in which they are written
-    /// now. The checks are those of a commit by `member`, or (none) of a commit by a client that is not a member.
+    /// Adds offsets to a transaction, all or none. They take effect when it commits, in the order in which they are
+    /// written now. The checks are those of a commit by `member`, or (none) of a commit by a client that is not a
+    /// member.
     pub fn add_transaction_offsets(
         &mut self,
         now: Now,
@@ -370,9 +375,9 @@ impl Coordinator {
         step
     }
 
-    /// Ends a transaction in all groups and queues of this partition: commits or drops its offsets and accepts. Later offsets of the transaction are
-    /// rejected, even if it had none before. The same end again changes nothing, nor does the late end of an earlier
-    /// transaction.
+    /// Ends a transaction in all groups and queues of this partition: commits or drops its offsets and accepts. Later
+    /// offsets of the transaction are rejected, even if it had none before. The same end again changes nothing, nor
+    /// does the late end of an earlier transaction.
     pub fn end_transaction(&mut self, now: Now, marker: OffsetsMarker) -> Step<Result<(), MarkerError>> {
         match self.producers.check_marker(&marker) {
             Ok(MarkerStatus::New) => {}
@@ -429,8 +434,8 @@ impl Coordinator {
         self.groups.iter().flat_map(|(name, group)| group.votes().map(move |vote| (name, vote))).chain(set)
     }
 
-    /// The committed offsets of a group by topic and partition, including the ends at which it started; none if the group does
-    /// not exist.
+    /// The committed offsets of a group by topic and partition, including the ends at which it started; none if the
+    /// group does not exist.
     pub fn committed(&self, group: &GroupName) -> Option<Vec<(TopicPartition, Committed)>> {
         let group = self.groups.get(group).filter(|group| group.is_listed())?;
         Some(group.committed().into_iter().collect())

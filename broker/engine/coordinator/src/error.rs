@@ -134,7 +134,8 @@ pub enum KafkaMemberError {
     /// A rebalance is in progress: join again.
     #[error("a rebalance is in progress")]
     RebalanceInProgress,
-    /// The group has members of the other protocol, no protocol is shared by all members, or the name is that of a queue.
+    /// The group has members of the other protocol, no protocol is shared by all members, or the name is that of a
+    /// queue.
     #[error(
         "the group has members with another protocol: stop all of them first, or use a share consumer if it is a queue"
     )]

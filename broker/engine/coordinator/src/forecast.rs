@@ -1,7 +1,7 @@
 //! The arithmetic of forecasts: when a reader of one partition catches up, and when retention overtakes it.
 //!
-//! Both assume that the reader and the producers keep their rates. Not here: how rates are measured (`levada_model`), and where
-//! the numbers come from (the engine).
+//! Both assume that the reader and the producers keep their rates. Not here: how rates are measured (`levada_model`),
+//! and where the numbers come from (the engine).
 
 use levada_extension::TopicPartition;
 use levada_model::limits::FORECAST_MS_MAX;
@@ -90,7 +90,8 @@ impl CatchUp {
 }
 
 impl LogEnd {
-    /// The forecast for a reader. `retention` is none if the topic has no limit, and is not needed if the reader keeps up.
+    /// The forecast for a reader. `retention` is none if the topic has no limit, and is not needed if the reader keeps
+    /// up.
     pub fn outlook(&self, reading: &Reading, retention: Option<&Retention>) -> Outlook {
         let next = reading.next.max(self.start);
         let lag = self.end.0.saturating_sub(next.0);
@@ -122,7 +123,8 @@ fn catch_up(lag: f64, read: Rate, written: Rate) -> CatchUp {
     foreseeable(time_for(lag, read.per_ms() - written.per_ms()).ceil()).map_or(CatchUp::Never, CatchUp::In)
 }
 
-/// A reader, and the log start after it. Times are milliseconds from now, infinite for never. Rates are per millisecond.
+/// A reader, and the log start after it. Times are milliseconds from now, infinite for never. Rates are per
+/// millisecond.
 struct Race<'a> {
     retention: &'a Retention,
     now: Timestamp,
@@ -168,8 +170,8 @@ impl<'a> Race<'a> {
         foreseeable(removed_in.max(self.later_loss_in(self.distance(last.end), grows_for)))
     }
 
-    /// The same for the pieces that begin after `begins_in`. They are all alike, so a reader that is at least as fast as the
-    /// producers loses records of the first one, or none.
+    /// The same for the pieces that begin after `begins_in`. They are all alike, so a reader that is at least as fast
+    /// as the producers loses records of the first one, or none.
     fn later_loss_in(&self, lag: f64, begins_in: f64) -> f64 {
         if self.written == 0.0 {
             return f64::INFINITY;

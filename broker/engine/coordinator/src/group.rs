@@ -1,8 +1,8 @@
 //! One group: its members, the owner of each partition, and the committed offsets.
 //!
-//! `head`, `members`, `offsets` and `starts` are exactly what is stored, and survive a restart. Everything else is derived from
-//! them or temporary (sessions, deadlines, reported revocations), and starts empty when the group is loaded. Offsets of open
-//! transactions are in `pending`; the log has them, too.
+//! `head`, `members`, `offsets` and `starts` are exactly what is stored, and survive a restart. Everything else is
+//! derived from them or temporary (sessions, deadlines, reported revocations), and starts empty when the group is
+//! loaded. Offsets of open transactions are in `pending`; the log has them, too.
 
 mod classic;
 mod consumer;
@@ -175,8 +175,8 @@ impl Group {
         })
     }
 
-    /// The records of all changes since the last call. They come after all offsets of open transactions in the log, so they
-    /// replace these; owners of such partitions are added to `changed`.
+    /// The records of all changes since the last call. They come after all offsets of open transactions in the log, so
+    /// they replace these; owners of such partitions are added to `changed`.
     pub(crate) fn take_records(&mut self, changed: &mut BTreeSet<MemberId>) -> Vec<CoordinatorRecord> {
         let mut records = Vec::new();
         let head = (self.head != GroupRecord::default()).then(|| self.head.clone());

@@ -1,6 +1,6 @@
-//! State machines of the coordinators: consumer groups (members, assignments and committed offsets) and queues of one partition of
-//! `__consumer_offsets`, and transactions of one partition of `__transaction_state`. They take events and return effects; time
-//! is an argument.
+//! State machines of the coordinators: consumer groups (members, assignments and committed offsets) and queues of one
+//! partition of `__consumer_offsets`, and transactions of one partition of `__transaction_state`. They take events and
+//! return effects; time is an argument.
 //!
 //! Not here: I/O, waiting, reading records, and finding the assignor for a name (the engine does this).
 

@@ -1,5 +1,5 @@
-//! What the coordinator of groups remembers of the producers of transactions, so that its log never rejects an append. The
-//! rules are those of the log (KIP-890).
+//! What the coordinator of groups remembers of the producers of transactions, so that its log never rejects an append.
+//! The rules are those of the log (KIP-890).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,8 +73,8 @@ impl Producers {
         Ok(if marker.producer.epoch > known.epoch { MarkerStatus::New } else { MarkerStatus::Known })
     }
 
-    /// Notes offsets of a group. If a transaction with a lower epoch is still open, its marker was lost, and it counts as
-    /// aborted: returns its groups.
+    /// Notes offsets of a group. If a transaction with a lower epoch is still open, its marker was lost, and it counts
+    /// as aborted: returns its groups.
     pub(crate) fn add(&mut self, producer: Producer, group: &GroupName) -> BTreeSet<GroupName> {
         let mut known = self.take(producer);
         let lost = if known.epoch == producer.epoch { BTreeSet::new() } else { std::mem::take(&mut known.groups) };

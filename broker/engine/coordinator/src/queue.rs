@@ -1,7 +1,7 @@
 //! One queue: a group whose workers acknowledge single records (Kafka's share group, KIP-932).
 //!
-//! Each partition has a `next` offset. Below it, a record is finished, or open and in a run. `head`, `positions`, `runs`,
-//! `accepts` and `members` are stored. Outlines, turns and deadlines start again when the queue is loaded.
+//! Each partition has a `next` offset. Below it, a record is finished, or open and in a run. `head`, `positions`,
+//! `runs`, `accepts` and `members` are stored. Outlines, turns and deadlines start again when the queue is loaded.
 //!
 //! Here: its settings, its timers and its description. See `broker/docs/internals/design/queues.md` for the reasons.
 
@@ -164,7 +164,8 @@ impl Queue {
         self.check_topics(config, [])
     }
 
-    /// Replaces the settings with checked ones. Without a new owner, the old one stays as long as the topic that it has named.
+    /// Replaces the settings with checked ones. Without a new owner, the old one stays as long as the topic that it has
+    /// named.
     pub(crate) fn configure(&mut self, principal: &Arc<str>, owner: Option<QueueOwner>, config: QueueConfig) {
         self.claim(principal);
         if owner.is_some() || config.dead_letter_topic != self.config().dead_letter_topic {

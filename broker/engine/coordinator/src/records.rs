@@ -1,4 +1,5 @@
-//! The records of `__consumer_offsets`, one file for each kind. See `broker/docs/internals/formats/consumer-offsets.md`.
+//! The records of `__consumer_offsets`, one file for each kind. See
+//! `broker/docs/internals/formats/consumer-offsets.md`.
 
 mod classic_member;
 mod group;

@@ -1,5 +1,5 @@
-//! What a backup has of a group: its offsets, starts and settings, or its queue. Not here: members, locks, and offsets of open
-//! transactions, which a restored cluster does not have.
+//! What a backup has of a group: its offsets, starts and settings, or its queue. Not here: members, locks, and offsets
+//! of open transactions, which a restored cluster does not have.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,10 +57,11 @@ impl SavedGroup {
         Self { name, offsets: Vec::new(), starts: Vec::new(), session_timeout_ms: None, assignor: None, queue: None }
     }
 
-    /// The records from which a coordinator loads the group. All are stored `now`, so that the offsets do not expire at once.
+    /// The records from which a coordinator loads the group. All are stored `now`, so that the offsets do not expire at
+    /// once.
     ///
-    /// `end_of` returns the end of a restored partition; none if it does not exist. No offset is above it: the group would skip
-    /// the new records that get the offsets of lost ones.
+    /// `end_of` returns the end of a restored partition; none if it does not exist. No offset is above it: the group
+    /// would skip the new records that get the offsets of lost ones.
     pub fn records(&self, now: Timestamp, end_of: &dyn Fn(TopicPartition) -> Option<Offset>) -> Vec<CoordinatorRecord> {
         let mut records = Vec::new();
         for SavedStart { topic, start, ends } in &self.starts {

@@ -65,8 +65,8 @@ pub(crate) fn after(now: Tick, millis: u64) -> Tick {
     Tick(now.0.saturating_add(millis))
 }
 
-/// `millis` after `since`, which was stored before a restart. The time of day is read once for this. A clock that was set back
-/// adds at most `millis`.
+/// `millis` after `since`, which was stored before a restart. The time of day is read once for this. A clock that was
+/// set back adds at most `millis`.
 pub(crate) fn after_stored(now: Now, since: Timestamp, millis: u64) -> Tick {
     let passed = u64::try_from(now.time.earliest.0.saturating_sub(since.0)).unwrap_or(0);
     after(now.tick, millis.saturating_sub(passed))

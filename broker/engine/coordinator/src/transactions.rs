@@ -1,7 +1,7 @@
 //! Transactions: the coordinator of one partition of `__transaction_state`, as a state machine.
 //!
-//! It follows Kafka's second protocol (KIP-98, KIP-890): each transaction has its own epoch, so producer id and epoch identify
-//! it for ever.
+//! It follows Kafka's second protocol (KIP-98, KIP-890): each transaction has its own epoch, so producer id and epoch
+//! identify it for ever.
 
 mod coordinator;
 mod entry;

@@ -33,14 +33,15 @@ pub struct CoordinatorOptions {
 pub struct Now {
     /// The monotonic time.
     pub tick: Tick,
-    /// The time of day. New data is stored with the latest possible time. The age of stored data counts up to the earliest.
+    /// The time of day. New data is stored with the latest possible time. The age of stored data counts up to the
+    /// earliest.
     pub time: TimeRange,
 }
 
 /// The number of a rebalance within its group. It increases with each new assignment, also after restarts.
 ///
-/// The first generation of a group is the number of seconds since 2020. So a group that was deleted, or has expired, and is
-/// created again repeats no generation: no group has a rebalance every second for ever.
+/// The first generation of a group is the number of seconds since 2020. So a group that was deleted, or has expired,
+/// and is created again repeats no generation: no group has a rebalance every second for ever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Generation(pub u32);
 
@@ -103,9 +104,9 @@ impl CoordinatorRecord {
     }
 }
 
-/// A result with its effects. The state has changed already, so the caller may return the result only when all `records` of
-/// this and all earlier steps are durable, in the order of the steps. If they cannot be stored, the coordinator must be loaded
-/// again.
+/// A result with its effects. The state has changed already, so the caller may return the result only when all
+/// `records` of this and all earlier steps are durable, in the order of the steps. If they cannot be stored, the
+/// coordinator must be loaded again.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Step<T> {
@@ -134,7 +135,8 @@ pub struct AssignTask {
     pub token: u64,
     /// The assignor as members named it: a built-in name or `module:NAME`, which a space and a config may follow.
     pub assignor: Arc<str>,
-    /// The principal of a member that has voted for the assignor, or else of the first one; none if members have no principals.
+    /// The principal of a member that has voted for the assignor, or else of the first one; none if members have no
+    /// principals.
     pub principal: Option<Arc<str>>,
     /// The input. The engine adds the lags from `committed`.
     pub input: AssignorInput,
@@ -230,8 +232,8 @@ pub struct OwnedPartition {
     pub start: PartitionStart,
     /// Whether a committed offset has expired, so that the group starts again.
     pub expired: bool,
-    /// Whether the first offset to read is not known yet: an open transaction has offsets of the partition (KIP-447), or the
-    /// start is not fixed. A new owner of the partition waits and is notified.
+    /// Whether the first offset to read is not known yet: an open transaction has offsets of the partition (KIP-447),
+    /// or the start is not fixed. A new owner of the partition waits and is notified.
     pub undecided: bool,
 }
 
@@ -255,8 +257,8 @@ pub struct MemberCommit {
     /// The next offset to read. The engine has checked that it is not beyond the end.
     pub offset: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// With a cursor: the ownership in which the records were delivered. Such a commit never moves the offset back. None: an
-    /// explicit offset, which may.
+    /// With a cursor: the ownership in which the records were delivered. Such a commit never moves the offset back.
+    /// None: an explicit offset, which may.
     pub epoch: Option<AssignmentEpoch>,
 }
 

@@ -3,11 +3,12 @@
 //! They are together, and below all parts of the engine, because they contain each other: a produce can fail because of
 //! its transaction, and a transaction because of its records.
 //!
-//! Three causes occur in most of them, and each has one type: `Denied`, `ClusterError` and `FenceError`. A protocol translates the
-//! type, not each variant. The variants stay in each enum, because the message and Kafka's code depend on the kind of call.
+//! Three causes occur in most of them, and each has one type: `Denied`, `ClusterError` and `FenceError`. A protocol
+//! translates the type, not each variant. The variants stay in each enum, because the message and Kafka's code depend
+//! on the kind of call.
 //!
-//! Not here: the error codes of the protocols (`levada_http`, `levada_kafka`). Crates above the engine get these types from
-//! `levada_engine`.
+//! Not here: the error codes of the protocols (`levada_http`, `levada_kafka`). Crates above the engine get these types
+//! from `levada_engine`.
 
 mod access;
 mod admin;

@@ -131,8 +131,8 @@ impl fmt::Display for FilteredAt {
 }
 
 impl FetchError {
-    /// Whether the filter or the memory for reads is full now, a quota is used up, or a leader or the store is missing, so that a retry
-    /// can succeed.
+    /// Whether the filter or the memory for reads is full now, a quota is used up, or a leader or the store is missing,
+    /// so that a retry can succeed.
     pub fn is_busy(&self) -> bool {
         matches!(
             self,

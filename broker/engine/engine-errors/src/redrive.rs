@@ -26,7 +26,8 @@ pub enum RedriveError {
     /// The name of the topic is too long for that of the group which keeps the progress.
     #[error(transparent)]
     GroupName(#[from] NameError),
-    /// The request needs a start: these partitions have no committed offsets, and dead letters that are older than idempotency keys.
+    /// The request needs a start: these partitions have no committed offsets, and dead letters that are older than
+    /// idempotency keys.
     #[error(
         "no committed offsets for partition {}, and its dead letters are older than a day: they may have been sent back before",
         .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
@@ -63,6 +64,7 @@ pub enum RedriveError {
 
 /// A [`RedriveError`] in the terms of the client's protocol, which decides what is worth a retry.
 pub trait RedriveFailure: From<RedriveError> + Send {
-    /// The reason for the report, if a dead letter that failed with this error is refused for good; none if the error may pass.
+    /// The reason for the report, if a dead letter that failed with this error is refused for good; none if the error
+    /// may pass.
     fn refusal(&self) -> Option<String>;
 }

@@ -1,4 +1,5 @@
-//! The tasks that work on logs without a call: uploads to the tier, compaction, the audit topic, and maintenance such as retention.
+//! The tasks that work on logs without a call: uploads to the tier, compaction, the audit topic, and maintenance such
+//! as retention.
 //!
 //! Not here: the tasks that control the cluster (`cluster`).
 

@@ -1,5 +1,6 @@
 //! The calls of clients. Each checks the permissions of the principal, refuses the broker's own topics and groups, and
-//! calls the part of the engine that does the work. The checks come before any look-up, so a rejection does not say what exists.
+//! calls the part of the engine that does the work. The checks come before any look-up, so a rejection does not say
+//! what exists.
 //!
 //! Only work that waits, or that learns its topics later, checks again where it runs. The calls of other nodes begin in
 //! `peer_dispatch`.

@@ -66,8 +66,8 @@ pub struct EngineOptions {
     pub file_bytes_max: Option<u64>,
     /// The free space at which the node warns, and at which producers are rejected.
     pub watermarks: Watermarks,
-    /// The size at which the journal of small appends is emptied, at most [`JOURNAL_BYTES_MAX`](levada_log::JOURNAL_BYTES_MAX);
-    /// zero: each partition syncs its own segment.
+    /// The size at which the journal of small appends is emptied, at most
+    /// [`JOURNAL_BYTES_MAX`](levada_log::JOURNAL_BYTES_MAX); zero: each partition syncs its own segment.
     pub journal_bytes: u64,
     /// How long a partition waits for more appends before it writes and syncs them together; zero: not at all.
     pub linger: Duration,
@@ -130,8 +130,8 @@ impl EngineOptions {
 pub enum Health {
     /// The node serves reads and writes.
     Serving,
-    /// A sync or write failed or hangs, or the disk is full: reads continue up to the last sync, writes are refused. After a
-    /// failure until a restart, else until the disk responds or has space.
+    /// A sync or write failed or hangs, or the disk is full: reads continue up to the last sync, writes are refused.
+    /// After a failure until a restart, else until the disk responds or has space.
     Fenced { reason: String },
     /// Closing; writes are refused.
     Closing,
@@ -220,8 +220,8 @@ impl Engine {
         self.disk_of(self.node_id())
     }
 
-    /// The disk of any node, as it was last reported to this one. None for a node that is silent, and for all others while one node
-    /// has an older version.
+    /// The disk of any node, as it was last reported to this one. None for a node that is silent, and for all others
+    /// while one node has an older version.
     pub fn disk_of(&self, node: NodeId) -> Option<DiskReport> {
         self.parts.context.disks.report_of(node)
     }
@@ -234,8 +234,8 @@ impl Engine {
         self.parts.context.node()
     }
 
-    /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions. It also writes
-    /// the sums of logins and rejections to the audit topic.
+    /// Runs the maintenance of all topics now, as at every interval, and the timers of groups and transactions. It also
+    /// writes the sums of logins and rejections to the audit topic.
     #[boxed]
     pub async fn run_maintenance(&self) {
         self.parts.groups.shards().tick();
@@ -244,7 +244,8 @@ impl Engine {
         self.parts.audit.flush().await;
     }
 
-    /// Uploads what is due to the object store now, also during a backoff, and waits until all uploads have ended or failed.
+    /// Uploads what is due to the object store now, also during a backoff, and waits until all uploads have ended or
+    /// failed.
     #[boxed]
     pub async fn run_uploads(&self) {
         self.parts.uploader.run_once().await;
@@ -255,8 +256,8 @@ impl Engine {
         self.parts.compaction.run();
     }
 
-    /// Hands over, refuses new appends, writes and syncs the accepted ones, wakes waiting readers, closes every log and the journal,
-    /// and creates the marker of a clean shutdown.
+    /// Hands over, refuses new appends, writes and syncs the accepted ones, wakes waiting readers, closes every log and
+    /// the journal, and creates the marker of a clean shutdown.
     ///
     /// # Errors
     /// When a log could not be closed; the next start recovers.

@@ -1,15 +1,16 @@
 //! The engine of one node: topics, records, consumer groups, queues, transactions and modules.
 //!
 //! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. Plain reports are types of
-//! `levada_api`. Not here: HTTP, WebAssembly (modules are called through the traits of `levada_extension`), and processors
-//! (a [`Service`] above the engine).
+//! `levada_api`. Not here: HTTP, WebAssembly (modules are called through the traits of `levada_extension`), and
+//! processors (a [`Service`] above the engine).
 //!
 //! The other crates of its layer are below it, and the engine exports what its users need of them:
 //!
 //! - `levada_running_coordinators`: groups, queues and transactions.
 //! - `levada_reads`: the reads of records.
-//! - `levada_node_context`: what all parts share. It holds the running topics (`levada_topic_catalog`), the loaded modules
-//!   (`levada_module_registry`), the compiled schemas (`levada_schema_registry`), and logins and quotas (`levada_access_control`).
+//! - `levada_node_context`: what all parts share. It holds the running topics (`levada_topic_catalog`), the loaded
+//!   modules (`levada_module_registry`), the compiled schemas (`levada_schema_registry`), and logins and quotas
+//!   (`levada_access_control`).
 //! - `levada_engine_errors`: the errors.
 //!
 //! Each group of modules uses only the groups above it. A good place to start is `calls`: every call of [`Engine`]

@@ -1,4 +1,5 @@
-//! Uploads, activations and deletions of modules: checked, stored on the disk and in the cluster, and then written to the metadata.
+//! Uploads, activations and deletions of modules: checked, stored on the disk and in the cluster, and then written to
+//! the metadata.
 //!
 //! Uses that follow the active version are checked with the new one first. This is done without a lock, since modules
 //! may be slow. Then the change is made if the uses are still the same; otherwise the checks are repeated.
@@ -260,7 +261,8 @@ impl ModuleChanges {
         }
     }
 
-    /// Checks the uses that follow the active version, and makes a change if they are still the same; otherwise returns none.
+    /// Checks the uses that follow the active version, and makes a change if they are still the same; otherwise returns
+    /// none.
     async fn try_change(&self, change: &mut Change) -> Result<Option<Arc<Image>>, ModuleError> {
         let checked = match &change.active {
             Some(active) => self.check_followers(&change.who, &change.name, (active.clone(), change.number)).await?,
@@ -337,8 +339,8 @@ impl ModuleChanges {
         Ok(())
     }
 
-    /// Waits until the other nodes have the change, since a call of a module does not ask which version is active. A node that
-    /// does not answer gets it later.
+    /// Waits until the other nodes have the change, since a call of a module does not ask which version is active. A
+    /// node that does not answer gets it later.
     async fn announce(&self) {
         self.context.ask_others(&CatchUp, ANSWER_WAIT_MAX).await;
     }

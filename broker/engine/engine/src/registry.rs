@@ -1,7 +1,7 @@
 //! The schema registry at this node: who may read a subject, and the checks before a registration or an import.
 //!
-//! Not here: look-ups of versions (`versions`), the proposal of changes (`changes`), and the permissions of calls (`calls`),
-//! except those that depend on what a look-up finds.
+//! Not here: look-ups of versions (`versions`), the proposal of changes (`changes`), and the permissions of calls
+//! (`calls`), except those that depend on what a look-up finds.
 
 mod changes;
 mod versions;
@@ -88,8 +88,8 @@ impl<'a> Subjects<'a> {
         Self { context }
     }
 
-    /// The version of a subject that has a schema whose references have numbers. An import may have given one schema several ids, so
-    /// the same spelling counts first.
+    /// The version of a subject that has a schema whose references have numbers. An import may have given one schema
+    /// several ids, so the same spelling counts first.
     pub(crate) async fn find_version(
         self,
         who: &Principal,
@@ -118,8 +118,8 @@ impl<'a> Subjects<'a> {
         number.map(|number| version_of(registry, subject, Some(number), true)).transpose()
     }
 
-    /// Reads the registry. If that fails, this node may lag: it catches up if there is a quorum, and reads again. A rejection goes
-    /// to the audit topic.
+    /// Reads the registry. If that fails, this node may lag: it catches up if there is a quorum, and reads again. A
+    /// rejection goes to the audit topic.
     pub(crate) async fn read_registry<T, F: Future<Output = Result<T, RegistryError>>>(
         self,
         read: impl Fn(Arc<RegistryImage>) -> F,
@@ -159,8 +159,8 @@ impl<'a> Subjects<'a> {
         self.context.allows(who, Operation::Describe, Resource::Topic(&subject.topic()))
     }
 
-    /// Checks that `who` may read a version. It may also if it may read a schema that refers to the version, because it cannot use that
-    /// schema otherwise. `is_wanted` says whether a reference names the version.
+    /// Checks that `who` may read a version. It may also if it may read a schema that refers to the version, because it
+    /// cannot use that schema otherwise. `is_wanted` says whether a reference names the version.
     pub(crate) fn check_describe(
         self,
         who: &Principal,
@@ -258,7 +258,8 @@ impl<'a> Subjects<'a> {
         Ok((candidate.schema, conflicts))
     }
 
-    /// The version of a subject that has this schema, or else the change that registers it. `who` may write to the subject.
+    /// The version of a subject that has this schema, or else the change that registers it. `who` may write to the
+    /// subject.
     pub(crate) async fn plan_registration(
         self,
         who: &Principal,

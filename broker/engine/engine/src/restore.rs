@@ -183,7 +183,8 @@ impl NewLog {
         Ok(())
     }
 
-    /// Marks the offsets from its end up to `end` as lost, so that readers are told of a gap. `epoch` is that of the last of them.
+    /// Marks the offsets from its end up to `end` as lost, so that readers are told of a gap. `epoch` is that of the
+    /// last of them.
     pub fn append_lost(&mut self, end: Offset, epoch: LeaderEpoch) -> Result<(), NewDirectoryError> {
         // Their markers may be among the lost batches. The next marker of their producers would then decide for them.
         self.end_transactions(epoch, end)?;
@@ -197,7 +198,8 @@ impl NewLog {
 
     /// Ends the open transactions, commits all batches, and sets the log start.
     ///
-    /// Each transaction had ended when its records were copied, even if its marker came later. A tail lists the open ones as aborted.
+    /// Each transaction had ended when its records were copied, even if its marker came later. A tail lists the open
+    /// ones as aborted.
     pub fn close(mut self, start: Offset) -> Result<(), NewDirectoryError> {
         self.end_transactions(self.leader_epoch, Offset(u64::MAX))?;
         self.log.sync()?;

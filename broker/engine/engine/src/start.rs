@@ -1,4 +1,5 @@
-//! The data directory at a start and at a stop: the clean-shutdown marker. Not here: the directories of topics (`topics`).
+//! The data directory at a start and at a stop: the clean-shutdown marker. Not here: the directories of topics
+//! (`topics`).
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -38,7 +39,8 @@ fn paths_in(storage: &dyn Storage, dir: &Path) -> Vec<PathBuf> {
 /// Creates missing directories, and removes the clean-shutdown marker.
 pub(crate) fn prepare(storage: &dyn Storage, data_dir: &Path, directory: &LogDirectory) -> Result<Start, StorageError> {
     match create_dir(storage, data_dir) {
-        // A sync needs the permission to read the parent. A broker that lacks it was given its directory by someone else.
+        // A sync needs the permission to read the parent. A broker that lacks it was given its directory by someone
+        // else.
         Err(error) if error.operation == "sync" && error.source.kind() == ErrorKind::PermissionDenied => (),
         created => created?,
     }
@@ -94,8 +96,8 @@ pub(crate) fn scratch_dir(data_dir: &Path) -> PathBuf {
     state_dir(data_dir).join("scratch")
 }
 
-/// Removes the temporary files that a crash has left, also in the folder of earlier versions. After an error, they stay until the
-/// next start. Blocks.
+/// Removes the temporary files that a crash has left, also in the folder of earlier versions. After an error, they stay
+/// until the next start. Blocks.
 pub(crate) fn remove_scratch_files(storage: &dyn Storage, data_dir: &Path) {
     for path in [scratch_dir(data_dir), data_dir.join("scratch")] {
         if storage.list(&path).is_ok()

@@ -1,5 +1,5 @@
-//! Changes of topics: create, alter, delete, truncate. Each is a command to the metadata, and the reconciler makes the running
-//! topics match them. Not here: who may create or alter a topic (`calls`).
+//! Changes of topics: create, alter, delete, truncate. Each is a command to the metadata, and the reconciler makes the
+//! running topics match them. Not here: who may create or alter a topic (`calls`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -48,8 +48,8 @@ const OTHER_NODES_WAIT: Duration = Duration::from_secs(2);
 pub struct TopicChanges {
     context: Arc<Context>,
     reconciler: Reconciler,
-    /// Locked for reading by each change of topics, modules and processors until it is complete, and for writing by work
-    /// that must not run at the same time as a change.
+    /// Locked for reading by each change of topics, modules and processors until it is complete, and for writing by
+    /// work that must not run at the same time as a change.
     changes: Arc<RwLock<()>>,
     /// Locked while empty partitions are dropped.
     dropping: tokio::sync::Mutex<()>,
@@ -83,8 +83,8 @@ impl TopicChanges {
         self.reconciler.start(is_clean)
     }
 
-    /// Makes all topics match the metadata, also after commands that no call of this node proposed. Returns false if that
-    /// may succeed later.
+    /// Makes all topics match the metadata, also after commands that no call of this node proposed. Returns false if
+    /// that may succeed later.
     pub(crate) async fn follow_image(self: &Arc<Self>) -> bool {
         let count = self.context.metadata.changes().read(|count| count.unwrap_or(0));
         let names = self.reconciler.differences();
@@ -107,7 +107,8 @@ impl TopicChanges {
             let context = &this.context;
             let mut matches = true;
             for name in names {
-                // In a cluster, a node whose disk has failed must still give up its leaderships and find the new leaders.
+                // In a cluster, a node whose disk has failed must still give up its leaderships and find the new
+                // leaders.
                 if context.is_closing() || (context.directory.fenced().is_some() && context.is_alone()) {
                     matches = false;
                 } else if let Err(error) = this.reconciler.follow(&name) {
@@ -138,8 +139,8 @@ impl TopicChanges {
         self.changes.clone().write_owned().await
     }
 
-    /// Applies a command if `condition` is true for the metadata; no node changes topics, modules or processors in between.
-    /// The caller has begun a change.
+    /// Applies a command if `condition` is true for the metadata; no node changes topics, modules or processors in
+    /// between. The caller has begun a change.
     pub(crate) async fn propose_if(
         &self,
         command: Command,
@@ -149,8 +150,8 @@ impl TopicChanges {
         self.context.metadata.propose_if(command, &condition).await
     }
 
-    /// The client's next request may go to another node, and should find the change there. A node that does not answer in time
-    /// gets it later.
+    /// The client's next request may go to another node, and should find the change there. A node that does not answer
+    /// in time gets it later.
     pub(crate) async fn wait_for_other_nodes(&self) {
         self.context.ask_others(&CatchUp, OTHER_NODES_WAIT).await;
     }
@@ -194,8 +195,8 @@ impl TopicChanges {
         lock
     }
 
-    /// Creates a topic, also one of the broker's own, with the replicas of each partition if they are given. It is created even if
-    /// the caller stops waiting.
+    /// Creates a topic, also one of the broker's own, with the replicas of each partition if they are given. It is
+    /// created even if the caller stops waiting.
     pub(crate) async fn create_topic(
         self: &Arc<Self>,
         who: &Principal,
@@ -233,7 +234,8 @@ impl TopicChanges {
         self.context.catalog.get(&name).filter(|topic| topic.id() == id).ok_or(TopicError::NotFound(name))
     }
 
-    /// Deletes a new topic that could not be opened, unless it may have records. Succeeds if it has been opened meanwhile.
+    /// Deletes a new topic that could not be opened, unless it may have records. Succeeds if it has been opened
+    /// meanwhile.
     async fn take_back(self: &Arc<Self>, name: &TopicName, id: TopicId, error: &OpenError) -> Result<(), TopicError> {
         // Nothing opens the topic while this is locked.
         let _changes = self.lock().await;
@@ -400,7 +402,8 @@ impl TopicChanges {
         }
     }
 
-    /// As [`propose_if`](Self::propose_if), with the entries for the audit topic. Returns whether the command was applied.
+    /// As [`propose_if`](Self::propose_if), with the entries for the audit topic. Returns whether the command was
+    /// applied.
     async fn propose(
         &self,
         who: &Principal,

@@ -1,5 +1,5 @@
-//! A module with a config, for async callers. A call runs on a thread of the host, with the version that is active at that
-//! moment.
+//! A module with a config, for async callers. A call runs on a thread of the host, with the version that is active at
+//! that moment.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +78,8 @@ pub struct Extension<E: ?Sized> {
     created: Mutex<Option<(VersionId, Arc<E>)>>,
 }
 
-/// The digest and the address of a version. One that is loaded again has another address, and only that one gets new limits.
+/// The digest and the address of a version. One that is loaded again has another address, and only that one gets new
+/// limits.
 type VersionId = (ModuleDigest, usize);
 
 impl<E: FromModule + ?Sized> Extension<E> {
@@ -114,8 +115,8 @@ impl<E: FromModule + ?Sized> Extension<E> {
         &self.config
     }
 
-    /// Checks whether the active version has this extension point and accepts the config. Returns its digest. During a trial, the
-    /// previous version must do so too, except for a read.
+    /// Checks whether the active version has this extension point and accepts the config. Returns its digest. During a
+    /// trial, the previous version must do so too, except for a read.
     #[boxed]
     pub async fn check(
         self: &Arc<Self>,
@@ -164,8 +165,8 @@ impl<E: FromModule + ?Sized> Extension<E> {
     /// Calls the module in one job on a thread of the host. `call` also gets the version.
     ///
     /// # Errors
-    /// Also when the module was deleted or cannot be loaded; and [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`. The module's
-    /// own deadlines count its CPU time, not how long it waits for others.
+    /// Also when the module was deleted or cannot be loaded; and [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`.
+    /// The module's own deadlines count its CPU time, not how long it waits for others.
     pub async fn call<R: Send + 'static>(
         self: &Arc<Self>,
         user: &ModuleUser,
@@ -223,9 +224,9 @@ impl Extension<dyn Transform> {
             .map_or(limits::MODULE_SLICE_RECORDS_FIRST, |(_, extension)| extension.first_call_records())
     }
 
-    /// Judges the records of a produce request, up to the first on which the module fails, in as many jobs as needed: other
-    /// modules run between them. The batch is built in the first. After a job in which the module emits records there is no
-    /// other: a validator must not emit any, and they need memory.
+    /// Judges the records of a produce request, up to the first on which the module fails, in as many jobs as needed:
+    /// other modules run between them. The batch is built in the first. After a job in which the module emits records
+    /// there is no other: a validator must not emit any, and they need memory.
     ///
     /// # Errors
     /// As [`call`](Self::call).

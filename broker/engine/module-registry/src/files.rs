@@ -1,7 +1,8 @@
 //! The bytes of modules on the disk: one file for each digest, `modules/<64 hex digits>.wasm` in the data directory.
 //!
 //! A file gets its name when all its bytes are durable, and before the metadata name it. Files that the metadata do not
-//! name are removed at the start and after changes. Files with other names are not touched. In a cluster they are a cache.
+//! name are removed at the start and after changes. Files with other names are not touched. In a cluster they are a
+//! cache.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, IoSlice};

@@ -1,5 +1,5 @@
-//! The versions of modules that are loaded. A version is loaded when it is in use or when it is needed first. If there are many,
-//! unused ones are dropped.
+//! The versions of modules that are loaded. A version is loaded when it is in use or when it is needed first. If there
+//! are many, unused ones are dropped.
 //!
 //! A module that cannot be loaded affects only its users. Not here: changes of modules (`levada_engine`), and calls
 //! (`extension`).
@@ -61,7 +61,8 @@ pub struct Modules {
     uploading: Mutex<Vec<ModuleDigest>>,
     /// For the uploads that run at the same time.
     pub uploads: PermitPool,
-    /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own readers.
+    /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own
+    /// readers.
     pub filtered_reads: PermitPoolsByKey<ModuleName>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
     pub joins: Arc<tokio::sync::RwLock<()>>,
@@ -136,8 +137,8 @@ impl Modules {
         self.directory.reads()
     }
 
-    /// Makes the modules match the metadata: removes unknown ones, and loads the versions that are in use. Returns false if the
-    /// cluster may deliver a missing one later.
+    /// Makes the modules match the metadata: removes unknown ones, and loads the versions that are in use. Returns
+    /// false if the cluster may deliver a missing one later.
     #[boxed]
     pub async fn follow_image(self: Arc<Self>) -> bool {
         let this = self.clone();
@@ -164,8 +165,8 @@ impl Modules {
         true
     }
 
-    /// Removes the modules that no version has, and their files: deleted ones, and those of an upload that failed or was
-    /// interrupted. If this fails, the files stay until the next change. Blocks.
+    /// Removes the modules that no version has, and their files: deleted ones, and those of an upload that failed or
+    /// was interrupted. If this fails, the files stay until the next change. Blocks.
     pub fn remove_unknown(&self) {
         let _changing = self.changing_files.lock();
         let mut known: BTreeSet<_> = self.uploading.lock().iter().copied().collect();
@@ -259,7 +260,8 @@ impl Modules {
         copy
     }
 
-    /// The copy that a module has used, if it is loaded. An older node asks without a name, and gets the copy with the most calls.
+    /// The copy that a module has used, if it is loaded. An older node asks without a name, and gets the copy with the
+    /// most calls.
     pub fn loaded_copy(&self, name: Option<&ModuleName>, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         let slot = self.versions.lock().get(&digest)?.clone();
         let copies = slot.copies.lock();
@@ -403,7 +405,8 @@ impl Modules {
         }
     }
 
-    /// A separate instance of a version for one dry run. If the host has lost files of it, it is compiled again. Blocks.
+    /// A separate instance of a version for one dry run. If the host has lost files of it, it is compiled again.
+    /// Blocks.
     pub fn dry_run_version(&self, version: &dyn ModuleVersion) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
         let lost = match version.dry_run() {
             Err(lost @ ModuleLoadError::Host { .. }) => lost,
@@ -520,7 +523,8 @@ pub fn host_error(refusal: ModuleLoadError) -> ModuleError {
     }
 }
 
-/// The versions that are active, repeat the calls of a trial, or are named by a processor or by a topic that is not in `followed`.
+/// The versions that are active, repeat the calls of a trial, or are named by a processor or by a topic that is not in
+/// `followed`.
 fn used(image: &Image, followed: &Topics, now: Timestamp) -> BTreeMap<ModuleDigest, Arc<ModuleVersionImage>> {
     let active = image.modules.values().filter_map(|module| module.version(module.active));
     let previous = image.modules.values().filter_map(|module| module.version(module.running_trial(now)?.previous));

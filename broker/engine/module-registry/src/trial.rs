@@ -1,5 +1,6 @@
-//! Calls during a trial: one that fails is repeated with the previous version, in the same job. So the caller sees a failure only
-//! if both versions fail, and then finds the record as always. Not here: the command of a rollback (`levada_engine`).
+//! Calls during a trial: one that fails is repeated with the previous version, in the same job. So the caller sees a
+//! failure only if both versions fail, and then finds the record as always. Not here: the command of a rollback
+//! (`levada_engine`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +111,8 @@ impl Trial {
         Ok(OnTrial { tried: tried.map_err(Into::into), trial: self.clone(), config, emits })
     }
 
-    /// Asks for the rollback, if the user may cause one. Each user brings a config, with which it could make any version fail.
+    /// Asks for the rollback, if the user may cause one. Each user brings a config, with which it could make any
+    /// version fail.
     fn report(&self, fault: &ModuleCallError) {
         let ModuleUser { modules, by, topics, .. } = &self.user;
         let name = &self.module.name;
@@ -186,7 +188,8 @@ impl Emits {
 }
 
 impl<E: FromModule + ?Sized> OnTrial<E> {
-    /// Calls the tried version, and after a failure the previous one. `is_divisible` says whether the caller can make smaller calls.
+    /// Calls the tried version, and after a failure the previous one. `is_divisible` says whether the caller can make
+    /// smaller calls.
     fn call<R>(
         &self,
         is_divisible: impl Fn() -> bool,

@@ -1,7 +1,8 @@
 //! For whom a module runs: whose quota pays for its time, and whose records it sees.
 //!
-//! A module may write records to its log, which all its users share. So each line belongs to the topics of the jobs that ran when
-//! it was written. The host knows no topics, so this compares the end of the log before and after each job.
+//! A module may write records to its log, which all its users share. So each line belongs to the topics of the jobs
+//! that ran when it was written. The host knows no topics, so this compares the end of the log before and after each
+//! job.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -41,7 +42,8 @@ pub struct LogTrace {
     topics: Arc<[TopicName]>,
 }
 
-/// The topics of the lines of all loaded versions, by the address of the version: one that is loaded again has a new log.
+/// The topics of the lines of all loaded versions, by the address of the version: one that is loaded again has a new
+/// log.
 #[derive(Default)]
 pub(crate) struct LogTraces(Mutex<HashMap<usize, Arc<Mutex<LogTopics>>>>);
 
@@ -122,9 +124,10 @@ impl ModuleUser {
         }
     }
 
-    /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. The job takes
-    /// [time slices](Scheduler), and its time counts against the principal's quota. If the future is dropped or the principal's login ends, the
-    /// job ends at its next [cancellation point](levada_model::cancellation_point), and so before its next call.
+    /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. The
+    /// job takes [time slices](Scheduler), and its time counts against the principal's quota. If the future is dropped
+    /// or the principal's login ends, the job ends at its next [cancellation point](levada_model::cancellation_point),
+    /// and so before its next call.
     ///
     /// # Errors
     /// When the host's queue is full, or the login has ended.
@@ -162,7 +165,8 @@ impl ModuleUser {
         result.ok_or_else(|| ModuleBusy { reason: "the login has ended".to_owned() })
     }
 
-    /// Says whether `waiting` still exists, and the login is still valid. The owner of a processor has no login that could end.
+    /// Says whether `waiting` still exists, and the login is still valid. The owner of a processor has no login that
+    /// could end.
     fn interest(&self, waiting: &Arc<()>) -> impl Fn() -> bool + Send + use<> {
         let waiting = Arc::downgrade(waiting);
         let access = self.modules.access.clone();

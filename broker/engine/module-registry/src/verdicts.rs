@@ -1,7 +1,9 @@
-//! Verdicts of a transform on any number of records: in calls that are not too large, and in jobs that are not too long.
+//! Verdicts of a transform on any number of records: in calls that are not too large, and in jobs that are not too
+//! long.
 //!
-//! A job judges records for 20 to 50 ms of CPU time (a time slice), and leaves the others to the next job, so that other modules
-//! run between the two. Not here: when a job runs (the host), and what happens to records on which a module fails (the callers).
+//! A job judges records for 20 to 50 ms of CPU time (a time slice), and leaves the others to the next job, so that
+//! other modules run between the two. Not here: when a job runs (the host), and what happens to records on which a
+//! module fails (the callers).
 
 use std::iter;
 use std::ops::Range;
@@ -51,14 +53,16 @@ fn judge_halves(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verd
 pub struct JudgedFront {
     /// One for each of these records, in order.
     pub verdicts: Vec<Verdict>,
-    /// Why the module fails on the next record; none if all records have a verdict, or the time or memory of the job is used up.
+    /// Why the module fails on the next record; none if all records have a verdict, or the time or memory of the job is
+    /// used up.
     pub fault: Option<ModuleCallError>,
     /// The records for the next job.
     pub rest: Option<CallBatch>,
 }
 
-/// As [`judge`], for as many of the first records as a time slice and the memory for outputs allow. If a call fails, the parts
-/// become smaller, down to the record on which the module fails, or until there is no room for a further call.
+/// As [`judge`], for as many of the first records as a time slice and the memory for outputs allow. If a call fails,
+/// the parts become smaller, down to the record on which the module fails, or until there is no room for a further
+/// call.
 pub fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch: CallBatch) -> JudgedFront {
     let mut slice = TimeSlice::new(cpu, batch, transform.first_call_records());
     let mut verdicts = Vec::new();
@@ -106,8 +110,9 @@ fn emitted_memory(verdict: &Verdict) -> usize {
     }
 }
 
-/// Calls `call` for `count` records. A call that fails is repeated for each half, and so on. Returns the parts with their
-/// results, in order. A fault is about one record; only [`ModuleCallError::Busy`] is about a part, which is not repeated.
+/// Calls `call` for `count` records. A call that fails is repeated for each half, and so on. Returns the parts with
+/// their results, in order. A fault is about one record; only [`ModuleCallError::Busy`] is about a part, which is not
+/// repeated.
 pub fn in_parts<R>(
     count: usize,
     mut call: impl FnMut(Range<usize>) -> Result<R, ModuleCallError>,

@@ -14,8 +14,9 @@ use levada_replication::{ReplicaChange, RowChange};
 use crate::context::Context;
 
 impl Context {
-    /// The command with its entries for the audit topic, if clients have to log in, or will have to afterwards. Of the broker's own
-    /// commands, only a rollback has one. If the command turns a table on, `who` becomes the owner of that table.
+    /// The command with its entries for the audit topic, if clients have to log in, or will have to afterwards. Of the
+    /// broker's own commands, only a rollback has one. If the command turns a table on, `who` becomes the owner of that
+    /// table.
     pub fn audited(&self, who: &Principal, command: Command) -> Command {
         let image = self.metadata.image();
         let turns_login_on =

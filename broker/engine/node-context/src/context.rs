@@ -1,7 +1,8 @@
 //! What all parts of the engine share: the logs' directory, metadata, topics, modules, and whether the engine is
 //! closing.
 //!
-//! The context knows nothing of the parts above it. Each of them is a struct that has this context and the parts that it uses.
+//! The context knows nothing of the parts above it. Each of them is a struct that has this context and the parts that
+//! it uses.
 
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -36,7 +37,8 @@ use crate::storage_quotas::StorageQuotas;
 #[derive(Clone, Debug)]
 pub struct EngineStore {
     pub root: StoreRoot,
-    /// Whether the operator has chosen it for all nodes. Then new topics get a tier. Otherwise it is only for a single node.
+    /// Whether the operator has chosen it for all nodes. Then new topics get a tier. Otherwise it is only for a single
+    /// node.
     pub has_url: bool,
 }
 
@@ -176,8 +178,8 @@ impl Context {
         distinct.try_for_each(|topic| self.authorize(who, operation, Resource::Topic(topic)))
     }
 
-    /// Checks an attempt to create a resource, or to change it if it exists. A principal that may do neither always gets the same
-    /// error, which so does not say whether the resource exists.
+    /// Checks an attempt to create a resource, or to change it if it exists. A principal that may do neither always
+    /// gets the same error, which so does not say whether the resource exists.
     pub fn authorize_put(&self, who: &Principal, resource: Resource<'_>, exists: bool) -> Result<(), Denied> {
         let alters = exists
             && [Operation::Alter, Operation::Create].iter().any(|operation| self.allows(who, *operation, resource));
@@ -203,8 +205,8 @@ impl Context {
         if topic.state().partition(index).is_some() { Ok(()) } else { self.catch_up().await }
     }
 
-    /// After this an offset above the partition's high watermark is really beyond its end. The leader's answer is not enough:
-    /// for a moment, a replaced leader may not know of its successor.
+    /// After this an offset above the partition's high watermark is really beyond its end. The leader's answer is not
+    /// enough: for a moment, a replaced leader may not know of its successor.
     pub async fn learn_offset(&self, partition: &PartitionHandle, offset: Offset) -> Result<(), ClusterError> {
         partition.refresh_if_beyond(offset).await?;
         if offset > partition.high_watermark() {
@@ -239,8 +241,8 @@ impl Context {
         self.read_topics(std::slice::from_ref(name), |topics| read(topics[0].clone())).await
     }
 
-    /// Runs `read` on the topic of each name. A node that was paused or cut off may learn during the read that one was an earlier
-    /// topic of its name. Then it reads the present ones.
+    /// Runs `read` on the topic of each name. A node that was paused or cut off may learn during the read that one was
+    /// an earlier topic of its name. Then it reads the present ones.
     pub async fn read_topics<T, F: Future<Output = Result<T, FetchError>>>(
         &self,
         names: &[TopicName],

@@ -1,9 +1,9 @@
-//! The free space of the nodes' disks, and the two watermarks: below the first a node warns, below the second the partitions with
-//! a replica there reject producers.
+//! The free space of the nodes' disks, and the two watermarks: below the first a node warns, below the second the
+//! partitions with a replica there reject producers.
 //!
-//! The node of the client checks, before it stores or forwards anything. So followers count as leaders do, and the logs never reject
-//! what must continue: copies, markers, offsets. Not here: how reports reach other nodes, and a disk that is really full (the
-//! engine's `cluster` and `topics`).
+//! The node of the client checks, before it stores or forwards anything. So followers count as leaders do, and the logs
+//! never reject what must continue: copies, markers, offsets. Not here: how reports reach other nodes, and a disk that
+//! is really full (the engine's `cluster` and `topics`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,12 +19,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// A default watermark is the smaller of these bytes and this part of the disk. So a large disk that is mostly used for other things
-/// raises no alarm, and a small one is not blocked from the start.
+/// A default watermark is the smaller of these bytes and this part of the disk. So a large disk that is mostly used for
+/// other things raises no alarm, and a small one is not blocked from the start.
 const DEFAULT_WARN: (u64, u64) = (10 << 30, 10);
 const DEFAULT_MIN: (u64, u64) = (1 << 30, 20);
-/// A state ends only above a margin, so that it does not change with each small write and deletion. The margin is the smaller of
-/// these bytes and this part of the watermark.
+/// A state ends only above a margin, so that it does not change with each small write and deletion. The margin is the
+/// smaller of these bytes and this part of the watermark.
 const MARGIN: (u64, u64) = (64 << 20, 10);
 /// The report of another node counts for so long. A broken link must not stop producers for ever.
 const REPORT_LIFE: Duration = Duration::from_secs(15);

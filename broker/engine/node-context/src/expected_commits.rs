@@ -1,7 +1,8 @@
 //! Transactions of this node that will commit in a moment, so that they share their syncs.
 //!
-//! A commit has three steps, each with a sync. The last append of each step goes to the log of a coordinator. That append waits
-//! until the other expected commits have reached the end of a step too. Not here: how long it waits at most (`levada_partition`).
+//! A commit has three steps, each with a sync. The last append of each step goes to the log of a coordinator. That
+//! append waits until the other expected commits have reached the end of a step too. Not here: how long it waits at
+//! most (`levada_partition`).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -39,7 +40,8 @@ impl ExpectedCommits {
         ExpectedCommit { all: self.clone(), producer }
     }
 
-    /// Notes that a producer ends a step with an append to this partition. Returns whether the append must wait for others.
+    /// Notes that a producer ends a step with an append to this partition. Returns whether the append must wait for
+    /// others.
     pub fn end_step(&self, producer: ProducerId, partition: &Arc<Partition>) -> bool {
         let mut producers = self.0.lock();
         // Its last append is stored although some producers have not come, so no append waits any more.

@@ -1,4 +1,5 @@
-//! What a node learns from other nodes before it says that a partition or an offset is not there. A single node learns nothing.
+//! What a node learns from other nodes before it says that a partition or an offset is not there. A single node learns
+//! nothing.
 
 use std::sync::Arc;
 

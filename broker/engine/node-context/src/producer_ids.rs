@@ -1,9 +1,9 @@
 //! Producer ids: taken from the metadata in blocks and assigned one by one, never twice.
 //!
 //! An id says by itself what it is for. One of a transactional id has a bit set, and is taken in its transactions
-//! alone: a record outside of them could carry an epoch that fences the producer, or its repeat be stored twice. Another
-//! bit marks the id of a producer whose epoch never changes, so that no client can fence it. Ids that stand
-//! for idempotency keys are the log's.
+//! alone: a record outside of them could carry an epoch that fences the producer, or its repeat be stored twice.
+//! Another bit marks the id of a producer whose epoch never changes, so that no client can fence it. Ids that stand for
+//! idempotency keys are the log's.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -91,8 +91,8 @@ impl ProducerIds {
                 || (block_end..self.metadata.image().next_producer_id.0).contains(&number))
     }
 
-    /// As [`was_given`](Self::was_given), for a Kafka producer. After an error it increases its epoch without asking the
-    /// broker (KIP-360).
+    /// As [`was_given`](Self::was_given), for a Kafka producer. After an error it increases its epoch without asking
+    /// the broker (KIP-360).
     pub fn may_use(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.was_given(id, if id.0 & FIXED_EPOCH_BIT == 0 { FIRST_EPOCH } else { epoch })
     }

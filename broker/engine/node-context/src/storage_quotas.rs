@@ -1,7 +1,8 @@
-//! The quotas for the bytes of all topics with a prefix. One replica of each partition counts. Of the broker's own topics, those of
-//! processors and rebuilds count, and with them the state files of this node.
+//! The quotas for the bytes of all topics with a prefix. One replica of each partition counts. Of the broker's own
+//! topics, those of processors and rebuilds count, and with them the state files of this node.
 //!
-//! A produce passes while the topics are below the quota, whatever its size. Not here: the quotas of principals (`levada_access_control`).
+//! A produce passes while the topics are below the quota, whatever its size. Not here: the quotas of principals
+//! (`levada_access_control`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -68,7 +69,8 @@ impl StorageQuotas {
         Ok(least)
     }
 
-    /// Keeps the sizes of the partitions on other nodes current, until the metadata close. Without a quota it sets no timer.
+    /// Keeps the sizes of the partitions on other nodes current, until the metadata close. Without a quota it sets no
+    /// timer.
     pub async fn follow_sizes(&self) {
         while self.metadata.changes().read(Option::is_some) {
             let is_needed = || {
@@ -135,10 +137,11 @@ impl StorageQuotas {
     }
 }
 
-/// Whether the state of a processor counts for the quota of a prefix. It counts as a topic with the processor's name would.
+/// Whether the state of a processor counts for the quota of a prefix. It counts as a topic with the processor's name
+/// would.
 ///
-/// It also counts as the sink does, so that no name evades a quota. But if the name has a quota that the sink lacks, the processor
-/// writes to another team, whose producers its state must not stop.
+/// It also counts as the sink does, so that no name evades a quota. But if the name has a quota that the sink lacks,
+/// the processor writes to another team, whose producers its state must not stop.
 fn counts_state(image: &Image, prefix: &str, processor: &ProcessorName) -> bool {
     // A state that is kept after its processor has the last document.
     let Some(own) = image.states.get(processor) else { return false };

@@ -1,4 +1,5 @@
-//! When a cluster may use the object store, and its first use. Not here: what goes there (the engine's `tier`, and the services).
+//! When a cluster may use the object store, and its first use. Not here: what goes there (the engine's `tier`, and the
+//! services).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use crate::context::Context;
 const SHARE_STORE: &str = "start all nodes with the same --store-url";
 
 impl Context {
-    /// Adds what `--retention-ms` and `--store-url` choose to the settings of a new user topic, unless they say otherwise. The
-    /// topic stores these values, so that a node with other flags never deletes its records.
+    /// Adds what `--retention-ms` and `--store-url` choose to the settings of a new user topic, unless they say
+    /// otherwise. The topic stores these values, so that a node with other flags never deletes its records.
     pub fn add_default_settings(&self, name: &TopicName, set: &mut BTreeMap<String, Value>) {
         if name.is_internal() {
             return;
@@ -106,7 +107,8 @@ impl Context {
             .ok_or_else(|| "this node has not learned of the new store yet; try again".to_owned())
     }
 
-    /// The first object comes before the id is in the metadata. So its absence always means a wrong URL or a lost store.
+    /// The first object comes before the id is in the metadata. So its absence always means a wrong URL or a lost
+    /// store.
     async fn create_store(&self, root: &StoreRoot, id: StoreId) -> Result<(), String> {
         let store = root.store(id);
         store.create().await.map_err(|error| error.to_string())?;

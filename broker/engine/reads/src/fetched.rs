@@ -19,7 +19,8 @@ use super::filter::Piece;
 /// Bytes that are unpacked at once to find the first record of a read: on the calling thread, and on a blocking one.
 const SEEK_BYTES_IN_PLACE: usize = 256 << 10;
 const SEEK_BYTES: usize = 4 << 20;
-/// The compiled schemas of one read get this part (1/N) of the node's cache, so that it keeps them until the records are written.
+/// The compiled schemas of one read get this part (1/N) of the node's cache, so that it keeps them until the records
+/// are written.
 const SCHEMAS_PART: usize = 4;
 
 /// The result of a read, with the offsets of the partition at the same moment.
@@ -87,8 +88,8 @@ impl Fetched {
         self.held.as_ref().map_or_else(Principal::broker, |held| held.budget().owner().clone())
     }
 
-    /// Compiles the schemas of its records, because a response decodes them on a thread that serves requests. If they are too many, a
-    /// read of batches ends earlier.
+    /// Compiles the schemas of its records, because a response decodes them on a thread that serves requests. If they
+    /// are too many, a read of batches ends earlier.
     #[boxed]
     pub async fn compile_schemas(&mut self) {
         let Some(mut decoder) = self.decoder.as_ref().filter(|decoder| decoder.may_compile()).cloned() else { return };

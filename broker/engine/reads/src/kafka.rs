@@ -1,7 +1,7 @@
 //! The fetch of a Kafka consumer: whole batches of many partitions, with one wait for all of them.
 //!
-//! Such a consumer advances only past the batches that it receives. So a gap batch covers the offsets at the end of a read
-//! that have no batch to return: they were compacted, aborted, lost, or replaced by a rebuild.
+//! Such a consumer advances only past the batches that it receives. So a gap batch covers the offsets at the end of a
+//! read that have no batch to return: they were compacted, aborted, lost, or replaced by a rebuild.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -157,7 +157,8 @@ async fn advance_all(reads: &mut [Result<PartitionRead, KafkaReadError>], progre
                 None => *result = Err(error.into()),
             }
         }
-        // A client fetches again at once. So an error of the store, which lasts, waits for records of the other partitions.
+        // A client fetches again at once. So an error of the store, which lasts, waits for records of the other
+        // partitions.
         progress.is_complete |= !matches!(result, Ok(_) | Err(KafkaReadError::Fetch(FetchError::Store(_))));
     }
 }
@@ -171,8 +172,8 @@ fn check_all(context: &Context, who: &Principal, partitions: &[KafkaFetchPartiti
     context.authorize_topics(who, Operation::Read, partitions.iter().map(|wanted| &wanted.address.topic))
 }
 
-/// Waits until the memory for reads has room for a usual read. Returns false at the deadline. A read learns only from the file
-/// that its batch does not fit, so hundreds of fetches that only retried would keep all cores busy.
+/// Waits until the memory for reads has room for a usual read. Returns false at the deadline. A read learns only from
+/// the file that its batch does not fit, so hundreds of fetches that only retried would keep all cores busy.
 async fn wait_for_memory(budget: &ByteBudget, deadline: &Deadline, backoff: &mut Backoff) -> bool {
     while deadline.wait_for_room(backoff).await {
         if budget.used_bytes() + limits::READ_BYTES_DEFAULT <= budget.bytes_max() {
@@ -182,8 +183,8 @@ async fn wait_for_memory(budget: &ByteBudget, deadline: &Deadline, backoff: &mut
     false
 }
 
-/// Asks the leaders on other nodes before a response without batches, and those that did not answer a read. The client gets
-/// the errors, and then looks for the leaders itself. Returns whether any was asked.
+/// Asks the leaders on other nodes before a response without batches, and those that did not answer a read. The client
+/// gets the errors, and then looks for the leaders itself. Returns whether any was asked.
 async fn confirm(reads: &mut [Result<PartitionRead, KafkaReadError>], progress: &Progress<'_>) -> bool {
     let mut asked = Vec::new();
     for result in reads {

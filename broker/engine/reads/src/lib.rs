@@ -232,8 +232,9 @@ impl Deadline {
         true
     }
 
-    /// As [`wait`](Self::wait), but the deadline does not count while records come from the store: a client that does not wait for
-    /// new records still expects those that exist. Each load ends in time, and then the reader gets records or an error.
+    /// As [`wait`](Self::wait), but the deadline does not count while records come from the store: a client that does
+    /// not wait for new records still expects those that exist. Each load ends in time, and then the reader gets
+    /// records or an error.
     pub(crate) async fn wait_for_news(&self, woken: &Notify, is_loading: bool) -> bool {
         if is_loading {
             _ = timeout_at(Instant::now() + STORE_WAIT, woken.notified()).await;

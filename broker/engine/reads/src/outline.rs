@@ -1,4 +1,5 @@
-//! The outline of a partition for a queue: where it has records, without the records. Markers and aborted batches are left out.
+//! The outline of a partition for a queue: where it has records, without the records. Markers and aborted batches are
+//! left out.
 //!
 //! Not here: when a queue gets one (`levada_running_coordinators`).
 

@@ -53,7 +53,8 @@ impl<'a> PartitionReader<'a> {
         Self { may_map, ..self }
     }
 
-    /// The offset of a start position, in the log as it is now. A requested offset is returned as it is. A search is work of `who`.
+    /// The offset of a start position, in the log as it is now. A requested offset is returned as it is. A search is
+    /// work of `who`.
     #[boxed]
     pub async fn resolve(&self, who: &Principal, from: StartPosition) -> Result<Offset, FetchError> {
         if !matches!(from, StartPosition::Offset(_)) || !self.partition.is_available() {
@@ -166,7 +167,8 @@ impl<'a> PartitionReader<'a> {
         max_bytes: usize,
         bound: Offset,
     ) -> Result<ReadChunk, QueryError> {
-        // Each further offset can have a large batch. So a read of one record looks for markers only after a transactional batch.
+        // Each further offset can have a large batch. So a read of one record looks for markers only after a
+        // transactional batch.
         let mut offsets = if max_records == 1 { 1 } else { (max_records as u64).saturating_add(MARKERS_AFTER) };
         loop {
             // This is enough if none of the records was removed or aborted, or is a marker.

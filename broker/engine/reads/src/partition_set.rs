@@ -196,8 +196,8 @@ impl PartitionSet {
             .retain(|(topic, index), _| topics.get(topic).is_some_and(|seen| seen.state.partition(*index).is_some()));
     }
 
-    /// Reads all partitions once, in turn, until there is enough. No position moves before [`finish_round`](Self::finish_round), so
-    /// a round that fails or is withheld skips nothing.
+    /// Reads all partitions once, in turn, until there is enough. No position moves before
+    /// [`finish_round`](Self::finish_round), so a round that fails or is withheld skips nothing.
     #[boxed]
     pub async fn read_round(&self, max_records: usize, max_bytes: usize) -> Result<Round, RoundError> {
         self.wait_for_turn().await;
@@ -290,7 +290,8 @@ impl PartitionSet {
         let mut order = self.in_turn();
         order.retain(|partition| self.has_something(*partition) || self.topics[&partition.0].topic.is_deleted());
         if order.is_empty() {
-            // This finds errors without a permit. Records that have arrived meanwhile are read again, through the filter.
+            // This finds errors without a permit. Records that have arrived meanwhile are read again, through the
+            // filter.
             order.extend(self.read_in_turn(wanted).await?.into_iter().map(|(partition, _)| partition));
         }
         let Some(first) = order.first().copied() else { return Ok(Vec::new()) };
@@ -350,8 +351,8 @@ impl PartitionSet {
         }
     }
 
-    /// Waits for a notification, after [`register`](Self::register). Returns whether to read again. It returns false at the
-    /// deadline, when the leaders have confirmed that there is nothing to read.
+    /// Waits for a notification, after [`register`](Self::register). Returns whether to read again. It returns false at
+    /// the deadline, when the leaders have confirmed that there is nothing to read.
     ///
     /// # Errors
     /// When a leader is missing, so that this is not known.
@@ -461,7 +462,8 @@ impl PartitionSet {
     }
 }
 
-/// A partition whose records the store does not return keeps its position. The reader gets the error when the others have no records.
+/// A partition whose records the store does not return keeps its position. The reader gets the error when the others
+/// have no records.
 fn reads_or_error(
     reads: Vec<(PartitionKey, Fetched)>,
     store_error: Option<RoundError>,

@@ -1,4 +1,5 @@
-//! Reads exactly the given offsets of a partition, such as those that a queue has locked, and says why some have no record.
+//! Reads exactly the given offsets of a partition, such as those that a queue has locked, and says why some have no
+//! record.
 //!
 //! An offset has no record only if a read has passed it. The end of a replica proves nothing, because followers lag.
 
@@ -76,9 +77,9 @@ struct Chunk {
 }
 
 impl PartitionReader<'_> {
-    /// Reads ranges that ascend, and whose offsets were committed. The reader must see records of all transactions. It takes no
-    /// further batch after `max_bytes`, of stored batches or of their records. It reads about `expected_bytes` of the log, and
-    /// more if the ranges need that.
+    /// Reads ranges that ascend, and whose offsets were committed. The reader must see records of all transactions. It
+    /// takes no further batch after `max_bytes`, of stored batches or of their records. It reads about `expected_bytes`
+    /// of the log, and more if the ranges need that.
     #[boxed]
     pub async fn read_ranges(
         &self,
@@ -220,7 +221,8 @@ impl Spans {
 }
 
 impl Chunk {
-    /// The content of the first wanted offset, which is in the chunk, and where this content ends. The offsets of the calls ascend.
+    /// The content of the first wanted offset, which is in the chunk, and where this content ends. The offsets of the
+    /// calls ascend.
     fn content_at(&mut self, wanted: Range<Offset>) -> (Offset, Content) {
         let offset = wanted.start;
         while self

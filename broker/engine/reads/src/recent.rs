@@ -1,5 +1,5 @@
-//! Batches of which a read has taken only a small part, kept for the reads of the other parts. Without them, workers that receive
-//! single records would read and unpack a large batch once for each record.
+//! Batches of which a read has taken only a small part, kept for the reads of the other parts. Without them, workers
+//! that receive single records would read and unpack a large batch once for each record.
 //!
 //! Not here: the reads (`ranges`).
 
@@ -48,8 +48,8 @@ struct KeptParts {
 pub struct BatchPart {
     pub batch: Batch,
     pub(super) offsets: Range<Offset>,
-    /// Whether its first read has wanted only few of its records. Only such a part is kept. It has a copy of the batch, because
-    /// the original shares its memory with all bytes of a read.
+    /// Whether its first read has wanted only few of its records. Only such a part is kept. It has a copy of the batch,
+    /// because the original shares its memory with all bytes of a read.
     pub(super) is_large: bool,
     unpacked: OnceLock<Unpacked>,
 }

@@ -126,8 +126,8 @@ impl TopicReader {
         self
     }
 
-    /// The same reader for a stream. If the filter is busy, or a leader or the store is missing, it returns without records
-    /// after a while, instead of an error.
+    /// The same reader for a stream. If the filter is busy, or a leader or the store is missing, it returns without
+    /// records after a while, instead of an error.
     #[must_use]
     pub fn patient(self) -> Self {
         Self(self.0.patient())
@@ -137,7 +137,8 @@ impl TopicReader {
     /// or gaps, and moves the positions after them. Offsets between a position and a higher log start are a gap.
     ///
     /// # Errors
-    /// See [`FetchError`]. As soon as the principal may not read a topic or use the filter, it is [`FetchError::Denied`].
+    /// See [`FetchError`]. As soon as the principal may not read a topic or use the filter, it is
+    /// [`FetchError::Denied`].
     #[boxed]
     pub async fn next(
         &mut self,

@@ -1,5 +1,6 @@
-//! The volume of a topic over time. A search in the time index finds the batch in which a bucket begins, and one pass over that
-//! batch finds all further buckets in it. So the cost does not grow with the records, and no batch is unpacked for each bucket.
+//! The volume of a topic over time. A search in the time index finds the batch in which a bucket begins, and one pass
+//! over that batch finds all further buckets in it. So the cost does not grow with the records, and no batch is
+//! unpacked for each bucket.
 
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! The running coordinators of consumer groups, queues and transactions, and the way to them from any node.
 //!
-//! Groups and transactions keep their state in the partitions of an internal topic (`shards`). Queues use the coordinators of groups.
-//! Start with [`Groups`], [`Queues`] or [`Transactions`].
+//! Groups and transactions keep their state in the partitions of an internal topic (`shards`). Queues use the
+//! coordinators of groups. Start with [`Groups`], [`Queues`] or [`Transactions`].
 //!
-//! Not here: their rules, which need no I/O (`levada_coordinator`), and all that stores the records of users, such as dead letters
-//! (`levada_engine`).
+//! Not here: their rules, which need no I/O (`levada_coordinator`), and all that stores the records of users, such as
+//! dead letters (`levada_engine`).
 
 mod groups;
 mod pattern;

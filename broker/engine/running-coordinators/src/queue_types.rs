@@ -1,5 +1,5 @@
-//! The types of queues that the coordinators of groups name, because they serve queues too: the arguments and results of calls,
-//! and what a node remembers for each queue.
+//! The types of queues that the coordinators of groups name, because they serve queues too: the arguments and results
+//! of calls, and what a node remembers for each queue.
 //!
 //! Not here: what these calls do (`queues`).
 

@@ -1,5 +1,5 @@
-//! Queues. A queue has the coordinator of the group of its name, and `coordinator` has what runs there. The other files run at the
-//! node of a client: its permissions, the calls to the coordinator, and the reads of locked records.
+//! Queues. A queue has the coordinator of the group of its name, and `coordinator` has what runs there. The other files
+//! run at the node of a client: its permissions, the calls to the coordinator, and the reads of locked records.
 //!
 //! The calls that services share with clients check their permissions here.
 //!
@@ -74,8 +74,9 @@ impl Queues {
         Ok(self.groups.shards().ensure_route(queue.as_str()).await.map_err(GroupError::from)?)
     }
 
-    /// Checks a change of an existing queue, which also needs the permission to read its own topic. The topics that Kafka clients
-    /// have added do not count, so that these clients cannot keep the owner from pausing or deleting the queue.
+    /// Checks a change of an existing queue, which also needs the permission to read its own topic. The topics that
+    /// Kafka clients have added do not count, so that these clients cannot keep the owner from pausing or deleting the
+    /// queue.
     async fn authorize_change(
         &self,
         who: &Principal,

@@ -2,7 +2,8 @@
 //! `levada_coordinator`, loaded from the partition, whose every step is stored there. Groups and transactions share
 //! this; a [`Kind`] has the differences.
 //!
-//! A shard is loaded only at the leader of its partition, and only for one leader epoch. Any node reaches it by a [`Route`].
+//! A shard is loaded only at the leader of its partition, and only for one leader epoch. Any node reaches it by a
+//! [`Route`].
 //!
 //! Not here: what a machine does, and the calls of clients (`groups`, `transactions`).
 
@@ -115,7 +116,8 @@ impl<K: Kind> ShardSet<K> {
         }
     }
 
-    /// Drops the coordinators whose epoch has ended. Begins to load those of this node: they have timers even if no request comes.
+    /// Drops the coordinators whose epoch has ended. Begins to load those of this node: they have timers even if no
+    /// request comes.
     pub(crate) fn load_all(self: &Arc<Self>) {
         for (index, shard) in (0..).zip(&self.shards) {
             shard.unload_if_deposed();
@@ -358,8 +360,8 @@ pub async fn update_topic_config<K: Kind>(metadata: &dyn Metadata) -> Result<(),
         .map(drop)
 }
 
-/// Starts the tasks of a kind of coordinators: one runs their timers and reports changes of topics to them, and one loads and
-/// drops them with the leadership of their partitions. The tasks end with the engine.
+/// Starts the tasks of a kind of coordinators: one runs their timers and reports changes of topics to them, and one
+/// loads and drops them with the leadership of their partitions. The tasks end with the engine.
 pub fn start_ticker<K: Kind>(set: &Arc<ShardSet<K>>) {
     let followed = set.context.followed.read(|count| *count);
     set.load_all();

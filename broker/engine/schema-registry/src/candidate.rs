@@ -47,8 +47,8 @@ impl NewSchema {
         SchemaRequest { schema: self, normalize }
     }
 
-    /// What an import stores, and what the schema has that nodes below feature level 15 cannot compile. The text stays as it is, even
-    /// if it does not compile: the clients of the old registry still need its id.
+    /// What an import stores, and what the schema has that nodes below feature level 15 cannot compile. The text stays
+    /// as it is, even if it does not compile: the clients of the old registry still need its id.
     ///
     /// # Errors
     /// If the text is empty or too large, or a referenced version is missing.
@@ -174,8 +174,9 @@ impl From<NewSchema> for SchemaRequest {
 }
 
 impl Schemas {
-    /// Why the subject's level of compatibility forbids a schema; nothing if it allows it. The schema is compared with `only`, or
-    /// else with the versions that the level names. The result has the conflicts with one version, the newest that has any.
+    /// Why the subject's level of compatibility forbids a schema; nothing if it allows it. The schema is compared with
+    /// `only`, or else with the versions that the level names. The result has the conflicts with one version, the
+    /// newest that has any.
     pub fn conflicts(
         &self,
         registry: &RegistryImage,
@@ -226,7 +227,8 @@ pub(crate) fn sorted(references: &[SchemaReference]) -> Vec<(&String, &str, u32)
     sorted
 }
 
-/// The digest is stored, so its input must never change. A name has its length before it, and a subject has no line break.
+/// The digest is stored, so its input must never change. A name has its length before it, and a subject has no line
+/// break.
 fn digest(kind: SchemaType, normal_form: &[u8], references: &[(&String, &str, u32)]) -> ModuleDigest {
     let mut input = format!("{kind} {}\n", references.len());
     for (name, subject, version) in references {

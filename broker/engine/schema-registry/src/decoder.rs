@@ -1,4 +1,5 @@
-//! Turns the framed keys and values of one topic into JSON text. Not here: whole sections (`sections`), and encoding (`encoding`).
+//! Turns the framed keys and values of one topic into JSON text. Not here: whole sections (`sections`), and encoding
+//! (`encoding`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,7 +81,8 @@ pub(crate) enum SchemaRules {
 }
 
 impl Schemas {
-    /// The decoder of a topic with this `schema.decode`; none if the topic has no schemas. It knows what this node knows now.
+    /// The decoder of a topic with this `schema.decode`; none if the topic has no schemas. It knows what this node
+    /// knows now.
     pub fn decoder(self: &Arc<Self>, topic: &TopicName, setting: DecodedSchemas) -> Option<Decoder> {
         let registry = self.registry();
         if registry.schemas.is_empty() {
@@ -112,8 +114,8 @@ impl Decoder {
         Self { schemas, registry, topic, scopes, found: Default::default(), wire_format, wanted: None, work_bytes: 0 }
     }
 
-    /// The same for a reader that wants the logical types of Kafka Connect in this form. Keys keep their form, because states and
-    /// indexes have their text.
+    /// The same for a reader that wants the logical types of Kafka Connect in this form. Keys keep their form, because
+    /// states and indexes have their text.
     #[must_use]
     pub fn with_wanted(self, wanted: Option<Arc<Wanted>>) -> Self {
         Self { wanted, ..self }
@@ -169,8 +171,8 @@ impl Decoder {
             && scopes.all(|(a, b)| discriminant(a) == discriminant(b))
     }
 
-    /// The bytes of text that it has written, also for parts that then failed. A few stored bytes can mean megabytes, so a caller
-    /// limits its work by this number.
+    /// The bytes of text that it has written, also for parts that then failed. A few stored bytes can mean megabytes,
+    /// so a caller limits its work by this number.
     pub fn work_bytes(&self) -> usize {
         self.work_bytes
     }
@@ -209,8 +211,9 @@ impl Decoder {
         }
     }
 
-    /// Appends the JSON text of a part, and returns its schema. A key that is a string has no quotes and escapes. `header` is the
-    /// value of the record's last [header for this part](RecordPart::frame_header). None if the part is not decoded or has no frame.
+    /// Appends the JSON text of a part, and returns its schema. A key that is a string has no quotes and escapes.
+    /// `header` is the value of the record's last [header for this part](RecordPart::frame_header). None if the part is
+    /// not decoded or has no frame.
     ///
     /// # Errors
     /// If it has a frame, and does not decode. `out` is unchanged then.
@@ -379,7 +382,8 @@ impl fmt::Debug for Decoder {
 }
 
 impl<'a> Framed<'a> {
-    /// The frame in the header, or else the one before the payload. No schema has the id 0, while all small numbers begin so.
+    /// The frame in the header, or else the one before the payload. No schema has the id 0, while all small numbers
+    /// begin so.
     #[inline]
     pub(crate) fn of(bytes: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
         if let Some((key, rest)) = header.and_then(SchemaKey::read) {
@@ -394,8 +398,8 @@ impl<'a> Framed<'a> {
     }
 }
 
-/// Gives the output for a decoded record its stored bytes and its frame header back, in each part that is unchanged. A changed part
-/// stays JSON.
+/// Gives the output for a decoded record its stored bytes and its frame header back, in each part that is unchanged. A
+/// changed part stays JSON.
 pub fn keep_stored(stored: &Record, decoded: &Record, output: &mut Record) {
     if output == decoded {
         return output.clone_from(stored);

@@ -73,7 +73,8 @@ struct Encoder {
 }
 
 impl Schemas {
-    /// Encodes and checks records, and returns those that are wrong. Records that it has encoded are only checked if they come again.
+    /// Encodes and checks records, and returns those that are wrong. Records that it has encoded are only checked if
+    /// they come again.
     ///
     /// # Errors
     /// If a schema is missing, and the node cannot catch up.
@@ -104,8 +105,8 @@ impl Schemas {
         }
     }
 
-    /// Checks that the parts which `schema.required` names have a frame, and decode. Returns the index of the first batch with wrong
-    /// records, and these.
+    /// Checks that the parts which `schema.required` names have a frame, and decode. Returns the index of the first
+    /// batch with wrong records, and these.
     ///
     /// # Errors
     /// If a schema is missing, and the node cannot catch up.
@@ -229,8 +230,8 @@ impl Encoder {
         faults
     }
 
-    /// Notes the result for the first of these records, and returns whether the work may continue. If not, all of them are wrong, so
-    /// that a caller which sends the others again does not reach the limit once for each record.
+    /// Notes the result for the first of these records, and returns whether the work may continue. If not, all of them
+    /// are wrong, so that a caller which sends the others again does not reach the limit once for each record.
     fn note(&self, left: Range<usize>, result: Result<(), SchemaFault>, faults: &mut Faults) -> bool {
         cancellation_point();
         if self.decoder.work_bytes + self.any.work_bytes > CONVERTED_BYTES_MAX {

@@ -54,7 +54,8 @@ pub enum SchemaCause {
 }
 
 impl SchemaCause {
-    /// Whether the cause may be that this node lacks the newest metadata. Then the result has the schema, if the part names one.
+    /// Whether the cause may be that this node lacks the newest metadata. Then the result has the schema, if the part
+    /// names one.
     pub(crate) fn missing(&self) -> Option<Option<SchemaKey>> {
         match self {
             Self::Unknown(key) | Self::NotInSubject { key, .. } => Some(Some(*key)),

@@ -1,6 +1,8 @@
-//! The compiled schemas of a node, and the one place that decodes the keys and values of a topic with them, and encodes them.
+//! The compiled schemas of a node, and the one place that decodes the keys and values of a topic with them, and encodes
+//! them.
 //!
-//! Not here: the languages (`levada_converter`), the registry's state (`levada_metadata`), and permissions (`levada_engine`).
+//! Not here: the languages (`levada_converter`), the registry's state (`levada_metadata`), and permissions
+//! (`levada_engine`).
 
 mod cache;
 mod candidate;

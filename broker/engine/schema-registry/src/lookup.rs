@@ -26,8 +26,9 @@ pub enum Purpose {
 }
 
 impl Schemas {
-    /// The number of the version that has a schema whose references have numbers. The newest one wins among equally good versions.
-    /// The rules for stored schemas apply, because an import may have stored what a registration rejects.
+    /// The number of the version that has a schema whose references have numbers. The newest one wins among equally
+    /// good versions. The rules for stored schemas apply, because an import may have stored what a registration
+    /// rejects.
     ///
     /// # Errors
     /// If the schema is invalid.
@@ -64,7 +65,8 @@ impl Schemas {
         };
         // Confluent has stored a normalized text without the types of maps, and its producers must still find it.
         let accepts_normalized = is_lookup && is_normalized;
-        // A text with `map<…>` does not say how its client counts. Connect, for example, prints all maps before the nested messages.
+        // A text with `map<…>` does not say how its client counts. Connect, for example, prints all maps before the
+        // nested messages.
         let mut spellings = vec![sought.schema.clone()];
         if !sent.schema.was_descriptor() {
             spellings.push(new.respell(registry, sought, Numbering::Text)?.schema);

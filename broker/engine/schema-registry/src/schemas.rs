@@ -157,7 +157,8 @@ impl Schemas {
         !self.metadata.image().was_always_alone()
     }
 
-    /// Catches up, unless it has done so for all these schemas within the last minute. None stands for a subject's latest version.
+    /// Catches up, unless it has done so for all these schemas within the last minute. None stands for a subject's
+    /// latest version.
     pub(crate) async fn learn(&self, keys: &BTreeSet<Option<SchemaKey>>) -> Result<(), ClusterError> {
         let now = Instant::now();
         let is_news = {

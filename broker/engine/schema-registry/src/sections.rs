@@ -26,7 +26,8 @@ pub struct DecodedSection {
 }
 
 impl Schemas {
-    /// As [`decoder`](Self::decoder), for these records. If they name a schema that this node lacks, it first catches up.
+    /// As [`decoder`](Self::decoder), for these records. If they name a schema that this node lacks, it first catches
+    /// up.
     ///
     /// # Errors
     /// If the topic has schemas, and the node cannot catch up.
@@ -52,8 +53,8 @@ impl Schemas {
         Ok(self.decoder(topic, setting))
     }
 
-    /// The schemas that the parts with a subject lack, and those that would be the first ones of other parts. For the latter, only
-    /// the first record of each section is read.
+    /// The schemas that the parts with a subject lack, and those that would be the first ones of other parts. For the
+    /// latter, only the first record of each section is read.
     fn missing_in(&self, decoder: Option<&Decoder>, sections: &[CallSection]) -> [BTreeSet<Option<SchemaKey>>; 2] {
         let mut missing = BTreeSet::new();
         let mut first = BTreeSet::new();
@@ -75,8 +76,8 @@ impl Schemas {
 }
 
 impl Decoder {
-    /// Decodes the records of a section until its [work](Self::work_bytes) has reached `work_bytes_max`. The result has no record if
-    /// the work has reached that number before.
+    /// Decodes the records of a section until its [work](Self::work_bytes) has reached `work_bytes_max`. The result has
+    /// no record if the work has reached that number before.
     pub fn decode_section(&mut self, stored: &CallSection, work_bytes_max: usize) -> DecodedSection {
         let mut records = Vec::with_capacity(stored.records.len() * 2);
         let mut record_count = 0;

@@ -1,4 +1,5 @@
-//! The columns that a subject gives to an Iceberg table. Not here: that a table never loses one of them (`levada_iceberg`).
+//! The columns that a subject gives to an Iceberg table. Not here: that a table never loses one of them
+//! (`levada_iceberg`).
 
 use std::collections::BTreeMap;
 
@@ -28,8 +29,9 @@ struct Columns<'a> {
 }
 
 impl Schemas {
-    /// Adds the top-level fields of all [versions](value_versions) to the columns of `iceberg.schema`. The first type of a name
-    /// decides. It may compile many schemas. For an older node, Connect's logical types get the columns of their stored form.
+    /// Adds the top-level fields of all [versions](value_versions) to the columns of `iceberg.schema`. The first type
+    /// of a name decides. It may compile many schemas. For an older node, Connect's logical types get the columns of
+    /// their stored form.
     pub fn table_columns(
         &self,
         registry: &RegistryImage,

@@ -1,4 +1,5 @@
-//! The topics that run on this node, by name and by id. Readers look them up without a lock; the reconciler changes them.
+//! The topics that run on this node, by name and by id. Readers look them up without a lock; the reconciler changes
+//! them.
 //!
 //! Not here: one topic with its settings and partitions (`topic`).
 

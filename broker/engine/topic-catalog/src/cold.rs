@@ -1,7 +1,8 @@
-//! Where a read gets its records: from a log, or from the store if they are below the local start. All readers come through here.
+//! Where a read gets its records: from a log, or from the store if they are below the local start. All readers come
+//! through here.
 //!
-//! Objects never change and have only committed records. So the node that is asked reads them itself, also without a replica, and
-//! no call between nodes ever waits for the store.
+//! Objects never change and have only committed records. So the node that is asked reads them itself, also without a
+//! replica, and no call between nodes ever waits for the store.
 //!
 //! Not here: which replica's log is read (`queries`), and lookups in the store (`cold_lookups`).
 
@@ -39,8 +40,8 @@ pub(crate) struct Objects {
 
 /// Reading.
 impl PartitionHandle {
-    /// As [`Partition::read`](levada_partition::Partition::read), but the chunk may end earlier. Only an offset below the log
-    /// start is out of range, whatever the disks and the store have.
+    /// As [`Partition::read`](levada_partition::Partition::read), but the chunk may end earlier. Only an offset below
+    /// the log start is out of range, whatever the disks and the store have.
     #[boxed]
     pub async fn read(
         &self,
@@ -139,8 +140,8 @@ impl PartitionHandle {
 
 /// Loading in the background, for a reader that has other partitions to read, or has something that others wait for.
 impl PartitionHandle {
-    /// Whether a read at `from` need not wait for the store. Otherwise its records are loaded, and the waiting readers are
-    /// notified at the end, as after an append.
+    /// Whether a read at `from` need not wait for the store. Otherwise its records are loaded, and the waiting readers
+    /// are notified at the end, as after an append.
     ///
     /// # Errors
     /// When the load has failed. A later call begins a new one.

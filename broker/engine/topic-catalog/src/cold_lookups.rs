@@ -1,5 +1,6 @@
-//! Lookups by time, by count and by leader epoch. A replica answers for its log, and says where that begins. The node that has
-//! asked then searches the objects below that offset, so that local retention cannot hide records between the two steps.
+//! Lookups by time, by count and by leader epoch. A replica answers for its log, and says where that begins. The node
+//! that has asked then searches the objects below that offset, so that local retention cannot hide records between the
+//! two steps.
 
 use std::time::Duration;
 
@@ -15,13 +16,15 @@ use crate::cold::{Objects, RowWait};
 use crate::handle::PartitionHandle;
 use crate::messages::{Answer, LogQuery};
 
-/// How long the epoch of an offset may take. A response does without it, so that a consumer can start while the store is down.
+/// How long the epoch of an offset may take. A response does without it, so that a consumer can start while the store
+/// is down.
 const EPOCH_WAIT: Duration = Duration::from_millis(500);
 /// What one read costs at least when records are counted backwards.
 const STEP_BYTES: u64 = 16 << 10;
 
 impl PartitionHandle {
-    /// The first record of a time or later below `bound`, which must be a bound of the isolation. The search is work of `who`.
+    /// The first record of a time or later below `bound`, which must be a bound of the isolation. The search is work of
+    /// `who`.
     #[boxed]
     pub async fn offset_for_time(
         &self,
@@ -107,8 +110,8 @@ impl PartitionHandle {
         epoch.0 >= 0 && self.view.read().row.unclean > Some(epoch)
     }
 
-    /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records that it
-    /// has read, since new records get their offsets.
+    /// Where a reader continues that was at `next` in `epoch`. That is earlier if an unclean election has lost records
+    /// that it has read, since new records get their offsets.
     #[boxed]
     pub async fn surviving_position(&self, next: Offset, epoch: LeaderEpoch) -> Result<Offset, FetchError> {
         if !self.is_unclean_since(epoch) {
@@ -134,8 +137,8 @@ impl PartitionHandle {
         }
     }
 
-    /// As [`offset_of_last`](Self::offset_of_last), by reads. Each step goes back one offset for each missing record, so none goes
-    /// too far. After `max_bytes`, each offset counts as a record.
+    /// As [`offset_of_last`](Self::offset_of_last), by reads. Each step goes back one offset for each missing record,
+    /// so none goes too far. After `max_bytes`, each offset counts as a record.
     async fn count_backwards(
         &self,
         count: u64,

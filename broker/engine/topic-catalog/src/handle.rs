@@ -26,13 +26,14 @@ use crate::routes::Routes;
 
 /// The waits between two tries at the same leader. A new leader is tried at once.
 pub(crate) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
-/// How long a call still waits for a leader that was replaced. A live one answers, and says whether the call had an effect.
+/// How long a call still waits for a leader that was replaced. A live one answers, and says whether the call had an
+/// effect.
 const REPLACED_LEADER_WAIT: Duration = Duration::from_millis(250);
 
 /// A partition, wherever its replicas are. It stays the same while leaders and replicas change.
 ///
-/// Its marks are committed, but on a node that does not lead they can be old. Call [`refresh`](Self::refresh) before saying
-/// that something is not there.
+/// Its marks are committed, but on a node that does not lead they can be old. Call [`refresh`](Self::refresh) before
+/// saying that something is not there.
 pub struct PartitionHandle {
     topic: TopicId,
     index: PartitionIndex,
@@ -191,7 +192,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Makes a leader on this node reject requests with an idempotency key that an earlier version of the topic has placed.
+    /// Makes a leader on this node reject requests with an idempotency key that an earlier version of the topic has
+    /// placed.
     pub fn set_placement_version(&self, version: u64) {
         self.view.write().placement_version = Some(version);
     }
@@ -252,7 +254,8 @@ impl PartitionHandle {
         self.view.read().replica.clone()
     }
 
-    /// The records and bytes that this node has appended as its leader since the start, also to replicas that have moved away.
+    /// The records and bytes that this node has appended as its leader since the start, also to replicas that have
+    /// moved away.
     pub fn appended(&self) -> (u64, u64) {
         self.view.read().appended()
     }
@@ -301,13 +304,15 @@ impl PartitionHandle {
         own.map(|replica| replica.log_start()).unwrap_or_default().max(view.reported.log_start)
     }
 
-    /// Whether a follower's start may be only the local one: its copy can begin again before its image has the first upload.
+    /// Whether a follower's start may be only the local one: its copy can begin again before its image has the first
+    /// upload.
     fn may_lack_first_row(&self, replica: &Partition) -> bool {
         self.is_tiered.load(Ordering::Relaxed)
             && matches!(replica.tier(), TierFacts { is_tiered: true, stored: None, .. })
     }
 
-    /// The first offset that a read gets from a disk, as far as this node knows. Only the store has the records before it.
+    /// The first offset that a read gets from a disk, as far as this node knows. Only the store has the records before
+    /// it.
     pub fn local_start(&self) -> Offset {
         let view = self.view.read();
         let own = view.current().map(|replica| replica.local_start()).unwrap_or_default();
@@ -359,8 +364,8 @@ impl PartitionHandle {
         self.view.read().is_stalled_at(from, isolation)
     }
 
-    /// Runs a read at `from`; none as soon as it [is stalled](Self::is_stalled_at). Readers of many partitions use this, so
-    /// that one missing leader does not delay the others.
+    /// Runs a read at `from`; none as soon as it [is stalled](Self::is_stalled_at). Readers of many partitions use
+    /// this, so that one missing leader does not delay the others.
     pub async fn unless_stalled<T>(
         &self,
         from: Offset,
@@ -374,8 +379,9 @@ impl PartitionHandle {
         }
     }
 
-    /// Runs `attempt` for the leader, and again after each error, for a new leader too, until the deadline. After an error with
-    /// a possible effect it continues only if `is_idempotent`. An attempt at another node ends when that leader is replaced.
+    /// Runs `attempt` for the leader, and again after each error, for a new leader too, until the deadline. After an
+    /// error with a possible effect it continues only if `is_idempotent`. An attempt at another node ends when that
+    /// leader is replaced.
     ///
     /// # Errors
     /// The last error, with a possible effect if any attempt had one. Too few replicas are reported at once.
@@ -501,8 +507,8 @@ impl View {
         if self.is_led_here() { self.replica.as_ref() } else { None }
     }
 
-    /// The replica on this node, if readers may use it. One that is not in sync can be far behind, or have records that an
-    /// unclean election has taken back.
+    /// The replica on this node, if readers may use it. One that is not in sync can be far behind, or have records that
+    /// an unclean election has taken back.
     pub(crate) fn current(&self) -> Option<&Arc<Partition>> {
         self.replica
             .as_ref()

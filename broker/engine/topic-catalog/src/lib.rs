@@ -1,9 +1,10 @@
 //! The running topics of a node, and the way to each of their partitions.
 //!
-//! Every node has every partition as a [`PartitionHandle`]. The handle appends at the leader and reads from a replica, on this node
-//! or on another, or from the object store. Start with [`Catalog`].
+//! Every node has every partition as a [`PartitionHandle`]. The handle appends at the leader and reads from a replica,
+//! on this node or on another, or from the object store. Start with [`Catalog`].
 //!
-//! Not here: one replica (`levada_partition`), and the reconciler that makes the catalog match the metadata (`levada_engine`).
+//! Not here: one replica (`levada_partition`), and the reconciler that makes the catalog match the metadata
+//! (`levada_engine`).
 
 mod catalog;
 mod cold;

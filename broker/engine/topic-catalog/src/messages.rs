@@ -181,7 +181,8 @@ impl Query {
         }
     }
 
-    /// Whether it is a step of the search for an earlier attempt of a request. An append without bytes only waits for others.
+    /// Whether it is a step of the search for an earlier attempt of a request. An append without bytes only waits for
+    /// others.
     pub(crate) fn is_search(&self, parts: &[Bytes]) -> bool {
         matches!(self, Self::Committed | Self::FinalRepeats(_) | Self::Log(LogQuery::FindRepeats(_)))
             || parts.iter().any(Bytes::is_empty)
@@ -249,7 +250,8 @@ impl AppendOptions {
         Self { check, expected_offset, conflicts, keyless, acks, admission }
     }
 
-    /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into it.
+    /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into
+    /// it.
     pub(crate) fn append(self, batches: &Bytes, epoch: LeaderEpoch) -> Result<NewAppend, BatchError> {
         let mut bytes = BytesMut::from(&batches[..]);
         let mut batches = Vec::new();

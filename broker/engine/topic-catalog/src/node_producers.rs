@@ -1,7 +1,9 @@
-//! The producers with which a node numbers the appends of clients that have none, so that it can repeat them at a new leader.
+//! The producers with which a node numbers the appends of clients that have none, so that it can repeat them at a new
+//! leader.
 //!
-//! A log remembers only the last few batches of a producer. So each producer has one append under way, and a partition gets as many
-//! producers as it has appends at the same time. Not here: the repeats (`outbox`), and how a log recognizes them (`levada_log`).
+//! A log remembers only the last few batches of a producer. So each producer has one append under way, and a partition
+//! gets as many producers as it has appends at the same time. Not here: the repeats (`outbox`), and how a log
+//! recognizes them (`levada_log`).
 
 use levada_log::node_producer_id;
 use levada_model::{ProducerEpoch, ProducerId, Sequence};

@@ -1,8 +1,8 @@
 //! Appends on their way to the leader of a partition, wherever it is.
 //!
-//! The appends of one node reach a partition in their order, also over retries and elections. So only one group of them is
-//! on its way to another node, and the next one forms meanwhile. A leader on this node gets each append at once. The outbox
-//! then keeps a copy only of those that may be sent again.
+//! The appends of one node reach a partition in their order, also over retries and elections. So only one group of them
+//! is on its way to another node, and the next one forms meanwhile. A leader on this node gets each append at once. The
+//! outbox then keeps a copy only of those that may be sent again.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -76,7 +76,8 @@ impl AcceptedAppend {
     #[boxed]
     pub async fn results(self) -> AppendResults {
         let mut results = self.wait.results().await;
-        // A deposed leader lacks what the next one has stored, so its rejection of a sequence or an offset is not final.
+        // A deposed leader lacks what the next one has stored, so its rejection of a sequence or an offset is not
+        // final.
         if let Some((partition, epoch)) = self.replicated
             && let Some(first) = results.iter().position(|result| matches!(result, Err(PartitionError::Rejected(_))))
             && let Some(partition) = partition.upgrade()
@@ -102,8 +103,8 @@ impl From<AppendResult> for AcceptedAppend {
 }
 
 impl PartitionHandle {
-    /// Gives an append to the leader, in whatever epoch. If the leader changes, it goes to the next one, unless that could store
-    /// it twice. It makes none of the checks of a produce.
+    /// Gives an append to the leader, in whatever epoch. If the leader changes, it goes to the next one, unless that
+    /// could store it twice. It makes none of the checks of a produce.
     ///
     /// # Errors
     /// When it is not accepted. Then nothing of it is stored.
@@ -111,8 +112,9 @@ impl PartitionHandle {
         self.accept(append, Admission::Active, None)
     }
 
-    /// As [`push`](Self::push), for a client without a producer. If another replica can become the leader, `build` gets the numbers of a
-    /// producer of this node for its one batch. The append then always goes to the next leader, and is stored once.
+    /// As [`push`](Self::push), for a client without a producer. If another replica can become the leader, `build` gets
+    /// the numbers of a producer of this node for its one batch. The append then always goes to the next leader, and is
+    /// stored once.
     pub fn push_numbered(
         &self,
         build: impl FnOnce(Option<(ProducerId, ProducerEpoch, Sequence)>) -> NewAppend,
@@ -129,7 +131,8 @@ impl PartitionHandle {
     }
 
     /// As [`push`](Self::push), for a request with an idempotency key whose partitions were chosen at this version
-    /// of the topic. A later version may choose other partitions for a retry, and then the leader rejects the old choice.
+    /// of the topic. A later version may choose other partitions for a retry, and then the leader rejects the old
+    /// choice.
     pub fn push_placed_at(&self, append: NewAppend, version: u64) -> Result<AcceptedAppend, PartitionError> {
         // The only replica, on this node, gets the append at once, and the caller has just checked the version.
         let is_direct = self.is_led_here() && !self.view.read().is_replicated();
@@ -471,7 +474,8 @@ impl Outbox {
     }
 }
 
-/// Checks that a leader does not compare its log any more. Else it could reject an append, and store a later one before the retry.
+/// Checks that a leader does not compare its log any more. Else it could reject an append, and store a later one before
+/// the retry.
 pub(crate) fn check_compared(replica: &Partition) -> Result<(), ClusterError> {
     if replica.is_comparing() { Err(ClusterError::leader_settling(replica.index())) } else { Ok(()) }
 }

@@ -1,7 +1,8 @@
 //! Passes over very many partitions, such as those of a reader of a whole topic.
 //!
-//! One pass takes milliseconds without an await. The runtime runs its ready tasks in order, and checks the sockets only after
-//! dozens of them. So with a hundred such readers, each step of any other request would wait for a hundred passes.
+//! One pass takes milliseconds without an await. The runtime runs its ready tasks in order, and checks the sockets only
+//! after dozens of them. So with a hundred such readers, each step of any other request would wait for a hundred
+//! passes.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Reads and lookups in a partition, wherever it is. Any current replica returns committed records: the one on this node, else
-//! one in its rack, else the leader. Only the settled leader says that something is not there.
+//! Reads and lookups in a partition, wherever it is. Any current replica returns committed records: the one on this
+//! node, else one in its rack, else the leader. Only the settled leader says that something is not there.
 //!
 //! Not here: how a replica answers (`serving`), and records that have left the disks (`cold`).
 
@@ -35,7 +35,8 @@ pub(crate) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
 /// Which earlier attempts of an append a search finds. Each depth includes those before it, and can need more nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchDepth {
-    /// Those below the high watermark. That is enough if the append then goes to the same partition, which checks it again.
+    /// Those below the high watermark. That is enough if the append then goes to the same partition, which checks it
+    /// again.
     Committed,
     /// Those that any replica has stored, and that can still be committed.
     Stored,
@@ -152,7 +153,8 @@ impl PartitionHandle {
         Box::pin(self.read_elsewhere(Query::Read { from, max_bytes, bound, isolation }, beginning)).await
     }
 
-    /// `beginning` is what the replica on this node has of the read. It is returned if the leader does not answer at once.
+    /// `beginning` is what the replica on this node has of the read. It is returned if the leader does not answer at
+    /// once.
     async fn read_elsewhere(&self, query: Query, beginning: Option<ReadChunk>) -> Result<ReadChunk, QueryError> {
         let leader = match self.leader() {
             Some(_) if self.is_led_here() => None,
@@ -248,8 +250,8 @@ impl PartitionHandle {
         self.ask_offset(LogQuery::RequireKeys(hold, required)).await
     }
 
-    /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it, so that no
-    /// failover brings the records back.
+    /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it, so that
+    /// no failover brings the records back.
     #[boxed]
     pub async fn truncate_front(&self, before: Offset) -> Result<Offset, PartitionError> {
         let truncated = self.at_leader(leader_deadline(), true, |leader| async move {
@@ -335,7 +337,8 @@ impl PartitionHandle {
     }
 }
 
-/// Waits a moment until a follower may be read up to `end`. It has the records, and learns next that they are committed.
+/// Waits a moment until a follower may be read up to `end`. It has the records, and learns next that they are
+/// committed.
 pub(crate) async fn reaches_soon(replica: &Partition, end: Offset, isolation: Isolation) -> bool {
     let woken = Arc::new(Notify::new());
     let deadline = Instant::now() + FOLLOWER_WAIT;

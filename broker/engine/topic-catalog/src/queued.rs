@@ -1,4 +1,5 @@
-//! The appends that a node keeps for a partition until they have results. Not here: how they reach the leader (`outbox`).
+//! The appends that a node keeps for a partition until they have results. Not here: how they reach the leader
+//! (`outbox`).
 
 use std::collections::VecDeque;
 

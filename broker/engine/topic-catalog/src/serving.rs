@@ -90,7 +90,8 @@ impl PartitionHandle {
         self.view.read().current().filter(|replica| replica.bound(isolation) >= end).cloned()
     }
 
-    /// The replica on this node. One that cannot answer yet waits a moment, for the high watermark or until it is settled.
+    /// The replica on this node. One that cannot answer yet waits a moment, for the high watermark or until it is
+    /// settled.
     pub(crate) async fn wait_until_able(
         &self,
         epoch: LeaderEpoch,

@@ -83,7 +83,8 @@ impl Topic {
         }
     }
 
-    /// The same topic under another name, which decides its permissions, quotas and schemas. Only the counters are its own.
+    /// The same topic under another name, which decides its permissions, quotas and schemas. Only the counters are its
+    /// own.
     #[must_use]
     pub fn with_name(&self, name: TopicName) -> Self {
         Self {

@@ -1,5 +1,5 @@
-//! How a leader removes the first records of its partition on request. With a tier, a command raises the log start before any
-//! file goes. Not here: waiting for the followers (`queries`).
+//! How a leader removes the first records of its partition on request. With a tier, a command raises the log start
+//! before any file goes. Not here: waiting for the followers (`queries`).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Which topics a task visits that runs every second: those in use, and the others in turns. So its cost does not grow with the
-//! number of idle topics, and it still finds each change.
+//! Which topics a task visits that runs every second: those in use, and the others in turns. So its cost does not grow
+//! with the number of idle topics, and it still finds each change.
 
 use std::sync::Arc;
 

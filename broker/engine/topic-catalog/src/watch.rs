@@ -1,5 +1,5 @@
-//! How readers on a node without an in-sync replica learn of new records. One long poll for each leader names all partitions
-//! that readers need there, however many readers wait. A partition without readers leaves it.
+//! How readers on a node without an in-sync replica learn of new records. One long poll for each leader names all
+//! partitions that readers need there, however many readers wait. A partition without readers leaves it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The commands about who may do what, and the two that concern the user's own login: `whoami` and `login-link`. Not here: the
-//! credential with which a command logs in (`connection.rs`).
+//! The commands about who may do what, and the two that concern the user's own login: `whoami` and `login-link`. Not
+//! here: the credential with which a command logs in (`connection.rs`).
 
 mod audit;
 mod grant;

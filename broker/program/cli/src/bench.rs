@@ -1,6 +1,6 @@
-//! `levada bench`: measures a broker, as Kafka's performance tools do. Producing uses the client's producer record by record, as an
-//! application does, so that --linger-ms and --batch have their real effect. Not here: the numbers and how they are printed
-//! (`report.rs`).
+//! `levada bench`: measures a broker, as Kafka's performance tools do. Producing uses the client's producer record by
+//! record, as an application does, so that --linger-ms and --batch have their real effect. Not here: the numbers and
+//! how they are printed (`report.rs`).
 
 mod report;
 
@@ -201,7 +201,8 @@ async fn count_deliveries(
     Ok(())
 }
 
-/// A JSON string of this many bytes, including its quotes. Its letters are random, so that compression has little effect.
+/// A JSON string of this many bytes, including its quotes. Its letters are random, so that compression has little
+/// effect.
 fn random_value(bytes: u64) -> String {
     let mut state = 0x2545_f491_u32;
     let letters = (2..bytes).map(|_| {

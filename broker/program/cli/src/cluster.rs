@@ -37,8 +37,8 @@ pub(crate) enum ClusterCommand {
     Local(local::LocalCommand),
     /// Show the nodes, the feature level, and the partitions that are not in sync.
     Describe {
-        /// First wait until voters are alive, replicas are in sync, draining nodes are empty, and no rebalance runs. Fail after
-        /// so many seconds, or at once if that needs an operator.
+        /// First wait until voters are alive, replicas are in sync, draining nodes are empty, and no rebalance runs.
+        /// Fail after so many seconds, or at once if that needs an operator.
         #[arg(long, value_name = "SECONDS")]
         wait: Option<u32>,
     },
@@ -49,7 +49,8 @@ pub(crate) enum ClusterCommand {
     },
     /// Turn on TLS between the nodes of a running cluster, and end its shared secret for ever.
     Secure,
-    /// End an upgrade with `serve --hold-upgrade`: use the new features. No node can return to the older version afterwards.
+    /// End an upgrade with `serve --hold-upgrade`: use the new features. No node can return to the older version
+    /// afterwards.
     Finalize,
     /// Move the leaders and replicas of a node to other nodes.
     Drain {

@@ -1,6 +1,6 @@
-//! The settings of `levada serve`: from a flag, an environment variable, the file, or the default, in this order. A setting has the
-//! same name everywhere: `--max-body-bytes`, `LEVADA_MAX_BODY_BYTES`, `max-body-bytes`. Not here: the flags (`flags.rs`), what a
-//! setting does (the server's options), and the start (`serve.rs`).
+//! The settings of `levada serve`: from a flag, an environment variable, the file, or the default, in this order. A
+//! setting has the same name everywhere: `--max-body-bytes`, `LEVADA_MAX_BODY_BYTES`, `max-body-bytes`. Not here: the
+//! flags (`flags.rs`), what a setting does (the server's options), and the start (`serve.rs`).
 
 mod flags;
 
@@ -287,7 +287,8 @@ fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).expect("defaults are short")
 }
 
-/// Reads the settings of a file. They are checked before they are combined with the flags, so that an error has the line.
+/// Reads the settings of a file. They are checked before they are combined with the flags, so that an error has the
+/// line.
 fn read(path: &Path) -> anyhow::Result<Table> {
     let file = File::open(path).context("cannot read the configuration")?;
     let text = levada_input_formats::read_document(file).context("cannot read the configuration")?;

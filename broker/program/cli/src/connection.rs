@@ -1,4 +1,5 @@
-//! The flags with which commands reach a broker and log in, and the search for the operator token of a broker on this machine.
+//! The flags with which commands reach a broker and log in, and the search for the operator token of a broker on this
+//! machine.
 
 mod token;
 
@@ -27,8 +28,8 @@ pub(crate) struct Connection {
     /// Address of the broker, or of any node of a cluster, with http:// or https://.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_URL", hide_env_values = true, default_value = "http://127.0.0.1:8080")]
     url: String,
-    /// Log in with the token or JWT in this file. Without it, the variable `LEVADA_TOKEN` can have the token. Without both, a broker
-    /// on this machine gets the operator token from its data directory.
+    /// Log in with the token or JWT in this file. Without it, the variable `LEVADA_TOKEN` can have the token. Without
+    /// both, a broker on this machine gets the operator token from its data directory.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// For https: trust the certificate authorities in this file (PEM) instead of those of the system.
@@ -46,13 +47,14 @@ pub(crate) struct Connection {
 struct LocalBroker {
     data_dir: PathBuf,
     files: OperatorFiles,
-    /// Where the client connects. The name `localhost` has two addresses, and another program may listen on the other one.
+    /// Where the client connects. The name `localhost` has two addresses, and another program may listen on the other
+    /// one.
     address: SocketAddr,
 }
 
 impl Connection {
-    /// A client with its own connections. It is `operator` only at a broker that needs a login: the principal owns what a client
-    /// creates, and its idempotency keys.
+    /// A client with its own connections. It is `operator` only at a broker that needs a login: the principal owns what
+    /// a client creates, and its idempotency keys.
     pub(crate) async fn client(&self) -> anyhow::Result<Client> {
         let (client, operator) = self.clients()?;
         Ok(match operator {
@@ -67,7 +69,8 @@ impl Connection {
         Ok(operator.unwrap_or(client))
     }
 
-    /// The client with the user's credential. If the user has given none, also one with the operator token of a local broker.
+    /// The client with the user's credential. If the user has given none, also one with the operator token of a local
+    /// broker.
     fn clients(&self) -> anyhow::Result<(Client, Option<Client>)> {
         let token = token::read(self.token_file.as_deref())?;
         let identity = self.identity()?;
@@ -118,8 +121,8 @@ impl Connection {
 impl LocalBroker {
     /// The broker that has last started on this port of a loopback address; without an address, of `localhost`.
     ///
-    /// So a token goes only to the port of its own broker. If another program has that port, the broker has stopped, and its
-    /// token is no longer valid.
+    /// So a token goes only to the port of its own broker. If another program has that port, the broker has stopped,
+    /// and its token is no longer valid.
     fn find(ip: Option<IpAddr>, port: u16) -> Option<Self> {
         let named = std::env::var_os("LEVADA_DATA_DIR").map(PathBuf::from);
         let nodes = fs::read_dir(LOCAL_DATA_DIR).into_iter().flatten().flatten().map(|entry| entry.path());

@@ -1,4 +1,5 @@
-//! `levada consume`: reads a topic or one partition, to its end or live, or topics as a member of a consumer group (`group.rs`).
+//! `levada consume`: reads a topic or one partition, to its end or live, or topics as a member of a consumer group
+//! (`group.rs`).
 
 mod group;
 mod template;
@@ -50,13 +51,13 @@ pub(crate) struct ConsumeCommand {
     /// The topic to read. With --group there can be several.
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Where to start: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS` (milliseconds since 1970) or `time:-2h`
-    /// (two hours ago). Without --group also `tail:N` (the last N records of each partition) or a cursor, and with --partition an
-    /// offset. [default: earliest; with --follow and without --group latest]
+    /// Where to start: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS` (milliseconds since 1970) or
+    /// `time:-2h` (two hours ago). Without --group also `tail:N` (the last N records of each partition) or a cursor,
+    /// and with --partition an offset. [default: earliest; with --follow and without --group latest]
     #[arg(long, value_parser = position)]
     from: Option<String>,
-    /// Stop in each partition before its first record with this time or a later one: a time as in --from, or with --partition an
-    /// offset. The partitions are read one after the other.
+    /// Stop in each partition before its first record with this time or a later one: a time as in --from, or with
+    /// --partition an offset. The partitions are read one after the other.
     #[arg(long, value_parser = until, conflicts_with_all = ["follow", "group"])]
     until: Option<Until>,
     /// Read only this partition.
@@ -65,7 +66,8 @@ pub(crate) struct ConsumeCommand {
     /// Wait for new records instead of stopping at the end.
     #[arg(long)]
     follow: bool,
-    /// Print only what this module passes, as `NAME` or `NAME@VERSION`. It runs in the broker. For a condition, use `levada sql`.
+    /// Print only what this module passes, as `NAME` or `NAME@VERSION`. It runs in the broker. For a condition, use
+    /// `levada sql`.
     #[arg(long, value_name = "MODULE", conflicts_with = "group")]
     filter: Option<String>,
     /// The config of that module, as JSON or `@FILE`.
@@ -77,8 +79,8 @@ pub(crate) struct ConsumeCommand {
     /// Print the key and this text before each value. `\t` is a tab. Only for text output.
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Bytes>,
-    /// Print this line for each record, with %k (key), %v (value), %t (topic), %p (partition), %o (offset), %T (milliseconds since
-    /// 1970), %d (date), %h (headers), %%, `\t` and `\n`. Only for text output.
+    /// Print this line for each record, with %k (key), %v (value), %t (topic), %p (partition), %o (offset), %T
+    /// (milliseconds since 1970), %d (date), %h (headers), %%, `\t` and `\n`. Only for text output.
     #[arg(long, value_name = "TEXT", conflicts_with = "key_separator")]
     template: Option<Template>,
     #[command(flatten)]

@@ -1,8 +1,9 @@
-//! `levada serve --demo`: writes a real feed to a topic again and again, slowly enough to watch, so that a new user has live data.
+//! `levada serve --demo`: writes a real feed to a topic again and again, slowly enough to watch, so that a new user has
+//! live data.
 //!
-//! The broker sets the timestamps of the records. Each repetition of the feed adds a week to all event times (`time`, `updated`),
-//! so that event time continues and records are as late as they really were. After a restart it continues after the topic's last
-//! record.
+//! The broker sets the timestamps of the records. Each repetition of the feed adds a week to all event times (`time`,
+//! `updated`), so that event time continues and records are as late as they really were. After a restart it continues
+//! after the topic's last record.
 
 mod processors;
 mod queue;
@@ -34,8 +35,8 @@ pub(crate) struct FeedPosition {
     line: usize,
 }
 
-/// Creates the topic with its first records, or finds the position after its last record. A failure is logged, and [`run`] tries
-/// again.
+/// Creates the topic with its first records, or finds the position after its last record. A failure is logged, and
+/// [`run`] tries again.
 pub(crate) async fn begin(client: &Client) -> Option<FeedPosition> {
     let begun = start(client, &FEED.lines().collect::<Vec<_>>()).await;
     begun.inspect_err(|error| warn!(error = format!("{error:#}"), "the demo cannot write its first records")).ok()

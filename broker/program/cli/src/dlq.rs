@@ -1,6 +1,6 @@
-//! `levada dlq`: lists, shows and follows dead letters, which are records that a consumer or processor could not process. A record
-//! is a dead letter if it has the header `original_topic`, in any topic and from any producer. Not here: its headers (`letter.rs`),
-//! and sending it back (`redrive.rs`).
+//! `levada dlq`: lists, shows and follows dead letters, which are records that a consumer or processor could not
+//! process. A record is a dead letter if it has the header `original_topic`, in any topic and from any producer. Not
+//! here: its headers (`letter.rs`), and sending it back (`redrive.rs`).
 
 mod letter;
 mod redrive;
@@ -50,8 +50,8 @@ Text output escapes control characters and values that are not UTF-8. --output n
 pub(crate) struct ShowCommand {
     /// The topic of dead letters.
     topic: String,
-    /// Where to start: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N` (the last N of each partition) or a
-    /// cursor.
+    /// Where to start: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N` (the last N of each
+    /// partition) or a cursor.
     #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Stop after this many dead letters.
@@ -69,8 +69,8 @@ members of that group share the dead letters, and each is printed at least once.
 pub(crate) struct ConsumeCommand {
     /// The topic of dead letters.
     topic: String,
-    /// Where to start: `earliest`, `latest`, a date or `time:MS` (milliseconds since 1970). Without --group also `tail:N` (the last N of
-    /// each partition) or a cursor.
+    /// Where to start: `earliest`, `latest`, a date or `time:MS` (milliseconds since 1970). Without --group also
+    /// `tail:N` (the last N of each partition) or a cursor.
     #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Stop after this many dead letters.
@@ -135,8 +135,8 @@ async fn list(client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-/// Counts the dead letters of a topic. None if it has another purpose. It reads the records, because offsets also count transaction
-/// markers and compacted records.
+/// Counts the dead letters of a topic. None if it has another purpose. It reads the records, because offsets also count
+/// transaction markers and compacted records.
 async fn read_topic(client: &Client, topic: Topic) -> Result<Option<DlqTopic>, ClientError> {
     let last = client.fetch_topic(&topic.name, "tail:1", None, 0).await?.records;
     if !topic.name.ends_with(SUFFIX) && last.iter().all(|record| letter::parse(record).is_none()) {

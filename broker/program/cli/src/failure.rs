@@ -28,7 +28,8 @@ impl fmt::Display for Usage {
 
 impl Error for Usage {}
 
-/// Prints an error and returns the exit code. A closed pipe is not an error: its reader, such as `head`, needs no more output.
+/// Prints an error and returns the exit code. A closed pipe is not an error: its reader, such as `head`, needs no more
+/// output.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
     let io_error = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>());
     if io_error.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {

@@ -1,5 +1,5 @@
-//! `levada group`: lists, describes and deletes consumer groups. Not here: changing committed offsets (`reset.rs`), and reading as
-//! a member (`levada consume --group`).
+//! `levada group`: lists, describes and deletes consumer groups. Not here: changing committed offsets (`reset.rs`), and
+//! reading as a member (`levada consume --group`).
 
 mod describe;
 mod reset;

@@ -110,7 +110,8 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
     Ok(Arc::new(host))
 }
 
-/// In an emulator such as valgrind, [`RUNNING_PROGRAM`] is the emulator's file, although the link has this program's name.
+/// In an emulator such as valgrind, [`RUNNING_PROGRAM`] is the emulator's file, although the link has this program's
+/// name.
 fn own_program() -> io::Result<PathBuf> {
     let Ok(running) = fs::metadata(RUNNING_PROGRAM) else {
         return std::env::current_exe();

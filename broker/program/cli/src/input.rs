@@ -1,5 +1,5 @@
-//! Reads what a user gives to a command: documents, JSON arguments, times and answers. Not here: files of records (`records.rs`), and the
-//! rules for encodings and formats (`levada_input_formats`).
+//! Reads what a user gives to a command: documents, JSON arguments, times and answers. Not here: files of records
+//! (`records.rs`), and the rules for encodings and formats (`levada_input_formats`).
 
 mod records;
 
@@ -37,7 +37,8 @@ pub(crate) fn parse_json<T: DeserializeOwned>(text: &str) -> anyhow::Result<T> {
     })
 }
 
-/// Parses an argument that is JSON, or `@FILE` for a file with JSON. Some shells remove the quotes of JSON in an argument.
+/// Parses an argument that is JSON, or `@FILE` for a file with JSON. Some shells remove the quotes of JSON in an
+/// argument.
 pub(crate) fn json_argument<T: DeserializeOwned>(argument: &str) -> Result<T, String> {
     match argument.strip_prefix('@') {
         Some(path) => {
@@ -47,7 +48,8 @@ pub(crate) fn json_argument<T: DeserializeOwned>(argument: &str) -> Result<T, St
     }
 }
 
-/// Parses a position in a topic. A date, `time:DATE` and `time:-DURATION` become `time:MS`. The broker checks all others.
+/// Parses a position in a topic. A date, `time:DATE` and `time:-DURATION` become `time:MS`. The broker checks all
+/// others.
 pub(crate) fn position(text: &str) -> Result<String, String> {
     let ms = match text.strip_prefix("time:") {
         Some(time) => signed_time(time)?,

@@ -1,5 +1,5 @@
-//! `levada log`: finds the segment files at a path. It needs no broker and changes nothing. Not here: printing them (`dump.rs`), and
-//! checking them for damage (`verify.rs`).
+//! `levada log`: finds the segment files at a path. It needs no broker and changes nothing. Not here: printing them
+//! (`dump.rs`), and checking them for damage (`verify.rs`).
 
 mod dump;
 mod records;

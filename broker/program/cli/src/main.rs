@@ -1,5 +1,5 @@
-//! `levada`, the one program: the broker, and the commands for it. Here are the outline of the command line and the exit codes (1
-//! failure, 2 wrong usage). Not here: what the commands do.
+//! `levada`, the one program: the broker, and the commands for it. Here are the outline of the command line and the
+//! exit codes (1 failure, 2 wrong usage). Not here: what the commands do.
 
 mod access;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

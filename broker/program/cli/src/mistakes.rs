@@ -1,5 +1,5 @@
-//! Mistakes in flags, variables and the configuration file that the parsers report in Rust's words, or not at all. Not here: the
-//! rules of single settings (`levada_node`).
+//! Mistakes in flags, variables and the configuration file that the parsers report in Rust's words, or not at all. Not
+//! here: the rules of single settings (`levada_node`).
 
 use std::env;
 
@@ -47,8 +47,8 @@ pub(crate) fn in_plain_words(message: &str) -> String {
     TRANSLATIONS.iter().fold(message.to_owned(), |message, (theirs, ours)| message.replace(theirs, ours))
 }
 
-/// Rejects a variable whose name is one slip away from that of a flag of this command. Other names pass: Kubernetes sets `LEVADA_PORT`
-/// for a service of that name, and a script may have `LEVADA_DATA_DIR2`.
+/// Rejects a variable whose name is one slip away from that of a flag of this command. Other names pass: Kubernetes
+/// sets `LEVADA_PORT` for a service of that name, and a script may have `LEVADA_DATA_DIR2`.
 pub(crate) fn check_variables(command: &clap::Command) -> Result<(), Usage> {
     let known: Vec<_> = command.get_arguments().filter_map(|flag| flag.get_env()?.to_str()).collect();
     for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {

@@ -1,5 +1,5 @@
-//! `levada module`: uploads, lists, describes, activates and deletes modules, prints their logs, and creates a project for a new
-//! one. Not here: tests and dry runs (`dry_run.rs`).
+//! `levada module`: uploads, lists, describes, activates and deletes modules, prints their logs, and creates a project
+//! for a new one. Not here: tests and dry runs (`dry_run.rs`).
 
 mod dry_run;
 pub(crate) mod file;
@@ -85,7 +85,8 @@ pub(crate) struct Activate {
     /// Number of the version.
     #[arg(value_name = "VERSION")]
     number: u32,
-    /// For this time, such as 10m, repeat each call that fails with the previous version, and roll back if that succeeds. At most 1d.
+    /// For this time, such as 10m, repeat each call that fails with the previous version, and roll back if that
+    /// succeeds. At most 1d.
     #[arg(long, value_name = "DURATION", value_parser = trial_ms)]
     trial: Option<u64>,
 }
@@ -104,7 +105,8 @@ struct TimeLimitArgs {
     /// CPU time for each record, in milliseconds. A new module has 100.
     #[arg(long, value_name = "MS")]
     record_ms: Option<u64>,
-    /// CPU time for the start of an instance, and for work that it does only once, in milliseconds. A new module has 1000.
+    /// CPU time for the start of an instance, and for work that it does only once, in milliseconds. A new module
+    /// has 1000.
     #[arg(long, value_name = "MS")]
     start_ms: Option<u64>,
 }

@@ -79,7 +79,8 @@ impl Printer {
         writeln!(self.out, "{}", one_line(text.to_string().as_bytes()))
     }
 
-    /// Prints bytes and a line break. A file or a pipe gets them unchanged, a terminal as one line without control characters.
+    /// Prints bytes and a line break. A file or a pipe gets them unchanged, a terminal as one line without control
+    /// characters.
     pub(crate) fn bytes_line(&mut self, parts: &[&[u8]]) -> io::Result<()> {
         for part in parts {
             if self.is_terminal {

@@ -54,26 +54,29 @@ pub(crate) struct ProcessorName {
 pub(crate) struct Put {
     /// Name of the processor.
     name: String,
-    /// File with the definition as JSON, e.g. `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is
-    /// standard input.
+    /// File with the definition as JSON, e.g.
+    /// `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is standard input.
     file: PathBuf,
-    /// First create those of its sources, its sink, its outputs and its rules topics that do not exist, each with one partition.
+    /// First create those of its sources, its sink, its outputs and its rules topics that do not exist, each with one
+    /// partition.
     #[arg(long)]
     create_topics: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DryRun {
-    /// File with the definition as JSON, e.g. `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is
-    /// standard input.
+    /// File with the definition as JSON, e.g.
+    /// `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is standard input.
     file: PathBuf,
-    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
+    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last
+    /// N records).
     #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Most records to read.
     #[arg(long, value_name = "RECORDS")]
     max: Option<u64>,
-    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows close.
+    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows
+    /// close.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<u64>,
     /// Show only the rows that differ from those of this processor: `-` is its row, `+` the new one.
@@ -82,8 +85,8 @@ pub(crate) struct DryRun {
     /// Show only the rows that differ from those of the definition in this file.
     #[arg(long, value_name = "FILE", conflicts_with = "compare_with")]
     compare_with_file: Option<PathBuf>,
-    /// Show only the rows that these changes of the rules would alter, as JSON or `@FILE`: `{"TOPIC":{"KEY":VALUE,"OLD":null}}`.
-    /// `-` is the row with today's rules, `+` the new one.
+    /// Show only the rows that these changes of the rules would alter, as JSON or `@FILE`:
+    /// `{"TOPIC":{"KEY":VALUE,"OLD":null}}`. `-` is the row with today's rules, `+` the new one.
     #[arg(long, value_name = "JSON", conflicts_with_all = ["compare_with", "compare_with_file"], value_parser = json_argument::<Box<RawValue>>)]
     rules: Option<Box<RawValue>>,
 }
@@ -100,8 +103,8 @@ pub(crate) struct SetOwner {
 pub(crate) struct Reset {
     /// Name of the processor.
     name: String,
-    /// The new position in each partition: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N` (the last N
-    /// records) or `offset:N`.
+    /// The new position in each partition: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N`
+    /// (the last N records) or `offset:N`.
     #[arg(long, value_parser = position)]
     to: String,
     /// Only show the new positions, and how much state would be discarded.
@@ -204,8 +207,8 @@ fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) 
     Ok(text)
 }
 
-/// The topics that must exist before a document can run, each with the settings that it needs. The broker creates the topics for
-/// dead letters.
+/// The topics that must exist before a document can run, each with the settings that it needs. The broker creates the
+/// topics for dead letters.
 pub(crate) fn topics_of(document: &ProcessorDocument) -> BTreeMap<&String, BTreeMap<String, Value>> {
     let mut topics: BTreeSet<_> = document.sources.iter().map(|source| &source.topic).collect();
     topics.insert(&document.sink.topic);

@@ -1,5 +1,5 @@
-//! `levada produce`: stores the values of standard input or a file as records. Not here: reading them (`input/records.rs`), and
-//! batches and retries (the client's producer).
+//! `levada produce`: stores the values of standard input or a file as records. Not here: reading them
+//! (`input/records.rs`), and batches and retries (the client's producer).
 
 mod fields;
 
@@ -69,7 +69,8 @@ pub(crate) struct ProduceCommand {
 /// How records are batched into requests. `produce` and `bench produce` have these options.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BatchArgs {
-    /// How long a record waits for others, in milliseconds, so that one request sends them all. With 0 each record is a request.
+    /// How long a record waits for others, in milliseconds, so that one request sends them all. With 0 each record is a
+    /// request.
     #[arg(long, value_name = "MS", default_value_t = 5)]
     pub(crate) linger_ms: u64,
     /// Most records in one request.

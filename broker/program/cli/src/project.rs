@@ -1,6 +1,7 @@
 //! `levada apply` and `levada export`: a folder with the definitions of a broker.
 //!
-//! Each kind of definition has a file that plans its steps and exports it. Not here: the plan of SQL, which the broker makes.
+//! Each kind of definition has a file that plans its steps and exports it. Not here: the plan of SQL, which the broker
+//! makes.
 
 mod apply;
 mod export;

@@ -1,5 +1,5 @@
-//! `levada queue`: creates, lists, describes, changes, pauses, resets and deletes queues. Not here: the commands of a worker
-//! (`worker.rs`), and those for webhooks (`webhook.rs`).
+//! `levada queue`: creates, lists, describes, changes, pauses, resets and deletes queues. Not here: the commands of a
+//! worker (`worker.rs`), and those for webhooks (`webhook.rs`).
 
 mod webhook;
 mod worker;
@@ -86,7 +86,8 @@ pub(crate) struct Alter {
 pub(crate) struct Reset {
     /// Name of the queue.
     name: String,
-    /// The new position: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970) or `time:-2h` (two hours ago).
+    /// The new position: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970) or `time:-2h` (two hours
+    /// ago).
     #[arg(long, value_parser = start)]
     to: GroupStart,
 }
@@ -135,7 +136,8 @@ async fn create(
     client: &Client,
     printer: &mut Printer,
 ) -> anyhow::Result<()> {
-    // The request would replace the settings of an existing queue. A user who may not describe a queue may not change it either.
+    // The request would replace the settings of an existing queue. A user who may not describe a queue may not change
+    // it either.
     match client.queue(&name).await {
         Ok(queue) if if_not_exists => {
             if let Some(other) = queue.topic.as_ref().filter(|other| **other != topic) {

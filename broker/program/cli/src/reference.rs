@@ -1,5 +1,6 @@
-//! Tests that generate the pages in `broker/docs/reference` and the commented configuration file from the code. Each test fails if
-//! its committed file differs, and rewrites it with `LEVADA_BLESS=1`. They are unit tests, because only these see the flags.
+//! Tests that generate the pages in `broker/docs/reference` and the commented configuration file from the code. Each
+//! test fails if its committed file differs, and rewrites it with `LEVADA_BLESS=1`. They are unit tests, because only
+//! these see the flags.
 
 mod flags;
 mod limits;

@@ -1,5 +1,5 @@
-//! `levada schema`: lists, shows, registers, tries and deletes schemas, and changes the rules of their subjects. Not here: moving
-//! a registry (`import`).
+//! `levada schema`: lists, shows, registers, tries and deletes schemas, and changes the rules of their subjects. Not
+//! here: moving a registry (`import`).
 
 mod config;
 mod import;
@@ -27,7 +27,8 @@ pub(crate) enum SchemaCommand {
     Show(Show),
     /// Make a schema the next version of a subject, unless the subject has it.
     Register(SchemaFile),
-    /// Show which stored records, queries and tables a schema would break. The status is 1 if it breaks any, or is not compatible.
+    /// Show which stored records, queries and tables a schema would break. The status is 1 if it breaks any, or is not
+    /// compatible.
     DryRun(DryRun),
     /// Show or change the compatibility and the mode of a subject, or of the registry.
     Config(config::Config),
@@ -68,8 +69,8 @@ pub(crate) struct SchemaFile {
     /// Its language. [default: by the ending .avsc, .proto or .json]
     #[arg(long = "type", value_name = "TYPE", ignore_case = true, value_parser = named(SchemaType::NAMES, SchemaType::named))]
     kind: Option<SchemaType>,
-    /// A schema that it uses, as `NAME=SUBJECT` for the latest version, or `NAME=SUBJECT@VERSION`. The name is that of a type in
-    /// Avro, the imported file in Protobuf, and the `$ref` in JSON Schema. Can be repeated.
+    /// A schema that it uses, as `NAME=SUBJECT` for the latest version, or `NAME=SUBJECT@VERSION`. The name is that of
+    /// a type in Avro, the imported file in Protobuf, and the `$ref` in JSON Schema. Can be repeated.
     #[arg(long, value_name = "NAME=SUBJECT", value_parser = reference)]
     reference: Vec<(String, Subject, Option<u32>)>,
 }
@@ -81,8 +82,8 @@ pub(crate) struct DryRun {
     /// The topic whose records are tried. [default: that of the subject]
     #[arg(long)]
     topic: Option<String>,
-    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
-    /// [default: tail:1000]
+    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last
+    /// N records). [default: tail:1000]
     #[arg(long, value_parser = position)]
     from: Option<String>,
 }
@@ -253,7 +254,8 @@ pub(crate) fn guess_type(file: &Path, text: &str) -> Result<SchemaType, &'static
     }
 }
 
-/// Avro is often saved as `.json`. JSON Schema ignores unknown words, so it would take a wrong file for a schema that allows everything.
+/// Avro is often saved as `.json`. JSON Schema ignores unknown words, so it would take a wrong file for a schema that
+/// allows everything.
 fn guess_json_type(schema: &Value) -> Result<SchemaType, &'static str> {
     match schema["type"].as_str() {
         Some("record" | "enum" | "fixed") => Ok(SchemaType::Avro),

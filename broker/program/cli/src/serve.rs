@@ -1,5 +1,5 @@
-//! `levada serve`: starts the broker, prints its address, and shuts it down. Not here: the settings (`config.rs`) and the node
-//! itself (`levada-node`).
+//! `levada serve`: starts the broker, prints its address, and shuts it down. Not here: the settings (`config.rs`) and
+//! the node itself (`levada-node`).
 
 mod company_login;
 mod log;
@@ -301,8 +301,8 @@ fn start_error(error: StartError) -> anyhow::Error {
     }
 }
 
-/// A client of this broker. It always logs in, because the first principal turns the login on while the demo runs. On this
-/// machine it needs no TLS.
+/// A client of this broker. It always logs in, because the first principal turns the login on while the demo runs. On
+/// this machine it needs no TLS.
 fn demo_client(node: &Node) -> anyhow::Result<Client> {
     let options = ClientOptions { token: Some(node.operator_token().expose()), ..ClientOptions::default() };
     Ok(Client::with_options(&ready::local_url("http", node.address()), options)?)

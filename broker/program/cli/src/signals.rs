@@ -34,8 +34,8 @@ impl Signals {
     }
 }
 
-/// A graceful stop after the first signal. The second signal ends the process at once, even while it waits for the reader of its
-/// output.
+/// A graceful stop after the first signal. The second signal ends the process at once, even while it waits for the
+/// reader of its output.
 pub(crate) struct Shutdown(watch::Receiver<bool>);
 
 impl Shutdown {

@@ -50,8 +50,8 @@ pub(crate) struct SqlCommand {
     /// The value of the next `?`. It is JSON if it can be, such as `5` or `"5"`, and else a text. Can be repeated.
     #[arg(long = "param", value_name = "VALUE", value_parser = parameter, allow_negative_numbers = true)]
     params: Vec<Box<RawValue>>,
-    /// Where queries start in streams: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS`, `time:-2h` or `tail:N`.
-    /// [default: earliest; for a push query whose result is a stream latest]
+    /// Where queries start in streams: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS`, `time:-2h`
+    /// or `tail:N`. [default: earliest; for a push query whose result is a stream latest]
     #[arg(long, value_parser = position)]
     from: Option<String>,
     /// Continue a push query where it was stopped. It prints its cursor if it has one.

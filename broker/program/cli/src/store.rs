@@ -1,5 +1,5 @@
-//! `levada store`: shows the object store, makes and lists backups, and changes its owner. Not here: restores (`restore.rs`,
-//! `restore_topic.rs`), and a check (`verify.rs`).
+//! `levada store`: shows the object store, makes and lists backups, and changes its owner. Not here: restores
+//! (`restore.rs`, `restore_topic.rs`), and a check (`verify.rs`).
 
 mod restore;
 mod restore_topic;
@@ -22,13 +22,15 @@ const NAMES_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Show the state of the store, its bad objects and failed uploads, the last backup, and the bytes on the disks and in the store.
+    /// Show the state of the store, its bad objects and failed uploads, the last backup, and the bytes on the disks and
+    /// in the store.
     Describe,
     /// Check that the store has all objects that the cluster and its newest backup need, and repair it.
     Verify(verify::VerifyCommand),
     /// Make a backup now. The exit code is 1 if objects that it needs are missing or damaged.
     Backup {
-        /// How long to wait for uploads, at most 600000. The backup lacks the newest records of slower partitions. [default: 30000]
+        /// How long to wait for uploads, at most 600000. The backup lacks the newest records of slower partitions.
+        /// [default: 30000]
         #[arg(long, value_name = "MS")]
         wait_ms: Option<u64>,
     },
@@ -48,10 +50,12 @@ pub(crate) enum StoreCommand {
     },
 }
 
-/// How a command reaches a store without a broker. The values are texts, because the errors of clap would repeat a key in them.
+/// How a command reaches a store without a broker. The values are texts, because the errors of clap would repeat a key
+/// in them.
 #[derive(Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// The store, as `levada serve` got it. Without that option it was `file://` and the folder `store` of the data directory.
+    /// The store, as `levada serve` got it. Without that option it was `file://` and the folder `store` of the data
+    /// directory.
     #[arg(long, env = "LEVADA_STORE_URL", hide_env_values = true, value_name = "URL")]
     store_url: Option<String>,
     /// The address of the S3 server, if it is not AWS. Without it, `AWS_ENDPOINT_URL` counts.

@@ -49,8 +49,8 @@ pub(crate) struct Enable {
     /// A file with a JSON Schema, or `-` for standard input. Each of its properties becomes a column.
     #[arg(long, value_name = "FILE", group = "columns")]
     schema: Option<PathBuf>,
-    /// Infer the columns from the last 1,000 records. The type of a column cannot be changed later, so whole numbers get the type
-    /// `number`, except for ids.
+    /// Infer the columns from the last 1,000 records. The type of a column cannot be changed later, so whole numbers
+    /// get the type `number`, except for ids.
     #[arg(long, group = "columns")]
     infer: bool,
     /// Take the columns that this stream or table of SQL has now.

@@ -46,8 +46,8 @@ pub(crate) struct Create {
     /// Number of partitions.
     #[arg(long, default_value_t = 1)]
     partitions: u32,
-    /// Number of nodes with a copy of each partition: the setting `replication.factor`. [default: 3, or all nodes if there are
-    /// fewer]
+    /// Number of nodes with a copy of each partition: the setting `replication.factor`. [default: 3, or all nodes if
+    /// there are fewer]
     #[arg(long, value_name = "NODES")]
     replication_factor: Option<u32>,
     /// A setting, e.g. `retention.ms=604800000`. Can be repeated. `levada topic describe` lists all settings.
@@ -68,8 +68,8 @@ pub(crate) struct TopicName {
 pub(crate) struct Compact {
     /// Name of the topic.
     name: String,
-    /// Remove damaged records, which otherwise stop the compaction of their partition. Readers still see that offsets are missing.
-    /// If you have a copy of the damaged file, restore it instead.
+    /// Remove damaged records, which otherwise stop the compaction of their partition. Readers still see that offsets
+    /// are missing. If you have a copy of the damaged file, restore it instead.
     #[arg(long)]
     accept_loss: bool,
 }
@@ -79,7 +79,8 @@ pub(crate) struct Compact {
 pub(crate) struct Alter {
     /// Name of the topic.
     name: String,
-    /// New number of partitions. Partitions above it accept no more records, and are deleted when all their records are deleted.
+    /// New number of partitions. Partitions above it accept no more records, and are deleted when all their records are
+    /// deleted.
     #[arg(long)]
     partitions: Option<u32>,
     /// A setting to change. Can be repeated.
@@ -109,7 +110,8 @@ pub(crate) struct Lookup {
     /// The key is given as base64.
     #[arg(long)]
     base64: bool,
-    /// How long to wait for the processors that write the topic, so that the value has the effect of all earlier writes.
+    /// How long to wait for the processors that write the topic, so that the value has the effect of all earlier
+    /// writes.
     #[arg(long, value_name = "MS", default_value_t = 0)]
     wait_ms: u64,
 }
@@ -336,8 +338,8 @@ fn partitions_text(partitions: u32) -> String {
     if partitions == 1 { "1 partition".to_owned() } else { format!("{partitions} partitions") }
 }
 
-/// Parses `NAME=VALUE`. Numbers and objects are JSON, and all other values are text, unless the setting takes only a boolean. The
-/// config of a module and the schema of a table can be `@FILE`.
+/// Parses `NAME=VALUE`. Numbers and objects are JSON, and all other values are text, unless the setting takes only a
+/// boolean. The config of a module and the schema of a table can be `@FILE`.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     if (name.ends_with(".config") || name == "iceberg.schema") && value.starts_with(['{', '@']) {

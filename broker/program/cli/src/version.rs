@@ -1,4 +1,5 @@
-//! What tells this build from another: its commit and its feature level. Not here: where the commit comes from (`build.rs`).
+//! What tells this build from another: its commit and its feature level. Not here: where the commit comes from
+//! (`build.rs`).
 
 use std::sync::LazyLock;
 

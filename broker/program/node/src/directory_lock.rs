@@ -1,7 +1,7 @@
 //! Locks a data directory, so that only one broker uses it. The locks end with the process.
 //!
-//! The directory itself is locked, since an operator may delete files in it while a broker runs. The lock file keeps out
-//! brokers of older versions, which lock nothing else.
+//! The directory itself is locked, since an operator may delete files in it while a broker runs. The lock file keeps
+//! out brokers of older versions, which lock nothing else.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -38,8 +38,8 @@ impl DirectoryLock {
         }
     }
 
-    /// The files of the directory `dir`, even if its path later leads to another directory. The lock lasts as long as this
-    /// is used.
+    /// The files of the directory `dir`, even if its path later leads to another directory. The lock lasts as long as
+    /// this is used.
     ///
     /// # Errors
     /// When no file descriptor is free.

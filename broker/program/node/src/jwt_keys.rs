@@ -1,4 +1,5 @@
-//! The keys that check JWTs: a JWKS file or URL, which is read again while the node runs. Not here: the checks (`levada_access`).
+//! The keys that check JWTs: a JWKS file or URL, which is read again while the node runs. Not here: the checks
+//! (`levada_access`).
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -73,7 +74,8 @@ impl JwtSettings {
 }
 
 impl JwtKeys {
-    /// Reads a file for the first time. It does not ask a URL: the broker starts and serves tokens while the provider is down.
+    /// Reads a file for the first time. It does not ask a URL: the broker starts and serves tokens while the provider
+    /// is down.
     pub(crate) fn open(settings: &JwtSettings) -> Result<Self, OptionError> {
         let path = &settings.keys;
         let keys = Self {

@@ -7,13 +7,14 @@ use levada_model::limits::{KAFKA_LISTENER_NAME_BYTES_MAX, KAFKA_LISTENERS_MAX};
 const LISTEN: &str = "--kafka-listen";
 const ADVERTISE: &str = "--kafka-advertise";
 
-/// The settings of the Kafka listeners. They share the TLS, the login, and the limit of connections and the time-outs of the HTTP
-/// server. Each setting is a list of `ADDRESS` or `NAME=ADDRESS`, separated by commas.
+/// The settings of the Kafka listeners. They share the TLS, the login, and the limit of connections and the time-outs
+/// of the HTTP server. Each setting is a list of `ADDRESS` or `NAME=ADDRESS`, separated by commas.
 #[derive(Clone, Debug, Default)]
 pub struct KafkaSettings {
     /// The addresses to listen on; none: there is no Kafka listener.
     pub listen: Option<String>,
-    /// The `host:port` that the clients of a listener get for this node; without one, the address to which they have connected.
+    /// The `host:port` that the clients of a listener get for this node; without one, the address to which they have
+    /// connected.
     pub advertise: Option<String>,
 }
 

@@ -1,5 +1,5 @@
-//! A node: one running broker. It owns the data directory, opens the engine, and starts and stops the listeners in the right
-//! order.
+//! A node: one running broker. It owns the data directory, opens the engine, and starts and stops the listeners in the
+//! right order.
 //!
 //! Not here: what a listener does (`levada_http`, `levada_kafka`), what the engine does, and the command line.
 

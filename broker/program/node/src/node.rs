@@ -1,5 +1,5 @@
-//! The life of a node: lock the data directory, listen, open the engine and the processors, join the cluster, serve, and shut
-//! down without losing anything.
+//! The life of a node: lock the data directory, listen, open the engine and the processors, join the cluster, serve,
+//! and shut down without losing anything.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -67,7 +67,8 @@ struct ForClients {
     kafka: Arc<SetOnce<Engine>>,
 }
 
-/// Starts a node without modules. It listens when this returns, and responds with 503 `starting` until the engine is open.
+/// Starts a node without modules. It listens when this returns, and responds with 503 `starting` until the engine is
+/// open.
 ///
 /// # Errors
 /// When an option is invalid, the data directory cannot be used, or the address cannot be listened on.
@@ -76,8 +77,8 @@ pub async fn start(options: NodeOptions) -> Result<Node, StartError> {
     start_with(options, Ok).await
 }
 
-/// Starts a node with modules. `open_host` opens their host once the data directory is locked; it gets the directory, and may
-/// block.
+/// Starts a node with modules. `open_host` opens their host once the data directory is locked; it gets the directory,
+/// and may block.
 ///
 /// # Errors
 /// As [`start`]. [`Node::opened`] returns the error of `open_host`.
@@ -92,7 +93,8 @@ pub async fn start_with_modules(
     node.await
 }
 
-/// Starts a node whose engine has the options that `prepare` returns, for example with another storage. `prepare` may block.
+/// Starts a node whose engine has the options that `prepare` returns, for example with another storage. `prepare` may
+/// block.
 ///
 /// # Errors
 /// As [`start`]. [`Node::opened`] returns the error of `prepare`.
@@ -299,7 +301,8 @@ impl Node {
         self.engine.get()
     }
 
-    /// Waits until the engine is open, has recovered, and is a member of its cluster. That needs a quorum of the cluster.
+    /// Waits until the engine is open, has recovered, and is a member of its cluster. That needs a quorum of the
+    /// cluster.
     ///
     /// # Errors
     /// When it could not be opened; the node then responds with 503 until it is shut down.
@@ -320,9 +323,9 @@ impl Node {
     /// First finishes the running deliveries of inlets, in at most half of `shutdown_timeout`. Then gives its
     /// leaderships to other nodes, which takes a few seconds at most.
     ///
-    /// Then stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs. Accepted
-    /// records are stored, and their requests get responses. It takes at most `shutdown_timeout`, and a little more if closing
-    /// the logs needs it.
+    /// Then stops accepting connections, lets running requests finish, ends the waiting reads, and closes the logs.
+    /// Accepted records are stored, and their requests get responses. It takes at most `shutdown_timeout`, and a little
+    /// more if closing the logs needs it.
     ///
     /// # Errors
     /// When the logs could not be closed cleanly; the next start recovers.

@@ -45,7 +45,8 @@ impl OperatorFiles {
     }
 }
 
-/// Gives a file a new line. On a full disk it reuses the space of the old one, since the operator must log in to delete topics.
+/// Gives a file a new line. On a full disk it reuses the space of the old one, since the operator must log in to delete
+/// topics.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let line = format!("{text}\n");
     write_private_file(path, line.as_bytes()).or_else(|error| overwrite(path, &line).map_err(|_| error))

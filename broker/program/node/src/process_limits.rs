@@ -83,8 +83,8 @@ pub(crate) fn default_connections(memory_bytes: usize) -> usize {
     memory_bytes / MEMORY_BYTES_PER_CONNECTION
 }
 
-/// Raises the limit of open files as far as the process may: every connection and segment needs one. Returns the limit; none
-/// means any number.
+/// Raises the limit of open files as far as the process may: every connection and segment needs one. Returns the limit;
+/// none means any number.
 fn raise_open_files_limit() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
     // macOS reports no maximum, and rejects a limit above that of its kernel.
@@ -128,7 +128,8 @@ pub fn resident_bytes() -> Option<usize> {
     size_field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
-/// The lowest limit of the process's control groups and their ancestors. `groups` has lines `ID:CONTROLLERS:PATH` (cgroups(7)).
+/// The lowest limit of the process's control groups and their ancestors. `groups` has lines `ID:CONTROLLERS:PATH`
+/// (cgroups(7)).
 fn group_memory_bytes(root: &Path, groups: &str) -> Option<usize> {
     let mut files = Vec::new();
     for (controllers, group) in groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')) {

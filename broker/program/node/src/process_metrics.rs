@@ -1,5 +1,5 @@
-//! The metrics of the process. They have the names that Prometheus's own client libraries use, so that general dashboards find them.
-//! Those that need `/proc` are absent on other systems than Linux.
+//! The metrics of the process. They have the names that Prometheus's own client libraries use, so that general
+//! dashboards find them. Those that need `/proc` are absent on other systems than Linux.
 
 use std::{fmt, fs};
 

@@ -1,4 +1,5 @@
-//! Founds a new cluster from the data directory of a stopped node. Not here: the changes of the metadata (`levada_engine`).
+//! Founds a new cluster from the data directory of a stopped node. Not here: the changes of the metadata
+//! (`levada_engine`).
 
 use std::path::Path;
 
@@ -7,7 +8,8 @@ use levada_engine::{Engine, RecoveredCluster, RecoveryLosses};
 use crate::directory_lock::DirectoryLock;
 use crate::error::StartError;
 
-/// Founds a new cluster from the data directory of a stopped node, after its cluster has lost its quorum for ever. It blocks.
+/// Founds a new cluster from the data directory of a stopped node, after its cluster has lost its quorum for ever. It
+/// blocks.
 ///
 /// # Errors
 /// When a broker uses the directory, or it is not that of a node.

@@ -1,5 +1,5 @@
-//! The connection to one server: its address, TLS, the login, and sending a request. Not here: the requests, which are in files named after
-//! their subject.
+//! The connection to one server: its address, TLS, the login, and sending a request. Not here: the requests, which are
+//! in files named after their subject.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::{Backoff, ClientError};
 
 /// Longest silence within a response: above the longest `wait_ms` and several heartbeats of a live stream.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
-/// The same for requests that wait for a backup, make the server compile a module, or make it read its whole object store, which can
-/// take days. TCP's keep-alive finds a server that is gone.
+/// The same for requests that wait for a backup, make the server compile a module, or make it read its whole object
+/// store, which can take days. TCP's keep-alive finds a server that is gone.
 const PATIENT_SILENCE_MAX: Duration = Duration::from_hours(7 * 24);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one request waits for the quota of its principal.
@@ -58,8 +58,8 @@ pub struct ClientOptions<'a> {
 }
 
 impl Client {
-    /// A client of the server at `url`, e.g. `http://127.0.0.1:8080`. It connects with the first request. The certificate of an
-    /// `https` server must be signed by an authority that the system trusts.
+    /// A client of the server at `url`, e.g. `http://127.0.0.1:8080`. It connects with the first request. The
+    /// certificate of an `https` server must be signed by an authority that the system trusts.
     ///
     /// # Errors
     /// If it is not an `http` or `https` address, or the system has no certificates of authorities.
@@ -146,8 +146,8 @@ impl Client {
         Ok(url)
     }
 
-    /// Sends a request. A response without success (2xx) is an error. A request that a quota has rejected without an effect is
-    /// sent again after its `Retry-After`.
+    /// Sends a request. A response without success (2xx) is an error. A request that a quota has rejected without an
+    /// effect is sent again after its `Retry-After`.
     pub(crate) async fn send(&self, mut request: RequestBuilder) -> Result<Response, ClientError> {
         let deadline = Instant::now() + QUOTA_WAIT_MAX;
         let mut backoff = Backoff::default();

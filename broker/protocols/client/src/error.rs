@@ -55,8 +55,8 @@ pub enum ClientError {
         /// Why not.
         reason: TlsError,
     },
-    /// The connection was lost, or the server sent nothing for too long, before the response was complete. The server may have
-    /// executed the request.
+    /// The connection was lost, or the server sent nothing for too long, before the response was complete. The server
+    /// may have executed the request.
     #[error("the connection to {url} was lost before the response was complete: {detail}")]
     Broken {
         /// The server's address.
@@ -102,8 +102,8 @@ pub enum ClientError {
         /// What is wrong with the response.
         detail: String,
     },
-    /// Some records of the transaction may be missing, or stored without an acknowledgement. It accepts no more records and cannot
-    /// be committed.
+    /// Some records of the transaction may be missing, or stored without an acknowledgement. It accepts no more records
+    /// and cannot be committed.
     #[error("transaction {transaction} can only be aborted, because an earlier request in it failed")]
     OnlyAbort {
         /// The transaction's id.
@@ -124,8 +124,9 @@ impl ClientError {
         }
     }
 
-    /// Whether the same request may succeed later: after a connection failed or was lost, or after a problem that is `retryable`.
-    /// A storage quota is the exception: it lasts until an operator or the retention makes room, so a retry would only hide it.
+    /// Whether the same request may succeed later: after a connection failed or was lost, or after a problem that is
+    /// `retryable`. A storage quota is the exception: it lasts until an operator or the retention makes room, so a
+    /// retry would only hide it.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {

@@ -1,4 +1,5 @@
-//! Requests that read records: of one partition, of a whole topic with a cursor, or a single one by its offset or key. And offsets by time.
+//! Requests that read records: of one partition, of a whole topic with a cursor, or a single one by its offset or key.
+//! And offsets by time.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -79,8 +80,8 @@ pub struct FetchedTopic {
 }
 
 impl Client {
-    /// A client whose reads of topics and partitions return only what this module passes. The module is `NAME` or `NAME@VERSION`,
-    /// and its config is JSON. Single records and the reads of groups are not filtered.
+    /// A client whose reads of topics and partitions return only what this module passes. The module is `NAME` or
+    /// `NAME@VERSION`, and its config is JSON. Single records and the reads of groups are not filtered.
     #[must_use]
     pub fn with_filter(&self, module: &str, config: &str) -> Self {
         let mut client = self.clone();
@@ -157,8 +158,8 @@ impl Client {
         response.bytes().await.map_err(|error| self.failure(error))
     }
 
-    /// Reads the last committed record with this key. The server first waits for the processors that write the topic, at most
-    /// `wait_ms`.
+    /// Reads the last committed record with this key. The server first waits for the processors that write the topic,
+    /// at most `wait_ms`.
     ///
     /// # Errors
     /// See [`ClientError`]; `no-record` if the key is missing or deleted.
@@ -166,7 +167,8 @@ impl Client {
         Ok(self.lookup_with_omissions(topic, key, wait_ms).await?.0)
     }
 
-    /// As [`lookup`](Self::lookup), with a text about the records that the topic lacks, if it is a result that lacks some.
+    /// As [`lookup`](Self::lookup), with a text about the records that the topic lacks, if it is a result that lacks
+    /// some.
     ///
     /// # Errors
     /// As for [`lookup`](Self::lookup).

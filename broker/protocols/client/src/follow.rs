@@ -1,4 +1,5 @@
-//! Follows a topic live (server-sent events). After a lost connection it connects again and continues at the same position.
+//! Follows a topic live (server-sent events). After a lost connection it connects again and continues at the same
+//! position.
 
 use std::collections::VecDeque;
 
@@ -39,7 +40,8 @@ pub struct Follow {
 }
 
 impl Client {
-    /// Follows a topic from `earliest`, `latest`, `time:MS`, `tail:N` or a cursor. The first [`next`](Follow::next) connects.
+    /// Follows a topic from `earliest`, `latest`, `time:MS`, `tail:N` or a cursor. The first [`next`](Follow::next)
+    /// connects.
     #[must_use]
     pub fn follow(&self, topic: &str, from: &str) -> Follow {
         Follow {
@@ -56,8 +58,8 @@ impl Client {
 }
 
 impl Follow {
-    /// The position after the last returned event, at first the one where the server began. To continue there, pass it to
-    /// [`Client::follow`]. None before the first response.
+    /// The position after the last returned event, at first the one where the server began. To continue there, pass it
+    /// to [`Client::follow`]. None before the first response.
     #[must_use]
     pub fn cursor(&self) -> Option<&str> {
         self.cursor.as_deref()
@@ -66,7 +68,8 @@ impl Follow {
     /// Waits for the next event. A lost connection is retried without limit; no record is repeated or left out.
     ///
     /// # Errors
-    /// If the first connection fails, or the server reports an error that is not retryable (e.g. the topic was deleted).
+    /// If the first connection fails, or the server reports an error that is not retryable (e.g. the topic was
+    /// deleted).
     #[boxed]
     pub async fn next(&mut self) -> Result<FollowEvent, ClientError> {
         loop {
@@ -116,8 +119,8 @@ impl Follow {
 
     /// Converts an event of the stream. None if it only has a cursor.
     fn convert(&mut self, event: SseEvent) -> Result<Option<FollowEvent>, ClientError> {
-        // The first event has only the cursor at which the server began. After a lost connection, `latest`, `tail:N` and `time:MS`
-        // would be other positions.
+        // The first event has only the cursor at which the server began. After a lost connection, `latest`, `tail:N`
+        // and `time:MS` would be other positions.
         let Some(data) = event.data else {
             self.set_cursor(event.id);
             return Ok(None);

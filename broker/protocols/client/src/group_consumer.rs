@@ -1,7 +1,8 @@
-//! A member of a consumer group that keeps its cursor, retries after lost connections, and joins again after the group has removed
-//! it.
+//! A member of a consumer group that keeps its cursor, retries after lost connections, and joins again after the group
+//! has removed it.
 //!
-//! Not here: heartbeats between two fetches. A consumer that processes records for longer than the session time-out must send them.
+//! Not here: heartbeats between two fetches. A consumer that processes records for longer than the session time-out
+//! must send them.
 
 use levada_api::{CommittedGroup, ErrorCode, GroupHeartbeat, GroupPlace, JoinGroup, RejectRecords};
 use tokio::time::Instant;
@@ -9,8 +10,8 @@ use tokio::time::Instant;
 use crate::retry::Backoff;
 use crate::{Client, ClientError, GroupFetched, GroupQuery};
 
-/// A consumer in a group. If it is dropped without [`leave`](Self::leave), the other members get its partitions after its session
-/// time-out.
+/// A consumer in a group. If it is dropped without [`leave`](Self::leave), the other members get its partitions after
+/// its session time-out.
 #[derive(Debug)]
 pub struct GroupConsumer {
     client: Client,
@@ -52,17 +53,18 @@ impl GroupConsumer {
         self.member.as_ref().map(|member| member.id.as_str())
     }
 
-    /// Reads the next records. If the group has removed this consumer, it joins again and continues at the committed offsets. Lost
-    /// connections and retryable errors are retried without limit.
+    /// Reads the next records. If the group has removed this consumer, it joins again and continues at the committed
+    /// offsets. Lost connections and retryable errors are retried without limit.
     ///
     /// # Errors
-    /// If the first request fails, or the server reports an error that is not retryable (e.g. the topic does not exist, or another
-    /// consumer uses the instance id).
+    /// If the first request fails, or the server reports an error that is not retryable (e.g. the topic does not exist,
+    /// or another consumer uses the instance id).
     pub async fn next(&mut self, query: &GroupQuery) -> Result<GroupFetched, ClientError> {
         self.next_retrying_if(query, &mut |_| true).await
     }
 
-    /// As [`next`](Self::next), but `retries` gets each retryable error first. So the caller can show why it waits, or give up.
+    /// As [`next`](Self::next), but `retries` gets each retryable error first. So the caller can show why it waits, or
+    /// give up.
     ///
     /// # Errors
     /// Also the error for which `retries` returns false.
@@ -90,8 +92,8 @@ impl GroupConsumer {
     /// Commits all returned records.
     ///
     /// # Errors
-    /// See [`ClientError`]. After `unknown-member` and `illegal-generation` [`next`](Self::next) still works, and the uncommitted
-    /// records are delivered again, to this consumer or to another.
+    /// See [`ClientError`]. After `unknown-member` and `illegal-generation` [`next`](Self::next) still works, and the
+    /// uncommitted records are delivered again, to this consumer or to another.
     pub async fn commit(&mut self) -> Result<CommittedGroup, ClientError> {
         let Some(member) = &self.member else { return Ok(CommittedGroup::default()) };
         let committed = self.client.commit_group_cursor(&self.group, &member.id, &member.cursor).await;
@@ -108,7 +110,8 @@ impl GroupConsumer {
         self.check_membership(committed)
     }
 
-    /// Sends records to the dead letters of their topics, and returns the positions of the dead letters. It commits nothing.
+    /// Sends records to the dead letters of their topics, and returns the positions of the dead letters. It commits
+    /// nothing.
     ///
     /// # Errors
     /// As [`commit`](Self::commit).

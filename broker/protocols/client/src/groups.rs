@@ -1,5 +1,6 @@
-//! Requests about consumer groups: those of a member, and those about a whole group and its committed offsets. The server knows a
-//! member by its id only, so each request may use another connection. [`GroupConsumer`](crate::GroupConsumer) combines them.
+//! Requests about consumer groups: those of a member, and those about a whole group and its committed offsets. The
+//! server knows a member by its id only, so each request may use another connection.
+//! [`GroupConsumer`](crate::GroupConsumer) combines them.
 
 use std::collections::BTreeMap;
 
@@ -149,7 +150,8 @@ impl Client {
     /// Commits offsets as a member. Each is the offset to read next.
     ///
     /// # Errors
-    /// As [`commit_group_cursor`](Self::commit_group_cursor), and `invalid-offset` if one is after the end of its partition.
+    /// As [`commit_group_cursor`](Self::commit_group_cursor), and `invalid-offset` if one is after the end of its
+    /// partition.
     pub async fn commit_group_offsets(
         &self,
         group: &str,

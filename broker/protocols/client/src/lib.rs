@@ -1,8 +1,8 @@
-//! A client of Levada's HTTP interface: typed requests, a [`Producer`] that batches and retries, a [`TransactionalProducer`],
-//! a [`GroupConsumer`], and [`Follow`] for live records.
+//! A client of Levada's HTTP interface: typed requests, a [`Producer`] that batches and retries, a
+//! [`TransactionalProducer`], a [`GroupConsumer`], and [`Follow`] for live records.
 //!
-//! Payloads are bytes or JSON text, never parsed trees. Not here: the types and error codes of the interface (`levada-api`), and
-//! the command line.
+//! Payloads are bytes or JSON text, never parsed trees. Not here: the types and error codes of the interface
+//! (`levada-api`), and the command line.
 
 #![warn(missing_docs)]
 

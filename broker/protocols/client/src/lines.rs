@@ -39,7 +39,8 @@ impl Lines {
         }
     }
 
-    /// The values of the lines. A line that is no `T` is an error, and the next line follows. A lost connection is the last error.
+    /// The values of the lines. A line that is no `T` is an error, and the next line follows. A lost connection is the
+    /// last error.
     pub(crate) fn into_values<T: DeserializeOwned>(self, client: Client) -> BoxStream<'static, Result<T, ClientError>> {
         let lines = stream::unfold(Some(self), async |lines| {
             let mut lines = lines?;

@@ -1,5 +1,5 @@
-//! Requests about the login: who the client is, tokens, tickets and links to the dashboard. Not here: sessions, which are for
-//! browsers.
+//! Requests about the login: who the client is, tokens, tickets and links to the dashboard. Not here: sessions, which
+//! are for browsers.
 
 use levada_api::{
     CreateTicket, CreateToken, CreatedTicket, CreatedToken, LoginCode, LoginInfo, RotateToken, Token, TokenList, Whoami,
@@ -47,7 +47,8 @@ impl Client {
         self.send(self.request(Method::DELETE, &["v1", TOKENS, id])?).await.map(drop)
     }
 
-    /// Creates a ticket, with which a web page reads some topics, runs some queries or writes some values for a short time.
+    /// Creates a ticket, with which a web page reads some topics, runs some queries or writes some values for a short
+    /// time.
     pub async fn create_ticket(&self, ticket: &CreateTicket) -> Result<CreatedTicket, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "tickets"])?.json(ticket)).await
     }

@@ -11,8 +11,8 @@ use crate::{Client, ClientError};
 const MODULES: &str = "modules";
 
 impl Client {
-    /// Uploads a version of a module, and activates it if `activate` is set. The same bytes are always the same version. Returns
-    /// whether the version is new.
+    /// Uploads a version of a module, and activates it if `activate` is set. The same bytes are always the same
+    /// version. Returns whether the version is new.
     ///
     /// # Errors
     /// See [`ClientError`]; `invalid-module` with the reason.
@@ -64,8 +64,8 @@ impl Client {
         self.send_for_json(self.patient(Method::POST, &path)?).await
     }
 
-    /// Activates a version with a trial of at most a day: the previous version repeats each call that fails, and becomes active
-    /// again if it succeeds.
+    /// Activates a version with a trial of at most a day: the previous version repeats each call that fails, and
+    /// becomes active again if it succeeds.
     ///
     /// # Errors
     /// See [`ClientError`]; `trial-not-possible` with the reason.

@@ -1,5 +1,5 @@
-//! Requests about processors: create, list, describe, pause, resume, reset, delete, queries and dry runs. The definition of a
-//! processor is a JSON text, sent unchanged.
+//! Requests about processors: create, list, describe, pause, resume, reset, delete, queries and dry runs. The
+//! definition of a processor is a JSON text, sent unchanged.
 
 use levada_api::media::JSON;
 use levada_api::{
@@ -116,14 +116,15 @@ impl Client {
         self.send_for_json(request.json(reset)).await
     }
 
-    /// Deletes a processor. With `keep_state` its positions remain, and a new processor with the same name continues there.
+    /// Deletes a processor. With `keep_state` its positions remain, and a new processor with the same name continues
+    /// there.
     pub async fn delete_processor(&self, name: &str, keep_state: bool) -> Result<(), ClientError> {
         let request = self.request(Method::DELETE, &["v1", PROCESSORS, name])?;
         self.send(request.query(&[("keep_state", keep_state)])).await.map(drop)
     }
 
-    /// Runs a definition on stored records and returns its outputs. Nothing is stored. The definition may also have `from`,
-    /// `max_records` and `compare_with`.
+    /// Runs a definition on stored records and returns its outputs. Nothing is stored. The definition may also have
+    /// `from`, `max_records` and `compare_with`.
     pub async fn dry_run_processor(&self, name: &str, definition: String) -> Result<ProcessorDryRun, ClientError> {
         let request = self.patient(Method::POST, &["v1", PROCESSORS, name, "dry-run"])?;
         self.send_for_json(request.header(CONTENT_TYPE, JSON).body(definition)).await

@@ -1,5 +1,5 @@
-//! Batches records into requests and sends them until each record is stored or rejected. Two options decide about requests: how
-//! long to wait for more records (`linger`), and how many to send at once (`batch`).
+//! Batches records into requests and sends them until each record is stored or rejected. Two options decide about
+//! requests: how long to wait for more records (`linger`), and how many to send at once (`batch`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -80,8 +80,8 @@ pub struct ProducerTotals {
     pub records: u64,
 }
 
-/// Sends records to one topic. After a drop it still sends the records that it has accepted; only [`close`](Self::close) waits for
-/// them.
+/// Sends records to one topic. After a drop it still sends the records that it has accepted; only
+/// [`close`](Self::close) waits for them.
 #[derive(Debug)]
 pub struct Producer {
     queue: mpsc::Sender<QueuedRecord>,
@@ -197,8 +197,8 @@ struct BatchSender {
 }
 
 impl BatchSender {
-    /// Sends a batch until each record has its result. Records that the server calls wrong are left out of the next request, and a
-    /// request that is too large is split in two.
+    /// Sends a batch until each record has its result. Records that the server calls wrong are left out of the next
+    /// request, and a request that is too large is split in two.
     async fn send(self: Arc<Self>, batch: Vec<QueuedRecord>) -> ProducerTotals {
         let mut totals = ProducerTotals { requests: 0, records: batch.len().try_into().expect("a batch is small") };
         let mut requests = VecDeque::from([batch]);

@@ -1,5 +1,6 @@
-//! Requests about queues: those of a worker, those about a whole queue, and those about its webhook. A worker does not join, so each
-//! request may go to another node. Not here: an accept together with outputs ([`Client::execute_and_accept`]).
+//! Requests about queues: those of a worker, those about a whole queue, and those about its webhook. A worker does not
+//! join, so each request may go to another node. Not here: an accept together with outputs
+//! ([`Client::execute_and_accept`]).
 
 use levada_api::{
     Acknowledge, Acknowledged, GroupStart, PutQueue, PutWebhook, Queue, QueueList, Receive, RefusedReceipt, ResetQueue,
@@ -58,7 +59,8 @@ impl Client {
         self.send_for_json(self.request(Method::POST, &["v1", QUEUES, queue, "receive"])?.json(receive)).await
     }
 
-    /// Accepts, releases, extends or rejects records. Returns the receipts that had no effect. An accept or a reject is safe to repeat.
+    /// Accepts, releases, extends or rejects records. Returns the receipts that had no effect. An accept or a reject is
+    /// safe to repeat.
     ///
     /// # Errors
     /// See [`ClientError`]; `lock-lost` if all receipts are refused.
@@ -73,8 +75,8 @@ impl Client {
     /// Creates a queue, or replaces all its settings. Returns whether the queue is new.
     ///
     /// # Errors
-    /// See [`ClientError`]; `queue-conflict` if it has another topic or order, and `inconsistent-protocol` if a consumer group has
-    /// the name.
+    /// See [`ClientError`]; `queue-conflict` if it has another topic or order, and `inconsistent-protocol` if a
+    /// consumer group has the name.
     pub async fn put_queue(&self, queue: &str, put: &PutQueue) -> Result<(Queue, bool), ClientError> {
         let response = self.send(self.request(Method::PUT, &["v1", QUEUES, queue])?.json(put)).await?;
         let is_new = response.status() == StatusCode::CREATED;

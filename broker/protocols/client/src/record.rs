@@ -1,4 +1,5 @@
-//! Records as this client sends and receives them. A JSON value stays the text that it is, so that every digit and space is kept.
+//! Records as this client sends and receives them. A JSON value stays the text that it is, so that every digit and
+//! space is kept.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! Requests to the schema registry. They follow Confluent's API, so all but the dry run also work with other registries.
+//! Requests to the schema registry. They follow Confluent's API, so all but the dry run also work with other
+//! registries.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +88,8 @@ impl Client {
         self.send_for_json(self.request(Method::POST, &["v1", "subjects", subject, "dry-run"])?.json(schema)).await
     }
 
-    /// Deletes one version of a subject, or all, and returns their numbers. Only softly deleted versions can be deleted permanently.
+    /// Deletes one version of a subject, or all, and returns their numbers. Only softly deleted versions can be deleted
+    /// permanently.
     pub async fn delete_versions(
         &self,
         subject: &str,
@@ -121,13 +123,15 @@ impl Client {
         self.send(request).await.map(drop)
     }
 
-    /// The mode of the registry, or the own one of a subject if it has one. Other registries have more modes than Levada.
+    /// The mode of the registry, or the own one of a subject if it has one. Other registries have more modes than
+    /// Levada.
     pub async fn registry_mode(&self, subject: Option<&str>) -> Result<Option<String>, ClientError> {
         let found = self.send_unless_missing(self.setting_request(Method::GET, "mode", subject)?).await?;
         Ok(found.map(|ModeBody { mode }| mode))
     }
 
-    /// Sets the mode of the registry or of a subject. None removes that of a subject. Where schemas exist, `IMPORT` needs `force`.
+    /// Sets the mode of the registry or of a subject. None removes that of a subject. Where schemas exist, `IMPORT`
+    /// needs `force`.
     pub async fn set_registry_mode(
         &self,
         subject: Option<&str>,

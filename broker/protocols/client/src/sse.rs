@@ -1,5 +1,5 @@
-//! Parses a `text/event-stream` while it arrives (WHATWG HTML, "Server-sent events"). Not here: the meaning of the events, and
-//! connections.
+//! Parses a `text/event-stream` while it arrives (WHATWG HTML, "Server-sent events"). Not here: the meaning of the
+//! events, and connections.
 
 use levada_model::Unmarked as _;
 
@@ -8,8 +8,8 @@ use levada_model::Unmarked as _;
 pub(crate) struct SseEvent {
     /// Its `event:`, by default `message`.
     pub(crate) name: String,
-    /// Its `data:` lines, joined by line breaks. Without data the event only changes the id; browsers do not pass such an event to
-    /// the page.
+    /// Its `data:` lines, joined by line breaks. Without data the event only changes the id; browsers do not pass such
+    /// an event to the page.
     pub(crate) data: Option<String>,
     /// The last `id:` of the stream.
     pub(crate) id: String,

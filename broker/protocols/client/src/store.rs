@@ -1,4 +1,5 @@
-//! Requests about the object store: describe it, check it, make and list backups, restore a topic, take it over, forget it.
+//! Requests about the object store: describe it, check it, make and list backups, restore a topic, take it over, forget
+//! it.
 
 use levada_api::{Backup, BackupList, RestoreTopic, RestoredTopic, Store, StoreCheck, StoredBackup};
 use reqwest::Method;
@@ -11,7 +12,8 @@ impl Client {
         self.send_for_json(self.request(Method::GET, &["v1", "store"])?).await
     }
 
-    /// Compares the store with the manifests. With `read` it checks all bytes, and with `repair` it uploads bad objects again.
+    /// Compares the store with the manifests. With `read` it checks all bytes, and with `repair` it uploads bad objects
+    /// again.
     ///
     /// # Errors
     /// See [`ClientError`]. A bad object is no error.

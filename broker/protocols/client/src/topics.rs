@@ -70,12 +70,13 @@ impl Client {
         self.send(self.request(Method::DELETE, &["v1", "topics", name])?).await.map(drop)
     }
 
-    /// Compacts a topic now, and waits for it at most 30 s. Returns the compacted partitions, and whether these are all; if not,
-    /// the server continues. With `accept_loss` damaged records are removed; without it they make the compaction fail.
+    /// Compacts a topic now, and waits for it at most 30 s. Returns the compacted partitions, and whether these are
+    /// all; if not, the server continues. With `accept_loss` damaged records are removed; without it they make the
+    /// compaction fail.
     ///
     /// # Errors
-    /// See [`ClientError`]; `not-compacted` if the topic's `cleanup.policy` is not `compact`, `damaged-records` if records are
-    /// damaged.
+    /// See [`ClientError`]; `not-compacted` if the topic's `cleanup.policy` is not `compact`, `damaged-records` if
+    /// records are damaged.
     pub async fn compact_topic(&self, name: &str, accept_loss: bool) -> Result<(CompactedTopic, bool), ClientError> {
         let request = self.request(Method::POST, &["v1", "topics", name, "compact"])?;
         let request = if accept_loss { request.query(&[("accept_loss", "true")]) } else { request };

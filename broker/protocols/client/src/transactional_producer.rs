@@ -1,5 +1,5 @@
-//! A producer of transactions. It keeps the epoch between transactions and the sequence numbers within each, and retries what is
-//! safe to retry.
+//! A producer of transactions. It keeps the epoch between transactions and the sequence numbers within each, and
+//! retries what is safe to retry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,8 +32,8 @@ pub struct Transaction<'p> {
     id: String,
     /// The number of records so far, by topic and partition.
     sequences: BTreeMap<(String, u32), i32>,
-    /// Whether a request was sent, failed or was dropped that may have stored records. Other records must not get their sequence
-    /// numbers.
+    /// Whether a request was sent, failed or was dropped that may have stored records. Other records must not get their
+    /// sequence numbers.
     is_unsure: bool,
 }
 
@@ -101,11 +101,13 @@ impl Transaction<'_> {
         &self.id
     }
 
-    /// Stores records. Readers of committed records see them after the commit. If all records name the same partition, they get
-    /// sequence numbers and the request is retried. Other requests are not repeated if they may have stored records.
+    /// Stores records. Readers of committed records see them after the commit. If all records name the same partition,
+    /// they get sequence numbers and the request is retried. Other requests are not repeated if they may have stored
+    /// records.
     ///
     /// # Errors
-    /// See [`ClientError`]. If certainly nothing was stored, the transaction can continue. Otherwise it can only be aborted.
+    /// See [`ClientError`]. If certainly nothing was stored, the transaction can continue. Otherwise it can only be
+    /// aborted.
     pub async fn produce(&mut self, topic: &str, records: &[NewRecord]) -> Result<Vec<Placed>, ClientError> {
         self.check()?;
         let may_be_stored = AtomicBool::new(false);
@@ -116,8 +118,8 @@ impl Transaction<'_> {
         placed
     }
 
-    /// Sets `may_be_stored` if an attempt fails that may have stored records. The error of the last attempt alone does not say
-    /// this.
+    /// Sets `may_be_stored` if an attempt fails that may have stored records. The error of the last attempt alone does
+    /// not say this.
     async fn try_produce(
         &mut self,
         topic: &str,
@@ -150,8 +152,8 @@ impl Transaction<'_> {
     /// Adds offsets of a group. They are committed with the transaction.
     ///
     /// # Errors
-    /// See [`Client::add_transaction_offsets`]. As after [`produce`](Self::produce), the transaction can only be aborted if the
-    /// offsets may have been added.
+    /// See [`Client::add_transaction_offsets`]. As after [`produce`](Self::produce), the transaction can only be
+    /// aborted if the offsets may have been added.
     pub async fn add_offsets(&mut self, offsets: &TransactionOffsets) -> Result<(), ClientError> {
         self.check()?;
         let may_be_added = AtomicBool::new(false);
@@ -167,12 +169,13 @@ impl Transaction<'_> {
         added.map(drop)
     }
 
-    /// Commits the transaction. After it returns, readers see the records; in a partition with an older open transaction they see
-    /// them when that one has ended.
+    /// Commits the transaction. After it returns, readers see the records; in a partition with an older open
+    /// transaction they see them when that one has ended.
     ///
     /// # Errors
-    /// See [`Client::commit_transaction`]. After `transaction-ended` the transaction was aborted, by its time-out or an operator,
-    /// and the producer can begin the next one. After a retryable error it may have been committed or aborted.
+    /// See [`Client::commit_transaction`]. After `transaction-ended` the transaction was aborted, by its time-out or an
+    /// operator, and the producer can begin the next one. After a retryable error it may have been committed or
+    /// aborted.
     pub async fn commit(self) -> Result<(), ClientError> {
         self.check()?;
         self.owner.commit(&self.id).await

@@ -1,5 +1,5 @@
-//! Requests about transactions. The server knows a transaction by its id only, so each request may use another connection.
-//! [`TransactionalProducer`](crate::TransactionalProducer) combines them.
+//! Requests about transactions. The server knows a transaction by its id only, so each request may use another
+//! connection. [`TransactionalProducer`](crate::TransactionalProducer) combines them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -90,7 +90,8 @@ impl Client {
         self.end_transaction(transaction, "commit").await
     }
 
-    /// Aborts a transaction; an operator may abort any. Returns the producer for the next one. A repeated request returns the same.
+    /// Aborts a transaction; an operator may abort any. Returns the producer for the next one. A repeated request
+    /// returns the same.
     ///
     /// # Errors
     /// See [`ClientError`]; `transaction-ended` if it was committed.
@@ -107,8 +108,8 @@ impl Client {
         self.send_for_json(self.request(Method::POST, &["v1", "transactions", transaction, end])?).await
     }
 
-    /// Executes a whole transaction with one request. With a key it is executed once if it is repeated within a day (or before the
-    /// server needs the memory of the stored response; its documentation has the limits).
+    /// Executes a whole transaction with one request. With a key it is executed once if it is repeated within a day (or
+    /// before the server needs the memory of the stored response; its documentation has the limits).
     ///
     /// # Errors
     /// See [`ClientError`]. If the problem's `effect` is `none`, nothing was stored.
@@ -149,8 +150,8 @@ impl Client {
         Ok(ExecuteResult { records: executed.records, duplicate })
     }
 
-    /// [`execute`](Self::execute) with a key, retried for at most `retry_for`. Only the response to the first attempt can be a `duplicate`: a retry
-    /// may repeat the response to an earlier attempt, which was lost.
+    /// [`execute`](Self::execute) with a key, retried for at most `retry_for`. Only the response to the first attempt
+    /// can be a `duplicate`: a retry may repeat the response to an earlier attempt, which was lost.
     ///
     /// # Errors
     /// As [`execute`](Self::execute); the error of the last attempt if the time is over.

@@ -1,7 +1,7 @@
 //! Connections: accepted up to a limit, closed when they are idle or stalled, drained at a shutdown.
 //!
-//! The time-outs of a request's head and of idle connections are checked here and not by hyper, whose one timer for both would
-//! close an idle connection as soon as a slow head.
+//! The time-outs of a request's head and of idle connections are checked here and not by hyper, whose one timer for
+//! both would close an idle connection as soon as a slow head.
 
 mod activity;
 mod body;
@@ -52,8 +52,8 @@ use permits::WaitingConnections;
 const HEADERS_ON_STACK: usize = 100;
 /// How many times the headers and bytes of our limits hyper accepts, so that the response can be a problem.
 const HEAD_SLACK_FACTOR: usize = 4;
-/// Most bytes that hyper reads ahead, unless the head may be larger. It also buffers so many of a response, and the piece that
-/// exceeds it, before the socket accepts them: this is what a reader that stalls costs here.
+/// Most bytes that hyper reads ahead, unless the head may be larger. It also buffers so many of a response, and the
+/// piece that exceeds it, before the socket accepts them: this is what a reader that stalls costs here.
 const BUFFER_BYTES: usize = 128 << 10;
 /// How long to wait after the system could not accept a connection, mostly because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -138,8 +138,8 @@ impl Acceptor {
         }
     }
 
-    /// The next connection that has a permit. While all permits are used and no connection is idle, one more waits here and the
-    /// others in the system's queue. A node with peers continues to accept, to find their connections.
+    /// The next connection that has a permit. While all permits are used and no connection is idle, one more waits here
+    /// and the others in the system's queue. A node with peers continues to accept, to find their connections.
     async fn accept(
         &self,
         listener: &TcpListener,
@@ -211,12 +211,14 @@ impl Acceptor {
         let client = Arc::new(Client::new(remote, local, stream.is_tls(), stream.client_identity()));
         let info = ConnectionInfo { remote, node_key: stream.node_key(), client, permit, phase: self.phase.clone() };
         let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
-        // hyper keeps room for this future as long as the connection lives. A stream needs that room only for its start.
+        // hyper keeps room for this future as long as the connection lives. A stream needs that room only for its
+        // start.
         let service = service_fn(|request| Box::pin(self.respond(request, &info, &activity, Busy::begin(&activity))));
         let mut connection = pin!(self.http.serve_connection(io, service).with_upgrades());
         let mut is_draining = false;
         loop {
-            // The set polls its future only after that was woken. Otherwise each request would take locks that all connections share.
+            // The set polls its future only after that was woken. Otherwise each request would take locks that all
+            // connections share.
             let mut watcher = FuturesUnordered::new();
             watcher.push(self.until_closing(&activity, is_draining));
             tokio::select! {
@@ -342,8 +344,8 @@ fn http(options: &ServerOptions) -> http1::Builder {
     http
 }
 
-/// Limits the data that the system buffers for a client. The socket accepts more only after half of it was sent, so this
-/// also decides how slowly a client may read.
+/// Limits the data that the system buffers for a client. The socket accepts more only after half of it was sent, so
+/// this also decides how slowly a client may read.
 #[cfg(target_os = "linux")]
 fn limit_unsent(stream: &TcpStream) -> io::Result<()> {
     const UNSENT_BYTES: u32 = 128 << 10;

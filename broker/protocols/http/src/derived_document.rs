@@ -162,8 +162,8 @@ fn add_registry_media(operation: &mut Value) {
     }
 }
 
-/// The schemes are named once for all operations, and as optional. Some generators would otherwise require a token for each call,
-/// and a `ticket` parameter would change the signatures of their methods.
+/// The schemes are named once for all operations, and as optional. Some generators would otherwise require a token for
+/// each call, and a `ticket` parameter would change the signatures of their methods.
 fn add_security(document: &mut Value) {
     document["security"] = json!([{ "token": [] }, { "basic": [] }, { "ticket": [] }, {}]);
     document["components"]["securitySchemes"] = json!({
@@ -280,8 +280,8 @@ fn bound_integers(value: &mut Value) {
     }
 }
 
-/// Generators create a map for an object with any properties. Java clients send `{}` for an absent map, which would change a
-/// setting. With a pattern they create a plain object, and send nothing if it is absent.
+/// Generators create a map for an object with any properties. Java clients send `{}` for an absent map, which would
+/// change a setting. With a pattern they create a plain object, and send nothing if it is absent.
 fn open_free_objects(value: &mut Value) {
     match value {
         Value::Object(object) => {

@@ -91,7 +91,8 @@ impl Site {
         is_tls || self.public_origin.as_ref().is_some_and(|origin| origin.starts_with("https:"))
     }
 
-    /// Warns once if a request to a server without a login seems to come through a proxy, which makes every client look local.
+    /// Warns once if a request to a server without a login seems to come through a proxy, which makes every client look
+    /// local.
     pub(crate) fn watch_for_proxy(&self, headers: &HeaderMap) {
         if self.is_local
             && !self.has_proxy.load(Ordering::Relaxed)

@@ -1,4 +1,5 @@
-//! Metrics for Prometheus: those of HTTP are counted here. The child modules read all others for each request of the page.
+//! Metrics for Prometheus: those of HTTP are counted here. The child modules read all others for each request of the
+//! page.
 
 mod bounded;
 mod cluster;

@@ -184,7 +184,8 @@ pub struct ServerOptions {
     pub sse_heartbeat: Duration,
     /// How often a WebSocket is pinged; a peer that misses two pings is dropped.
     pub ws_ping_interval: Duration,
-    /// How long a WebSocket's peer may read nothing before its subscriptions end, and again before the connection is closed.
+    /// How long a WebSocket's peer may read nothing before its subscriptions end, and again before the connection is
+    /// closed.
     pub ws_slow_reader_timeout: Duration,
     /// The files of the dashboard. Without any, the server has a plain page instead.
     pub dashboard: WebFiles,

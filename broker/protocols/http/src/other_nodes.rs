@@ -1,5 +1,6 @@
-//! What only the server of a node knows, and the others ask it for: its latest metric sample, its WebSockets and event streams,
-//! its rejected writes and its queries. A node that does not answer soon is named as missing, and fails nothing.
+//! What only the server of a node knows, and the others ask it for: its latest metric sample, its WebSockets and event
+//! streams, its rejected writes and its queries. A node that does not answer soon is named as missing, and fails
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Calls between nodes over HTTP, on the port that clients use: `POST /peer/v1/CALL`, with one message as each body. In a secured cluster
-//! they have the TLS of nodes, whatever the clients have.
+//! Calls between nodes over HTTP, on the port that clients use: `POST /peer/v1/CALL`, with one message as each body. In
+//! a secured cluster they have the TLS of nodes, whatever the clients have.
 //!
 //! Not here: what the calls mean (`levada_engine`), and the permits of their connections (`connection`).
 
@@ -52,8 +52,8 @@ fn join_proof(headers: &http::HeaderMap) -> &str {
     headers.get(JOIN_PROOF).and_then(|proof| proof.to_str().ok()).unwrap_or_default()
 }
 
-/// Reads a whole body, with one copy. Even a single piece is copied: it is a part of the connection's buffer, and a small batch in
-/// the tail cache would keep all of that.
+/// Reads a whole body, with one copy. Even a single piece is copied: it is a part of the connection's buffer, and a
+/// small batch in the tail cache would keep all of that.
 async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, axum::BoxError> {
     let mut body = Limited::new(body, bytes_max);
     let mut pieces = Vec::new();

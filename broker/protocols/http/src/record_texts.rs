@@ -1,5 +1,5 @@
-//! The JSON of a [feed's](levada_queries::Feeds) reads. The first viewer that needs a form writes it, and all others send that text.
-//! Subscriptions that are behind the feed share their texts too (`replays`).
+//! The JSON of a [feed's](levada_queries::Feeds) reads. The first viewer that needs a form writes it, and all others
+//! send that text. Subscriptions that are behind the feed share their texts too (`replays`).
 //!
 //! Not here: which reads a viewer gets (`routes::read::fed_reader`), and frames and credit (`routes::ws`).
 
@@ -38,7 +38,8 @@ pub(crate) struct RecordObjects {
     records: Box<[(Offset, usize)]>,
 }
 
-/// The events of all records of a read. Their ids are cursors, so they fit only the streams that have the same positions.
+/// The events of all records of a read. Their ids are cursors, so they fit only the streams that have the same
+/// positions.
 pub(crate) struct Events {
     pub(crate) before: Positions,
     pub(crate) text: Bytes,
@@ -128,8 +129,8 @@ impl TextRead {
         self.left.clone().next().map(|index| self.objects.range_of(index).len())
     }
 
-    /// Takes the next record. Until they have `enough_bytes`, also takes those after it whose size `is_allowed`. Returns their number
-    /// and text.
+    /// Takes the next record. Until they have `enough_bytes`, also takes those after it whose size `is_allowed`.
+    /// Returns their number and text.
     ///
     /// # Panics
     /// If no record is left.

@@ -1,4 +1,5 @@
-//! Writes the records of one read as JSON objects, decoded if their topic has schemas. Not here: the responses around them.
+//! Writes the records of one read as JSON objects, decoded if their topic has schemas. Not here: the responses around
+//! them.
 
 use levada_api::{DecodedPart, RecordOut, Rendering, ValueForm};
 use levada_engine::{Decoder, Fetched};

@@ -1,5 +1,5 @@
-//! Why writes were rejected, or stored only in part. Many senders read only the status, so an operator must find the cause elsewhere:
-//! in the log, and in the description of the topic. Not here: the metric (`metrics`).
+//! Why writes were rejected, or stored only in part. Many senders read only the status, so an operator must find the
+//! cause elsewhere: in the log, and in the description of the topic. Not here: the metric (`metrics`).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! The newest metric samples. Each is serialized once, and all viewers share its bytes. A viewer has no queue, only the time of
-//! the last sample that it got.
+//! The newest metric samples. Each is serialized once, and all viewers share its bytes. A viewer has no queue, only the
+//! time of the last sample that it got.
 //!
 //! Not here: how samples are taken and sent (`routes/activity`).
 

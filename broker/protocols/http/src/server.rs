@@ -24,8 +24,8 @@ use crate::peers::{HttpPeers, PeerEndpoint};
 use crate::routes::{file_paths, router, take_samples};
 use crate::state::AppState;
 
-/// Connections that the system accepts before the server does, if its own limit (`net.core.somaxconn`) allows as many. It drops
-/// further ones, and their clients try again only after a second; 128 are too few when hundreds come at once.
+/// Connections that the system accepts before the server does, if its own limit (`net.core.somaxconn`) allows as many.
+/// It drops further ones, and their clients try again only after a second; 128 are too few when hundreds come at once.
 const LISTEN_QUEUE: i32 = 4_096;
 
 /// Why a server did not start.
@@ -127,8 +127,8 @@ impl Server {
         let _ = timeout_at(deadline, self.state.finish_deliveries()).await;
     }
 
-    /// Stops accepting connections, and waits for at most `time_max` until the running requests have finished. Then it notifies
-    /// the responses without an end that the engine will close.
+    /// Stops accepting connections, and waits for at most `time_max` until the running requests have finished. Then it
+    /// notifies the responses without an end that the engine will close.
     ///
     /// The deliveries of inlets have time until `deliveries_end`.
     #[boxed]

@@ -51,7 +51,8 @@ pub(crate) struct WsTimes {
 #[derive(Clone, Copy)]
 pub(crate) struct HasQuota;
 
-/// The extension of a request for a ticket whose principal has used up its requests. The route admits it only for a quiet subject.
+/// The extension of a request for a ticket whose principal has used up its requests. The route admits it only for a
+/// quiet subject.
 #[derive(Clone, Copy)]
 pub(crate) struct NeedsReserve(pub(crate) QuotaExceeded);
 
@@ -121,7 +122,8 @@ impl AppState {
         }))
     }
 
-    /// Returns when the engine is open, or after the heartbeat interval, in which an event stream has to send something.
+    /// Returns when the engine is open, or after the heartbeat interval, in which an event stream has to send
+    /// something.
     pub(crate) async fn wait_until_open(&self) {
         // If the engine is still not open, the request gets an error.
         let _ = timeout(self.0.heartbeat, self.0.backend.wait()).await;

@@ -1,9 +1,10 @@
-//! The table of all APIs with their handlers. A handler converts its request, calls the engine, and converts the result.
+//! The table of all APIs with their handlers. A handler converts its request, calls the engine, and converts the
+//! result.
 //!
 //! A response has each requested topic and partition, in the order of the request, also if they have errors.
 //!
-//! The engine often returns without waiting. So a loop with much work for each element calls `consume_budget`, which lets other
-//! connections use the thread.
+//! The engine often returns without waiting. So a loop with much work for each element calls `consume_budget`, which
+//! lets other connections use the thread.
 
 mod access;
 mod acknowledgements;
@@ -180,7 +181,8 @@ pub(crate) fn is_open(api: &Api) -> bool {
         .contains(&api.key)
 }
 
-/// Decodes a request, and adds its elements to `memory`. Bytes after it are ignored, as in Kafka: librdkafka sends some.
+/// Decodes a request, and adds its elements to `memory`. Bytes after it are ignored, as in Kafka: librdkafka sends
+/// some.
 pub(crate) fn decode<R: ApiRequest>(
     version: i16,
     body: BytesMut,

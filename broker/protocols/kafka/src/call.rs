@@ -89,7 +89,8 @@ impl Call<'_> {
         Ok(self.engine.authorize(self.who, operation, resource)?)
     }
 
-    /// Waits, once in a request, until this node has the changes that were made through other nodes. Returns whether it has.
+    /// Waits, once in a request, until this node has the changes that were made through other nodes. Returns whether it
+    /// has.
     pub(crate) async fn catch_up(&self) -> bool {
         let confirmed = async { timeout(CATCH_UP_WAIT, self.engine.confirm_metadata()).await == Ok(Ok(())) };
         *self.caught_up.get_or_init(|| confirmed).await
@@ -162,7 +163,8 @@ impl Call<'_> {
     }
 }
 
-/// Checks the name of a topic. For Kafka clients the broker's own topics do not exist: their records have other formats.
+/// Checks the name of a topic. For Kafka clients the broker's own topics do not exist: their records have other
+/// formats.
 pub(crate) fn topic_name(name: &str) -> Result<TopicName, Failure> {
     let name = TopicName::new(name).map_err(|error| Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error))?;
     if name.is_internal() { Err(TopicError::NotFound(name).into()) } else { Ok(name) }

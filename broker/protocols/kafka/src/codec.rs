@@ -1,7 +1,7 @@
 //! Kafka's wire format: values, structures, and the headers of frames. Not here: the messages, and sockets.
 //!
-//! From some version on, a message is *flexible* (KIP-482): lengths are variable-length numbers, and every structure ends
-//! with tagged fields.
+//! From some version on, a message is *flexible* (KIP-482): lengths are variable-length numbers, and every structure
+//! ends with tagged fields.
 
 mod decoder;
 mod encoder;

@@ -38,12 +38,13 @@ use input::Input;
 use throttle::Throttle;
 
 const IDLE_MAX: Duration = Duration::from_millis(limits::KAFKA_IDLE_MS_MAX);
-/// How long a closing connection discards input. With unread input the system would reset the connection, and the client
-/// could lose its last responses.
+/// How long a closing connection discards input. With unread input the system would reset the connection, and the
+/// client could lose its last responses.
 const LINGER: Duration = Duration::from_millis(200);
 /// If the checks of a produce take longer than this, they end when the client leaves.
 const PRODUCE_PATIENCE: Duration = Duration::from_secs(1);
-/// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the log.
+/// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the
+/// log.
 const WARNINGS_A_SECOND_MAX: u32 = 10;
 
 pub(crate) struct Shared {
@@ -99,7 +100,8 @@ enum PendingResponse {
     Raw(Bytes),
 }
 
-/// Serves a connection whose first bytes have arrived, until it ends. It calls `admit` once, when the client needs no further login.
+/// Serves a connection whose first bytes have arrived, until it ends. It calls `admit` once, when the client needs no
+/// further login.
 pub(crate) async fn serve(
     shared: &Shared,
     socket: TcpStream,
@@ -177,7 +179,8 @@ impl Shared {
         }
     }
 
-    /// Waits for the first bytes of a new connection, and returns whether they have come. A client that has to log in gets less time.
+    /// Waits for the first bytes of a new connection, and returns whether they have come. A client that has to log in
+    /// gets less time.
     pub(crate) async fn wait_for_start(&self, socket: &TcpStream) -> bool {
         let needs_login = self.engine.get().is_some_and(Engine::needs_login);
         let wait_max = if needs_login { self.options.read_timeout } else { IDLE_MAX };
@@ -266,7 +269,8 @@ impl Connection<'_> {
         if !api::is_open(start.api) && login.is_missing(engine) {
             return Err(login.missing_for(start.api.name));
         }
-        // After a large request, the next one of this connection counts as large too. So the reserve is for the other connections.
+        // After a large request, the next one of this connection counts as large too. So the reserve is for the other
+        // connections.
         let who = login.who();
         let bytes = start.length.max(sizes.last_produce);
         let throttle = Throttle::pass(engine, who, start.api, bytes, IDLE_MAX).await?;

@@ -1,7 +1,7 @@
 //! The Kafka wire protocol: Kafka's clients and tools use the same engine as the HTTP server.
 //!
-//! `api` has the table of all requests and their handlers, `connection` their order and limits, and `login` the client's
-//! identity. Not here: what a request does to topics, groups and transactions (`levada_engine`).
+//! `api` has the table of all requests and their handlers, `connection` their order and limits, and `login` the
+//! client's identity. Not here: what a request does to topics, groups and transactions (`levada_engine`).
 
 mod api;
 mod call;

@@ -116,7 +116,8 @@ impl Connections {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    /// At the limit, a new connection replaces the oldest one that is silent or has not logged in. If there is none, the new one is closed.
+    /// At the limit, a new connection replaces the oldest one that is silent or has not logged in. If there is none,
+    /// the new one is closed.
     async fn add(&mut self, stream: TcpStream, peer: SocketAddr, endpoint: usize) {
         let connections_max = self.shared.options.max_connections;
         let is_full = self.tasks.len() >= connections_max;
@@ -163,7 +164,8 @@ fn bind(address: &mut SocketAddr) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Accepts at any socket, and sets `place` to it. The search begins after `place`, so that a busy socket delays no other.
+/// Accepts at any socket, and sets `place` to it. The search begins after `place`, so that a busy socket delays no
+/// other.
 async fn accept(sockets: &[TcpListener], place: &mut usize) -> io::Result<(TcpStream, SocketAddr)> {
     let accepted = poll_fn(|context| {
         for _ in sockets {

@@ -203,8 +203,8 @@ impl ClientLogin {
         }
     }
 
-    /// Returns when the connection has to close: the client has not logged in by `deadline`, its credential has expired, was
-    /// revoked or replaced, or the broker has begun to need a login.
+    /// Returns when the connection has to close: the client has not logged in by `deadline`, its credential has
+    /// expired, was revoked or replaced, or the broker has begun to need a login.
     pub(crate) async fn until_ended(&self, engine: &Engine, deadline: Instant) -> ConnectionError {
         let is_missing = self.is_missing(engine);
         tokio::select! {
@@ -281,8 +281,8 @@ fn challenge(engine: &Engine, mechanism: ScramMechanism, start: ScramStart) -> (
     (start.challenge(&Uuid::new_v4().simple().to_string(), salt, iterations), keys)
 }
 
-/// The salt for an unknown user, who must not be told apart before the proof. It looks like a real one, and is the same in each
-/// attempt and at each node. Only clients that have logged in know the id of the cluster.
+/// The salt for an unknown user, who must not be told apart before the proof. It looks like a real one, and is the same
+/// in each attempt and at each node. Only clients that have logged in know the id of the cluster.
 fn invent_salt(engine: &Engine, mechanism: ScramMechanism, user: &str) -> Vec<u8> {
     if user.parse::<CredentialId>().is_ok() {
         // The salt of a token is its id.

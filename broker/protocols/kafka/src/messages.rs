@@ -1,7 +1,7 @@
 //! The requests and responses of Kafka 4.3, a module for each API. Kafka's protocol guide explains the fields.
 //!
-//! A field is declared as `name: Type [versions] null [versions] tag N = default`; the last three parts are optional. In
-//! a version without the field, a decoded message has the default, and an encoded message omits it.
+//! A field is declared as `name: Type [versions] null [versions] tag N = default`; the last three parts are optional.
+//! In a version without the field, a decoded message has the default, and an encoded message omits it.
 
 /// Declares the API of the `Request` and the `Response` beside it.
 macro_rules! api {

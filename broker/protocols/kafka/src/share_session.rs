@@ -1,7 +1,7 @@
 //! The share sessions of a node (KIP-932): the partitions that each member fetches, and the id of its locks.
 //!
-//! A request finds its session by queue and member id, on any connection of the same principal. The connection that has opened a
-//! session matters only because its end closes the session.
+//! A request finds its session by queue and member id, on any connection of the same principal. The connection that has
+//! opened a session matters only because its end closes the session.
 //!
 //! Not here: which records are locked. Only the coordinator of the queue knows that.
 

@@ -1,7 +1,9 @@
-//! Makes a backup: the offsets of groups, then the ranges of offsets of partitions, then an image whose rows reach the ends of these ranges.
+//! Makes a backup: the offsets of groups, then the ranges of offsets of partitions, then an image whose rows reach the
+//! ends of these ranges.
 //!
 //! In this order no group is ahead of the records. Any node may make one: the metadata put all backups in one order.
-//! Not here: when backups are made (`schedule`), the moment at which processors agree (`cut`), and their object (`format`).
+//! Not here: when backups are made (`schedule`), the moment at which processors agree (`cut`), and their object
+//! (`format`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +37,8 @@ const FURTHER_WAIT_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupMade {
     pub id: BackupId,
-    /// It has all records of tiered topics that were committed before this time, except in the partitions that are behind.
+    /// It has all records of tiered topics that were committed before this time, except in the partitions that are
+    /// behind.
     pub time: Timestamp,
     /// The tiered partitions whose leaders did not upload all these records in time.
     pub behind: Vec<(TopicName, PartitionIndex)>,
@@ -192,7 +195,8 @@ fn upload_target(&SavedRange { topic, partition, log_start, high_watermark, .. }
     (log_start < high_watermark).then_some(UploadTarget { topic, partition, offset: high_watermark })
 }
 
-/// `unreached` is sorted as the saved ranges are. The row of a compacted topic can be among them although it ends beyond its saved range.
+/// `unreached` is sorted as the saved ranges are. The row of a compacted topic can be among them although it ends
+/// beyond its saved range.
 fn is_behind(image: &Image, range: SavedRange, unreached: &[UploadTarget]) -> bool {
     let is_unreached =
         unreached.binary_search_by_key(&(range.topic, range.partition), |other| (other.topic, other.partition)).is_ok();
@@ -200,8 +204,8 @@ fn is_behind(image: &Image, range: SavedRange, unreached: &[UploadTarget]) -> bo
     row.is_some_and(|row| !range.is_confirmed || is_unreached || row.end.max(range.log_start) < range.high_watermark)
 }
 
-/// Adds a backup to the metadata, and returns an image in which it is the newest one. So a later backup has a later image, and
-/// what the oldest kept one no longer reaches, none of them does.
+/// Adds a backup to the metadata, and returns an image in which it is the newest one. So a later backup has a later
+/// image, and what the oldest kept one no longer reaches, none of them does.
 async fn add_backup(
     engine: &EngineHandle,
     who: &Principal,

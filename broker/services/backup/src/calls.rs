@@ -121,7 +121,8 @@ impl BackupService {
         }
     }
 
-    /// Makes this cluster the owner of the store, which stops the other one. It changes nothing if this cluster is the owner.
+    /// Makes this cluster the owner of the store, which stops the other one. It changes nothing if this cluster is the
+    /// owner.
     ///
     /// # Errors
     /// [`BackupError::Conflict`] if the store may lose, or has lost, objects that this cluster needs.

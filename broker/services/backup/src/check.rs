@@ -1,7 +1,8 @@
-//! The one check of whether a store is whole: it compares the store with the manifests. Sweeps, backups, take-overs, dry runs,
-//! restores and `levada store verify` all use it.
+//! The one check of whether a store is whole: it compares the store with the manifests. Sweeps, backups, take-overs,
+//! dry runs, restores and `levada store verify` all use it.
 //!
-//! It needs no engine, and changes nothing. Not here: what a running cluster checks and remembers (`health`), and repairs (`repair`).
+//! It needs no engine, and changes nothing. Not here: what a running cluster checks and remembers (`health`), and
+//! repairs (`repair`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,8 @@ use crate::reach::{Content, Needed, Reached, Row, list_topic};
 /// Most objects that a check has in memory.
 const READS_MAX: usize = 4;
 
-/// The objects of which a check reads all bytes. It always reads manifests, and compares the sizes of the other objects.
+/// The objects of which a check reads all bytes. It always reads manifests, and compares the sizes of the other
+/// objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
     Sizes,
@@ -67,8 +69,8 @@ impl<'a> Check<'a> {
         Self { store, depth, suspects, calls: Semaphore::new(CALLS_MAX), reads: Semaphore::new(READS_MAX) }
     }
 
-    /// Checks the tiers and tables of some topics, or of all. An object that several images reach counts once. `progress` gets the
-    /// number of checked rows, and that of all.
+    /// Checks the tiers and tables of some topics, or of all. An object that several images reach counts once.
+    /// `progress` gets the number of checked rows, and that of all.
     #[boxed]
     pub(crate) async fn topics(
         &self,

@@ -1,7 +1,9 @@
-//! The *cut* of a backup: the positions of all processors, and the ends of the topics that they write, from a moment at which no task
-//! has uncommitted work. A restore ends these topics there. Design: `broker/docs/internals/design/store.md`.
+//! The *cut* of a backup: the positions of all processors, and the ends of the topics that they write, from a moment at
+//! which no task has uncommitted work. A restore ends these topics there. Design:
+//! `broker/docs/internals/design/store.md`.
 //!
-//! Nothing here fails a backup: what cannot be confirmed is left out of the cut. Not here: what a restore makes of that (`fit`).
+//! Nothing here fails a backup: what cannot be confirmed is left out of the cut. Not here: what a restore makes of that
+//! (`fit`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -138,8 +140,8 @@ impl OpenCut {
         self.keep_tables(image);
     }
 
-    /// Gives the tables of written topics their rows from before the cut, so that none has rows that a processor writes again. Not
-    /// if another backup has come between, because the sweep relies on later backups having later rows.
+    /// Gives the tables of written topics their rows from before the cut, so that none has rows that a processor writes
+    /// again. Not if another backup has come between, because the sweep relies on later backups having later rows.
     fn keep_tables(&self, image: &mut Image) {
         let [before, now] = [&self.image, &*image].map(|image| image.store.as_ref().map_or(0, |own| own.last_number()));
         if before + 1 != now {
@@ -183,8 +185,8 @@ async fn read_positions(engine: &EngineHandle, name: &ProcessorName) -> Option<S
     Some(group)
 }
 
-/// Gives the internal topics of processors a tier. With the default store they have one only while a topic of a user has, so that
-/// they alone keep no other node from joining.
+/// Gives the internal topics of processors a tier. With the default store they have one only while a topic of a user
+/// has, so that they alone keep no other node from joining.
 async fn set_internal_tiers(engine: &EngineHandle) {
     let image = engine.image();
     let is_wanted = engine.store().is_some_and(|store| store.has_url)

@@ -35,7 +35,8 @@ impl Fit<'_> {
         Some(start..end.max(start))
     }
 
-    /// The offsets of a restored partition. One whose records are all lost begins after them, so that no offset gets a second record.
+    /// The offsets of a restored partition. One whose records are all lost begins after them, so that no offset gets a
+    /// second record.
     pub(crate) fn offsets(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
         let end = self.saved_offsets(topic, partition).end;
         self.stored(topic, partition).unwrap_or(end..end)
@@ -110,7 +111,8 @@ impl Fit<'_> {
         misfits
     }
 
-    /// The processors that a better backup would restore better. A topic without a tier is in no backup, and does not count.
+    /// The processors that a better backup would restore better. A topic without a tier is in no backup, and does not
+    /// count.
     pub(crate) fn behind_processors(self) -> Vec<ProcessorName> {
         let is_behind = |name: &&ProcessorName| {
             self.loses_state(name)

@@ -1,7 +1,7 @@
 //! What a running cluster checks in its store, and where it keeps the result. Not here: the check itself (`check`).
 //!
-//! The result is in the metadata, so all nodes show it, also after a restart. Until all nodes know that part of the metadata, each
-//! keeps its own results in memory.
+//! The result is in the metadata, so all nodes show it, also after a restart. Until all nodes know that part of the
+//! metadata, each keeps its own results in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,7 +111,8 @@ impl Health {
         Ok(())
     }
 
-    /// An object counts as bad only if a later image still needs it: during a long check, a sweep may delete what the first one had.
+    /// An object counts as bad only if a later image still needs it: during a long check, a sweep may delete what the
+    /// first one had.
     async fn check(
         &self,
         store: &Store,

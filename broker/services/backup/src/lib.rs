@@ -1,8 +1,10 @@
-//! Backups of a cluster in the object store. This crate also checks that the store is whole, deletes what no backup needs, and
-//! builds a new cluster from a backup.
+//! Backups of a cluster in the object store. This crate also checks that the store is whole, deletes what no backup
+//! needs, and builds a new cluster from a backup.
 //!
-//! [`BackupService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no engine.
-//! Not here: uploads and cold reads (the engine), the store's client (`levada_object_store`), and the tasks of tables (`levada_tables`).
+//! [`BackupService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no
+//! engine.
+//! Not here: uploads and cold reads (the engine), the store's client (`levada_object_store`), and the tasks of tables
+//! (`levada_tables`).
 
 // What is in the store.
 mod check;

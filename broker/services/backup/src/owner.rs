@@ -1,7 +1,8 @@
-//! Which cluster may write to a store and delete from it. The names in `backups/` decide that, without a conditional PUT.
+//! Which cluster may write to a store and delete from it. The names in `backups/` decide that, without a conditional
+//! PUT.
 //!
-//! A sweep writes its floor and then looks for claims; a new owner writes its claim and then looks for floors. So at least one
-//! of them sees the other, and gives up.
+//! A sweep writes its floor and then looks for claims; a new owner writes its claim and then looks for floors. So at
+//! least one of them sees the other, and gives up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The objects that the rows of an image reach. Not here: whether they are whole (`check`), and what is deleted (`sweep`).
+//! The objects that the rows of an image reach. Not here: whether they are whole (`check`), and what is deleted
+//! (`sweep`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;

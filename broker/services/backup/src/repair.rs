@@ -1,7 +1,8 @@
 //! `levada store verify`: a check on request, and the repair of what it finds.
 //!
-//! A repair first writes each bad object again under its own name, which also mends the older backups. Where that fails, the leader
-//! uploads its whole log. A new backup then replaces a bad one. Not here: reading the disks (`levada_engine`).
+//! A repair first writes each bad object again under its own name, which also mends the older backups. Where that
+//! fails, the leader uploads its whole log. A new backup then replaces a bad one. Not here: reading the disks
+//! (`levada_engine`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +84,8 @@ pub(crate) async fn verify(
 }
 
 impl Repairs<'_> {
-    /// A version hint is in no manifest, and no backup needs it. But only the next commit of its table would write it again.
+    /// A version hint is in no manifest, and no backup needs it. But only the next commit of its table would write it
+    /// again.
     async fn write_missing_hints(&self) -> Result<Vec<BadObject>, BackupError> {
         let image = self.health.engine.image();
         if !image.owns_store() {

@@ -1,7 +1,7 @@
 //! Builds the data directory of a new cluster from a backup.
 //!
-//! The claim stops the old cluster, so it comes after all that can fail slowly: the check, and the downloads. The metadata come
-//! last: no broker starts from half a restore. Not here: what the new cluster has (`plan`).
+//! The claim stops the old cluster, so it comes after all that can fail slowly: the check, and the downloads. The
+//! metadata come last: no broker starts from half a restore. Not here: what the new cluster has (`plan`).
 
 mod plan;
 mod report;
@@ -33,8 +33,8 @@ use crate::format::{self, Backup, BackupObject, CALLS_MAX};
 use crate::owner::{check_floors, claim, find_backup, withdraw};
 use crate::reach::manifest_facts;
 
-/// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the metadata
-/// that a failed restore did not finish.
+/// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the
+/// metadata that a failed restore did not finish.
 const HARMLESS_NAMES: [&str; 4] = ["levada.lock", "lost+found", "store", "metadata.redb.new"];
 /// Most partitions that are downloaded at the same time. Each has one object in memory.
 const DOWNLOADS_MAX: usize = 4;
@@ -56,7 +56,8 @@ pub struct RestoreOptions {
     pub clock: Arc<dyn Clock>,
     /// Whether to end after the check. A dry run writes nothing, and does not read the data directory.
     pub dry_run: bool,
-    /// Whether the check reads all bytes. Otherwise it reads the manifests and what is downloaded, and compares the other sizes.
+    /// Whether the check reads all bytes. Otherwise it reads the manifests and what is downloaded, and compares the
+    /// other sizes.
     pub reads_all: bool,
     /// Whether it restores the rest if objects are missing or damaged.
     pub skips_damaged: bool,

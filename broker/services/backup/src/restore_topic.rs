@@ -1,7 +1,8 @@
 //! Restores one topic of a backup into the running cluster.
 //!
-//! The new topic has a new id and its own copy of the records, so nothing that happens to the original or to the backup reaches
-//! it. One command creates the topic when the copy is complete. Not here: the restore of a whole cluster (`restore`).
+//! The new topic has a new id and its own copy of the records, so nothing that happens to the original or to the backup
+//! reaches it. One command creates the topic when the copy is complete. Not here: the restore of a whole cluster
+//! (`restore`).
 
 mod copy;
 mod error;
@@ -56,8 +57,8 @@ struct Prepared {
 }
 
 impl BackupService {
-    /// Creates a topic with the settings and records that a backup has of one. A node restores one topic at a time. The copy ends
-    /// if the caller stops waiting, or loses a permission.
+    /// Creates a topic with the settings and records that a backup has of one. A node restores one topic at a time. The
+    /// copy ends if the caller stops waiting, or loses a permission.
     ///
     /// # Errors
     /// See [`RestoreTopicError`]. No topic was created, unless the error says that an effect is possible.

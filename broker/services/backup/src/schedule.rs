@@ -1,5 +1,5 @@
-//! When the controller checks the owner and the objects, makes backups and sweeps. All are safe on any node and at any time, so
-//! nothing here needs a fence.
+//! When the controller checks the owner and the objects, makes backups and sweeps. All are safe on any node and at any
+//! time, so nothing here needs a fence.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,13 +56,15 @@ impl BackupOptions {
     }
 }
 
-/// The time since the newest backup. One in the future counts by its distance, so that a wrong clock does not stop backups.
+/// The time since the newest backup. One in the future counts by its distance, so that a wrong clock does not stop
+/// backups.
 pub(crate) fn backup_age(engine: &EngineHandle) -> Option<Duration> {
     let last = engine.image().store.as_ref()?.last_backup?;
     Some(Duration::from_millis(engine.latest_time().0.abs_diff(last.time.0)))
 }
 
-/// An operator can start the old directory after a restore. Without this check, it would move records to the store until its next backup.
+/// An operator can start the old directory after a restore. Without this check, it would move records to the store
+/// until its next backup.
 pub(crate) async fn check_owner_once(engine: EngineHandle) {
     let mut backoff = STORE_BACKOFF;
     while wait_for_duty(&engine).await
@@ -126,7 +128,8 @@ pub(crate) async fn sweep_regularly(health: Arc<Health>, options: BackupOptions)
     }
 }
 
-/// Runs on each node until the engine closes. So a read that finds a bad object does not wait for the next backup or sweep.
+/// Runs on each node until the engine closes. So a read that finds a bad object does not wait for the next backup or
+/// sweep.
 pub(crate) async fn follow_sightings(health: Arc<Health>) {
     let engine = &health.engine;
     let Some(root) = engine.store().map(|store| &store.root) else { return };
@@ -159,7 +162,8 @@ async fn note_sweep(health: &Health, store: &Store, result: &Result<(), BackupEr
     }
 }
 
-/// Waits until this node is the controller of a cluster that may write to its store. Returns false when the engine closes.
+/// Waits until this node is the controller of a cluster that may write to its store. Returns false when the engine
+/// closes.
 async fn wait_for_duty(engine: &EngineHandle) -> bool {
     engine
         .wait_for_image(|image| {

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use crate::health::Health;
 use crate::schedule::{BackupOptions, back_up_regularly, check_owner_once, follow_sightings, sweep_regularly};
 
-/// The backups and sweeps of a node. [`Engine::open_with_all`](levada_engine::Engine::open_with_all) creates it; it starts and
-/// stops with that engine.
+/// The backups and sweeps of a node. [`Engine::open_with_all`](levada_engine::Engine::open_with_all) creates it; it
+/// starts and stops with that engine.
 pub struct BackupService {
     pub(crate) engine: EngineHandle,
     pub(crate) health: Arc<Health>,

@@ -1,6 +1,8 @@
-//! The only code that deletes objects: those that the oldest kept backup, the *base*, does not need, and no later image can.
+//! The only code that deletes objects: those that the oldest kept backup, the *base*, does not need, and no later image
+//! can.
 //!
-//! Time only selects the base, so a node that pauses anywhere in a sweep deletes nothing wrong. Not here: when it runs (`schedule`).
+//! Time only selects the base, so a node that pauses anywhere in a sweep deletes nothing wrong. Not here: when it runs
+//! (`schedule`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +24,8 @@ use crate::reach::{Row, list_topic};
 /// Most backups that a sweep keeps, whatever their age: the metadata name each one.
 pub(crate) const BACKUPS_MAX: usize = 5_000;
 
-/// A sweep whose floor is stored. It needs no tail of a backup: their objects have a version that is not below that of the row.
+/// A sweep whose floor is stored. It needs no tail of a backup: their objects have a version that is not below that of
+/// the row.
 struct Sweep<'a> {
     engine: &'a EngineHandle,
     store: &'a Store,
@@ -52,7 +55,8 @@ pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) 
 }
 
 impl Sweep<'_> {
-    /// Returns the number of deleted objects. One topic at a time, so that the memory does not grow with the whole store.
+    /// Returns the number of deleted objects. One topic at a time, so that the memory does not grow with the whole
+    /// store.
     async fn sweep_topic(&self, topic: TopicId) -> Result<usize, BackupError> {
         let rows = Row::all_of(&self.base.image, topic);
         if rows.is_empty() && has_topic(&self.engine.image(), topic) {
@@ -91,8 +95,8 @@ impl Sweep<'_> {
         Ok(garbage.len())
     }
 
-    /// The objects that a row of the base does not reach, and that were written for an earlier version of it. No command can
-    /// publish them any more. It fails if a file is bad that names others.
+    /// The objects that a row of the base does not reach, and that were written for an earlier version of it. No
+    /// command can publish them any more. It fails if a file is bad that names others.
     async fn unreached(&self, row: Row<'_>, listed: &[Listed]) -> Result<Vec<String>, StoreError> {
         let older = row.among(listed).iter().filter(|object| match names::parse(&object.key) {
             Some(Name::Tier { version, .. } | Name::Table { version, .. }) => version < row.version(),
@@ -118,8 +122,8 @@ impl Sweep<'_> {
         Ok(keys.len())
     }
 
-    /// Checks the owner, and that the base is still the oldest own backup. A later sweep forgets deletions before it stores its
-    /// floor, so a restore could still begin that needs those topics.
+    /// Checks the owner, and that the base is still the oldest own backup. A later sweep forgets deletions before it
+    /// stores its floor, so a restore could still begin that needs those topics.
     async fn confirm(&self) -> Result<Ownership, BackupError> {
         let ownership = check_owner(self.engine, self.store).await?;
         if ownership.own.backups.first() == Some(&self.base.id) {

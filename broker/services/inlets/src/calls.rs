@@ -22,7 +22,8 @@ impl InletService {
     /// Creates or replaces an inlet. Returns it, and whether it is new. The caller has checked the options.
     ///
     /// # Errors
-    /// Without Alter and Write on the topic, Read on the decoder, and Alter on the earlier topic. When the document is wrong.
+    /// Without Alter and Write on the topic, Read on the decoder, and Alter on the earlier topic. When the document is
+    /// wrong.
     #[boxed]
     pub async fn put(
         &self,
@@ -185,8 +186,8 @@ fn to_image(
     })
 }
 
-/// Stored secrets stay only while requests prove them in the same way. Otherwise a user who does not know a secret could make the
-/// inlet store the header that has it.
+/// Stored secrets stay only while requests prove them in the same way. Otherwise a user who does not know a secret
+/// could make the inlet store the header that has it.
 fn next_login(document: &PutInlet, old: Option<&InletImage>, now: Timestamp) -> Result<InletLogin, InletError> {
     let mut login = old.map_or(InletLogin::Token, |old| old.login.clone());
     if let (Some(old), InletLogin::Secret { .. }) = (old, &login)

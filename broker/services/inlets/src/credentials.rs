@@ -15,7 +15,8 @@ use crate::error::{InletError, VerifyError};
 use crate::request::{InletRequest, Place};
 use crate::signature::Signature;
 
-/// A header whose name has one of these words is a credential. Some senders sign a request twice, in an old and a new way.
+/// A header whose name has one of these words is a credential. Some senders sign a request twice, in an old and a new
+/// way.
 const CREDENTIAL_WORDS: [&str; 5] = ["authorization", "cookie", "signature", "hmac", "sec-websocket-protocol"];
 
 /// The secrets of an inlet, and how a request may prove one of them.
@@ -182,8 +183,8 @@ fn remove_parameter(query: &mut String, name: &str) {
     *query = others.collect::<Vec<_>>().join("&");
 }
 
-/// The body with an empty text in each member of this name that has the secret. The body need not be valid JSON, because an invalid
-/// body becomes a dead letter.
+/// The body with an empty text in each member of this name that has the secret. The body need not be valid JSON,
+/// because an invalid body becomes a dead letter.
 fn with_empty_members(body: &[u8], name: &str, secret: &Secret) -> Vec<u8> {
     let quoted_name = Value::from(name).to_string();
     let mut kept = Vec::with_capacity(body.len());

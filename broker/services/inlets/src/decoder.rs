@@ -19,7 +19,8 @@ use crate::request::InletRequest;
 /// The output whose record is the response.
 const RESPONSE: &str = "response";
 const TEXT: &str = "text/plain; charset=utf-8";
-/// The types that a response can have. It has the dashboard's origin, so none of them is a page, a script or a style sheet.
+/// The types that a response can have. It has the dashboard's origin, so none of them is a page, a script or a style
+/// sheet.
 const RESPONSE_TYPES: [&str; 6] =
     [TEXT, "application/json", "application/xml", "text/xml", "application/x-protobuf", "application/octet-stream"];
 
@@ -63,8 +64,8 @@ impl Decoder {
         Ok((self.extension.module().clone(), digest))
     }
 
-    /// Calls the module with a request that has no credentials; none if the module lets the request pass. Each record also gets what
-    /// `common` has. The same `id` gives the module the same random numbers.
+    /// Calls the module with a request that has no credentials; none if the module lets the request pass. Each record
+    /// also gets what `common` has. The same `id` gives the module the same random numbers.
     #[boxed]
     pub async fn decode(
         &self,

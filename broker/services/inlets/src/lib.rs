@@ -1,7 +1,7 @@
 //! Inlets: stored documents that receive the requests of senders which nobody can change.
 //!
-//! This crate checks and stores the documents, verifies requests, calls decoders, and remembers the last deliveries. Not here: the
-//! route `/in/NAME`, which reads and stores the values as `/values` does (`levada_http`).
+//! This crate checks and stores the documents, verifies requests, calls decoders, and remembers the last deliveries.
+//! Not here: the route `/in/NAME`, which reads and stores the values as `/values` does (`levada_http`).
 
 mod calls;
 mod credential_field;

@@ -1,4 +1,5 @@
-//! A checked document with its preset, in the form that requests use. Not here: permissions, and the check of the decoder (`calls`).
+//! A checked document with its preset, in the form that requests use. Not here: permissions, and the check of the
+//! decoder (`calls`).
 
 use std::collections::BTreeMap;
 

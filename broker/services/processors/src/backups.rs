@@ -1,4 +1,5 @@
-//! What the processors of this node do for a backup. Each step has a time limit, so a backup that stops leaves nothing behind.
+//! What the processors of this node do for a backup. Each step has a time limit, so a backup that stops leaves nothing
+//! behind.
 //!
 //! Not here: how tasks are held (`registry::holds`), and what the backup notes meanwhile (`levada_backup`).
 
@@ -54,8 +55,8 @@ impl Processors {
         Some(())
     }
 
-    /// None if a task still works. A task without a ticket may have left a transaction, also on another node: the fence ends that,
-    /// and waits for its markers.
+    /// None if a task still works. A task without a ticket may have left a transaction, also on another node: the fence
+    /// ends that, and waits for its markers.
     async fn bring_to_rest(
         &self,
         definition: Definition,

@@ -1,4 +1,5 @@
-//! Creating, changing, pausing, resetting and deleting processors, with the checks before. A good place to start is `commands`.
+//! Creating, changing, pausing, resetting and deleting processors, with the checks before. A good place to start is
+//! `commands`.
 
 pub(crate) mod check;
 pub(crate) mod commands;

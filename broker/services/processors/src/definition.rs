@@ -1,7 +1,7 @@
 //! What the metadata say about a processor: its document, its tasks, and the node of each task.
 //!
-//! A task runs on the node that leads the partition which it reads. All nodes compute this from the image, so nothing assigns
-//! tasks. Two nodes with different images can run one task; the transactional id lets only one of them commit.
+//! A task runs on the node that leads the partition which it reads. All nodes compute this from the image, so nothing
+//! assigns tasks. Two nodes with different images can run one task; the transactional id lets only one of them commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,7 +63,8 @@ pub(crate) struct Definition {
 }
 
 impl TaskId {
-    /// The id of an operator task or a regroup task is the same in all generations and for all inputs, so that it fences all earlier ones.
+    /// The id of an operator task or a regroup task is the same in all generations and for all inputs, so that it
+    /// fences all earlier ones.
     pub(crate) fn transactional_id(self, name: &ProcessorName) -> TransactionalId {
         let (topic, partition) = match self {
             Self::Forward(source) => source,
@@ -125,8 +126,8 @@ impl Definition {
             && self.aggregator == other.aggregator
     }
 
-    /// Whether the processor was deleted or changed since. Its internal topics may be gone before its runner is notified, so
-    /// errors of its tasks are expected then.
+    /// Whether the processor was deleted or changed since. Its internal topics may be gone before its runner is
+    /// notified, so errors of its tasks are expected then.
     pub(crate) fn is_outdated(&self, engine: &EngineHandle) -> bool {
         Self::find(&engine.image(), &self.name).is_none_or(|now| !now.is_same_except_positions(self))
     }
@@ -140,8 +141,8 @@ impl Definition {
         stored_name(self.rebuild.as_deref(), topic)
     }
 
-    /// A topic of its document, if it is open. A shadow gets its hidden topic under the name in the document, so that it has the
-    /// permissions, quotas and schemas of that name.
+    /// A topic of its document, if it is open. A shadow gets its hidden topic under the name in the document, so that
+    /// it has the permissions, quotas and schemas of that name.
     pub(crate) fn topic(&self, engine: &EngineHandle, name: &TopicName) -> Option<Arc<Topic>> {
         let topic = engine.topic(&self.stored_name(name))?;
         Some(if topic.name() == name { topic } else { Arc::new(topic.with_name(name.clone())) })
@@ -217,8 +218,8 @@ impl Definition {
         if self.is_transactional() { self.locations.keys().copied().collect() } else { BTreeSet::new() }
     }
 
-    /// Asks the controller whether the processor is unchanged, and a task still has its location. A node that is cut off gets no
-    /// answer, so it does not disturb the node that has its task now.
+    /// Asks the controller whether the processor is unchanged, and a task still has its location. A node that is cut
+    /// off gets no answer, so it does not disturb the node that has its task now.
     ///
     /// # Errors
     /// [`Halt::Finished`] after a change; this node's image then has it.
@@ -252,8 +253,8 @@ fn locate_view_task(metadata: &Image, sink: &TopicName) -> BTreeMap<TaskId, Task
     first.map(|row| (TaskId::View, TaskLocation::at_leader(row))).into_iter().collect()
 }
 
-/// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its change log.
-/// Also returns the partition that each operator task follows.
+/// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its
+/// change log. Also returns the partition that each operator task follows.
 fn locate_window_tasks(
     metadata: &Image,
     name: &ProcessorName,

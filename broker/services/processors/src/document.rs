@@ -1,5 +1,5 @@
-//! Converts the document of a processor to the form in which the metadata store it, and returns all its errors at once. Not here:
-//! errors that depend on the cluster, such as topics that do not exist, and the SQL in it (`changes::check`).
+//! Converts the document of a processor to the form in which the metadata store it, and returns all its errors at once.
+//! Not here: errors that depend on the cluster, such as topics that do not exist, and the SQL in it (`changes::check`).
 
 mod operator;
 pub(crate) mod permissions;

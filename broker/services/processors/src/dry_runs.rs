@@ -1,5 +1,6 @@
 //! Dry runs: a module or a processor's document on given or stored records. Nothing is stored. Each dry run has
-//! instances of its modules, so that the same one always has the same results. The explanation of a window is a dry run too.
+//! instances of its modules, so that the same one always has the same results. The explanation of a window is a dry run
+//! too.
 
 mod assignor;
 mod explain;

@@ -62,7 +62,8 @@ impl Errors {
         Some((config?, Some(rules_topic?)))
     }
 
-    /// Checks the name of a source or an output. The name of a source is its topic by default, so all follow the rule for topics.
+    /// Checks the name of a source or an output. The name of a source is its topic by default, so all follow the rule
+    /// for topics.
     pub(crate) fn check_name(&mut self, pointer: &str, name: &str) {
         if TopicName::new(name).is_err() {
             self.push(

@@ -1,8 +1,8 @@
-//! One document, run in memory: for bounded queries, push queries and dry runs. It has the steps, the merge and the operator of a
-//! processor's tasks, and no transaction, no change log and no internal topic.
+//! One document, run in memory: for bounded queries, push queries and dry runs. It has the steps, the merge and the
+//! operator of a processor's tasks, and no transaction, no change log and no internal topic.
 //!
-//! The caller reads the records. It calls [`MemoryRun::advance`] again and again, which does one slice of work or asks for the next
-//! records of an input. Not here: which records these are (`levada_queries`, `dry_runs`).
+//! The caller reads the records. It calls [`MemoryRun::advance`] again and again, which does one slice of work or asks
+//! for the next records of an input. Not here: which records these are (`levada_queries`, `dry_runs`).
 
 mod compiled;
 mod flaws;
@@ -156,8 +156,8 @@ impl MemoryRun {
         })
     }
 
-    /// The inputs that each partition of a source needs. The table of a stream-table join is read twice, and its topic may be the
-    /// stream's too.
+    /// The inputs that each partition of a source needs. The table of a stream-table join is read twice, and its topic
+    /// may be the stream's too.
     pub fn roles(&self, topic: &TopicName) -> Vec<InputRole> {
         let state = self.operator.as_ref().map(|operator| operator.state.lock());
         let Some(join) = state.as_ref().and_then(|state| state.operator_plan.stream_table()) else {
@@ -171,8 +171,8 @@ impl MemoryRun {
             .collect()
     }
 
-    /// Adds an input between two rounds. Inputs are numbered from 0. An event time advances stream time to at most `ahead_ms` after
-    /// the stored timestamp.
+    /// Adds an input between two rounds. Inputs are numbered from 0. An event time advances stream time to at most
+    /// `ahead_ms` after the stored timestamp.
     ///
     /// # Panics
     /// If the topic is no source of the document.
@@ -184,7 +184,8 @@ impl MemoryRun {
         }
     }
 
-    /// Lets a join of tables give each change in its first round too, in place of its current rows. It is for [`RunMode::Push`].
+    /// Lets a join of tables give each change in its first round too, in place of its current rows. It is for
+    /// [`RunMode::Push`].
     pub fn give_history(&mut self) {
         if let Some(operator) = &self.operator {
             operator.state.lock().clock.end_history();
@@ -230,7 +231,8 @@ impl MemoryRun {
         }
     }
 
-    /// Ends all inputs of a dry run, when one of them is [needed](RunStep::Needs). The records that wait for the merge are lost.
+    /// Ends all inputs of a dry run, when one of them is [needed](RunStep::Needs). The records that wait for the merge
+    /// are lost.
     pub(crate) fn end_inputs(&mut self) {
         for input in &mut self.inputs {
             input.has_more = false;
@@ -302,7 +304,8 @@ impl MemoryRun {
         RunStep::Ended
     }
 
-    /// Groups need all records anyway, and a read that ends inside a stored batch makes the next one read that batch again.
+    /// Groups need all records anyway, and a read that ends inside a stored batch makes the next one read that batch
+    /// again.
     fn read_records(&self, input: &Input) -> usize {
         match self.operator.as_ref().is_some_and(|operator| operator.state.lock().group_aggregates().is_some()) {
             true => SliceSize::MAX.0,
@@ -379,10 +382,11 @@ impl MemoryRun {
     }
 }
 
-/// Stream time over a *mixed* source, whose writers have put sorted records out of order. Without these calls, a round is taken to
-/// have all their rows.
+/// Stream time over a *mixed* source, whose writers have put sorted records out of order. Without these calls, a round
+/// is taken to have all their rows.
 impl MemoryRun {
-    /// Notes that the run reads the results of an earlier stage: before its first round, and when that stage has ended a round.
+    /// Notes that the run reads the results of an earlier stage: before its first round, and when that stage has ended
+    /// a round.
     pub fn follow_stage(&self, earlier: &Self) {
         if let Some((operator, earlier)) = self.operator.as_ref().zip(earlier.operator.as_ref()) {
             operator.state.lock().follow_stage(&earlier.state.lock());
@@ -394,8 +398,8 @@ impl MemoryRun {
         self.operator.as_ref().is_some_and(|operator| operator.state.lock().clock.needs_writers(Instant::now()))
     }
 
-    /// Notes how the wait for the writers before this round has ended; none if there was none, or a writer is behind. Stream time
-    /// is held only while the state has fewer than `state_bytes_max` bytes.
+    /// Notes how the wait for the writers before this round has ended; none if there was none, or a writer is behind.
+    /// Stream time is held only while the state has fewer than `state_bytes_max` bytes.
     pub fn note_writers(&self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
         if let Some(operator) = &self.operator {
             let mut state = operator.state.lock();
@@ -411,8 +415,8 @@ impl Input {
     }
 }
 
-/// The aggregator of a document. In a dry run it has its own instances, so that its calls are not in the log and the statistics
-/// of its module.
+/// The aggregator of a document. In a dry run it has its own instances, so that its calls are not in the log and the
+/// statistics of its module.
 pub(crate) async fn load_aggregator(
     engine: &EngineHandle,
     operator_plan: &OperatorPlan,

@@ -1,5 +1,6 @@
-//! The kinds of operators. Each kind has one file, with all that the steps, the tasks, the runs in memory and the checks must know
-//! about it. Only this file lists the kinds. Not here: what an operator does with its records (`levada_streams`).
+//! The kinds of operators. Each kind has one file, with all that the steps, the tasks, the runs in memory and the
+//! checks must know about it. Only this file lists the kinds. Not here: what an operator does with its records
+//! (`levada_streams`).
 
 pub(crate) mod aggregate;
 mod built_in;

@@ -1,11 +1,12 @@
-//! Processors, dry runs, and the logs of modules and processors. They stand above the engine, which does not know them: they use
-//! it through an [`EngineHandle`](levada_engine::EngineHandle), and it calls them as a [`Service`](levada_engine::Service).
+//! Processors, dry runs, and the logs of modules and processors. They stand above the engine, which does not know them:
+//! they use it through an [`EngineHandle`](levada_engine::EngineHandle), and it calls them as a
+//! [`Service`](levada_engine::Service).
 //!
-//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. A good place to start is `calls`: every
-//! call of [`ProcessorService`] begins there.
+//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. A good place to start is
+//! `calls`: every call of [`ProcessorService`] begins there.
 //!
-//! Not here: what a window means (`levada_streams`), how a module runs (the host), and HTTP. The tests of the public calls are in
-//! `tests/it`.
+//! Not here: what a window means (`levada_streams`), how a module runs (the host), and HTTP. The tests of the public
+//! calls are in `tests/it`.
 
 // What a processor is.
 mod definition;

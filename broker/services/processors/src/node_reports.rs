@@ -1,7 +1,7 @@
 //! The logs of modules and processors, and the statistics of modules, of all live nodes together.
 //!
-//! The live node with the lowest id merges the lines and numbers them, so a cursor works at every node. When another node takes
-//! over, the numbers begin again, as after a restart.
+//! The live node with the lowest id merges the lines and numbers them, so a cursor works at every node. When another
+//! node takes over, the numbers begin again, as after a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

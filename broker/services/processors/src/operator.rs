@@ -1,5 +1,5 @@
-//! The operator of a document, compiled for the tasks and for the runs in memory. Not here: what differs between its kinds (`kinds`),
-//! its aggregator (`aggregator`), and the form of its results (`results`, `emitted`).
+//! The operator of a document, compiled for the tasks and for the runs in memory. Not here: what differs between its
+//! kinds (`kinds`), its aggregator (`aggregator`), and the form of its results (`results`, `emitted`).
 
 pub(crate) mod aggregator;
 pub(crate) mod emitted;
@@ -81,8 +81,8 @@ impl OperatorPlan {
         self.spec.kind.module().map(|(module, _)| module)
     }
 
-    /// The aggregator. Of a module it is the version with this digest, or else the one that the document names. A join or a table
-    /// never calls it.
+    /// The aggregator. Of a module it is the version with this digest, or else the one that the document names. A join
+    /// or a table never calls it.
     ///
     /// # Errors
     /// Why the module cannot be used now.
@@ -104,7 +104,8 @@ impl OperatorPlan {
         self.properties.stream_time == StreamTime::Shared
     }
 
-    /// With the wall clock, or with [times of pages](crate::PageTimes), lets no record advance stream time beyond the present.
+    /// With the wall clock, or with [times of pages](crate::PageTimes), lets no record advance stream time beyond the
+    /// present.
     pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp, has_page_times: bool) {
         if has_page_times || self.has_wall_clock() {
             records.iter_mut().for_each(|record| record.advances_to = record.advances_to.min(now));
@@ -185,8 +186,8 @@ impl OperatorPlan {
         records.collect()
     }
 
-    /// The rows or pairs of an outcome, as the records for [`after`](Self::after). The offset of each is its index. The batch may
-    /// have no section.
+    /// The rows or pairs of an outcome, as the records for [`after`](Self::after). The offset of each is its index. The
+    /// batch may have no section.
     pub(crate) fn results(&self, outcome: &Outcome, calls: Calls<'_>) -> CallBatch {
         self.form.records(outcome, calls)
     }
@@ -221,7 +222,8 @@ impl OperatorPlan {
         self.stream_table.as_deref()
     }
 
-    /// The finding for a late record that is so far behind stream time. One unsorted record can change all later results of its key.
+    /// The finding for a late record that is so far behind stream time. One unsorted record can change all later
+    /// results of its key.
     fn late_cause(&self, behind_ms: i64) -> (&'static str, WarningRule) {
         match self.options {
             OperatorOptions::Stateful { grace_ms, .. } if behind_ms <= grace_ms => {

@@ -1,8 +1,8 @@
-//! Whether event times may come from the clocks of web pages. One page's fast clock must not make the records of other users late, so
-//! such a time advances stream time neither beyond its record's timestamp, nor beyond the present.
+//! Whether event times may come from the clocks of web pages. One page's fast clock must not make the records of other
+//! users late, so such a time advances stream time neither beyond its record's timestamp, nor beyond the present.
 //!
-//! The first limit is exact for the topic that pages write, because the broker gives those timestamps. The second is for the results
-//! of processors, whose timestamps are event times.
+//! The first limit is exact for the topic that pages write, because the broker gives those timestamps. The second is
+//! for the results of processors, whose timestamps are event times.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

@@ -1,7 +1,7 @@
 //! Rebuilds: persistent queries are computed again beside the old ones, and then take their place.
 //!
-//! Not here: what the metadata store of a rebuild (`levada_metadata`), and the plans of its queries (`levada_queries`). Design:
-//! `broker/docs/internals/design/rebuild.md`.
+//! Not here: what the metadata store of a rebuild (`levada_metadata`), and the plans of its queries (`levada_queries`).
+//! Design: `broker/docs/internals/design/rebuild.md`.
 
 pub(crate) mod differences;
 mod driver;

@@ -67,7 +67,8 @@ impl RecordSteps {
         Ok(Self { engine, user, topic, pipeline, has_modules })
     }
 
-    /// The outputs for a record, with its offset; none if a step drops it. The same `seed` gives modules the same random numbers.
+    /// The outputs for a record, with its offset; none if a step drops it. The same `seed` gives modules the same
+    /// random numbers.
     ///
     /// # Errors
     /// When the record is rejected, or a module cannot be called now.

@@ -1,4 +1,5 @@
-//! The processors of this node, and what the tasks, the runner and the calls of each one share. A good place to start is `processors`.
+//! The processors of this node, and what the tasks, the runner and the calls of each one share. A good place to start
+//! is `processors`.
 //!
 //! The folders above this one add their own methods to [`Processors`](processors::Processors).
 

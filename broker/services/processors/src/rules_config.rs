@@ -1,6 +1,8 @@
-//! The config of a module that has rules from a topic: its last member is `rules`, an object with the keys and values of the topic.
+//! The config of a module that has rules from a topic: its last member is `rules`, an object with the keys and values
+//! of the topic.
 //!
-//! The metadata store the config with empty rules. So the checks of a document and of a new version need not read the topic.
+//! The metadata store the config with empty rules. So the checks of a document and of a new version need not read the
+//! topic.
 
 use std::collections::BTreeMap;
 

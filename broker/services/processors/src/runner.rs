@@ -1,5 +1,6 @@
-//! Runs this node's tasks of a processor. They are started again when the document or the version of its aggregator changes or a
-//! task leaves, and stopped when the processor is paused, its owner lacks a permission, or one of them fails.
+//! Runs this node's tasks of a processor. They are started again when the document or the version of its aggregator
+//! changes or a task leaves, and stopped when the processor is paused, its owner lacks a permission, or one of them
+//! fails.
 //! Not here: how they start (`start`), and the standbys (`roles`).
 //!
 //! A runner keeps no engine alive while it waits.

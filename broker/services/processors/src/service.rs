@@ -26,8 +26,8 @@ use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
 use crate::types::ProcessorProgress;
 use crate::views::ViewQueries;
 
-/// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and stops
-/// with that engine.
+/// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts
+/// and stops with that engine.
 pub struct ProcessorService {
     pub(crate) engine: EngineHandle,
     pub(crate) processors: Arc<Processors>,
@@ -72,8 +72,8 @@ impl ProcessorService {
         Slices::new(&self.processors.query_scheduler, who)
     }
 
-    /// The first committed records in some offsets, in the form for a [`MemoryRun`](crate::MemoryRun). The offsets must be below the
-    /// last stable offset. It checks no permission.
+    /// The first committed records in some offsets, in the form for a [`MemoryRun`](crate::MemoryRun). The offsets must
+    /// be below the last stable offset. It checks no permission.
     #[boxed]
     pub async fn read_stored(
         &self,

@@ -1,4 +1,5 @@
-//! What a processor reports from all its nodes: its description, lag, warnings and windows. Nothing here changes a processor.
+//! What a processor reports from all its nodes: its description, lag, warnings and windows. Nothing here changes a
+//! processor.
 
 pub(crate) mod description;
 pub(crate) mod double_counts;

@@ -1,4 +1,5 @@
-//! From stored records to the outputs of a processor's steps. The steps have no effects, so tasks, queries and dry runs share them.
+//! From stored records to the outputs of a processor's steps. The steps have no effects, so tasks, queries and dry runs
+//! share them.
 //!
 //! A good place to start is `pipeline`. Not here: windows and joins (`operator`), and where the outputs go (`tasks`).
 

@@ -1,5 +1,6 @@
-//! The tasks of processors. `task` has the loop of all three kinds: `forward` has no state, `regroup` sorts records by group, and
-//! `operator` has the state. `view`, the task of a materialized view, reads no record itself, and has its own loop.
+//! The tasks of processors. `task` has the loop of all three kinds: `forward` has no state, `regroup` sorts records by
+//! group, and `operator` has the state. `view`, the task of a materialized view, reads no record itself, and has its
+//! own loop.
 //!
 //! Not here: which tasks run on this node (`runner`).
 

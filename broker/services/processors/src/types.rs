@@ -23,10 +23,11 @@ pub struct ProcessorInfo {
     pub state: ProcessorState,
     /// What needs attention although it runs.
     pub warning: Option<String>,
-    /// The records that its result lacks, also because of earlier processors. The warning may have some of the same causes.
+    /// The records that its result lacks, also because of earlier processors. The warning may have some of the same
+    /// causes.
     pub omissions: Vec<Omission>,
-    /// One for each source partition, then one for each partition of its regrouped records; none while its positions are
-    /// being loaded. They report only what is committed and can be read.
+    /// One for each source partition, then one for each partition of its regrouped records; none while its positions
+    /// are being loaded. They report only what is committed and can be read.
     pub tasks: Vec<ProcessorTask>,
 }
 

@@ -1,4 +1,5 @@
-//! The calls of clients: requests with SQL, look-ups, and dry runs of schemas. Not here: what a statement does (`statements`, `query`).
+//! The calls of clients: requests with SQL, look-ups, and dry runs of schemas. Not here: what a statement does
+//! (`statements`, `query`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,8 +62,8 @@ impl QueryService {
         statements::apply_files(self, who, request).await
     }
 
-    /// The last committed record of a key, as a read of one record; none if the key is missing or deleted. First waits at most
-    /// `wait` for the mirror or the processors that write the topic.
+    /// The last committed record of a key, as a read of one record; none if the key is missing or deleted. First waits
+    /// at most `wait` for the mirror or the processors that write the topic.
     ///
     /// # Errors
     /// See [`QueryCause`]. It is [`QueryCause::Busy`] while the topic's key index is being built.

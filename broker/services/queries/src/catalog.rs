@@ -1,7 +1,7 @@
 //! The streams, tables, views, topics and functions as one principal sees them, for the planner and for lists.
 //!
-//! What the principal may not describe is absent. A declaration is also visible through its topic or module, so that the permission
-//! to read a topic is enough to query the streams over it.
+//! What the principal may not describe is absent. A declaration is also visible through its topic or module, so that
+//! the permission to read a topic is enough to query the streams over it.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -57,7 +57,8 @@ pub(crate) struct Catalog<'a> {
 /// Plans a statement with the metadata that this node has now.
 ///
 /// # Errors
-/// Those of the planner. For a topic that `who` may not see, it is the missing permission, whether the topic exists or not.
+/// Those of the planner. For a topic that `who` may not see, it is the missing permission, whether the topic exists or
+/// not.
 pub(crate) fn plan(
     engine: &EngineHandle,
     who: &Principal,

@@ -1,4 +1,5 @@
-//! The dry run of a schema: its compatibility, the stored records that it cannot encode, and the columns that it would break.
+//! The dry run of a schema: its compatibility, the stored records that it cannot encode, and the columns that it would
+//! break.
 
 mod breaks;
 

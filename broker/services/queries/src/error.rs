@@ -178,7 +178,8 @@ impl QueryCause {
         self
     }
 
-    /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause by itself.
+    /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause
+    /// by itself.
     pub(crate) fn repeated(&self) -> Self {
         match self {
             Self::Sql(error) => error.clone().into(),

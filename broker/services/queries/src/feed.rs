@@ -1,8 +1,10 @@
-//! The feeds of a node. A *feed* is one task that reads the end of a topic for all its viewers: event streams, WebSockets and push
-//! queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`, `unrouted`). Each viewer has a [`FeedSubscription`].
+//! The feeds of a node. A *feed* is one task that reads the end of a topic for all its viewers: event streams,
+//! WebSockets and push queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`,
+//! `unrouted`). Each viewer has a [`FeedSubscription`].
 //!
-//! A feed only saves work. A viewer keeps its own positions, and reads the log itself whenever its subscription has no answer. So errors, gaps,
-//! permissions and quotas are not here. A feed that meets anything unusual forgets its reads, and begins again at the end of the topic.
+//! A feed only saves work. A viewer keeps its own positions, and reads the log itself whenever its subscription has no
+//! answer. So errors, gaps, permissions and quotas are not here. A feed that meets anything unusual forgets its reads,
+//! and begins again at the end of the topic.
 
 mod router;
 mod subscription;
@@ -95,7 +97,8 @@ impl Feeds {
         }
     }
 
-    /// A subscription that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the subscription has news.
+    /// A subscription that gets all committed records of a topic; none if the topic was deleted. `woken` is notified
+    /// when the subscription has news.
     pub fn subscribe(&self, topic: TopicId, who: &Principal, woken: &Arc<Notify>) -> Option<FeedSubscription> {
         Some(self.subscribe_routed(&self.engine.topic_by_id(topic)?, None, who, woken))
     }
@@ -120,7 +123,8 @@ impl Feeds {
     /// Whether a new subscription of this principal would be routed by a column.
     pub(crate) fn has_room_for(&self, topic: TopicId, column: &RoutingColumn, who: &Principal) -> bool {
         let Some(feed) = self.feeds.find(&topic) else { return true };
-        // A new subscription takes its permit under this lock too, so it never finds the permit that is tried here in use.
+        // A new subscription takes its permit under this lock too, so it never finds the permit that is tried here in
+        // use.
         let state = feed.state.lock();
         state.routers.iter().any(|router| router.reader().column() == column) || feed.columns.try_take(who).is_ok()
     }

@@ -1,4 +1,5 @@
-//! The named queries of tickets. Such a query runs like any other, as the ticket's maker, and its holder gets only [`HolderLines`].
+//! The named queries of tickets. Such a query runs like any other, as the ticket's maker, and its holder gets only
+//! [`HolderLines`].
 //!
 //! Not here: how a ticket is made (`levada_engine`).
 
@@ -26,8 +27,8 @@ pub use lines::HolderLines;
 const INTERVALS_MS: [u64; 10] = [0, 100, 200, 500, 1_000, 5_000, 15_000, 60_000, 600_000, SQL_INTERVAL_MS_MAX];
 
 impl QueryService {
-    /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it, and that the
-    /// holder learns nothing of the rows that it excludes. Returns what is probably a mistake in the query.
+    /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it, and
+    /// that the holder learns nothing of the rows that it excludes. Returns what is probably a mistake in the query.
     ///
     /// # Errors
     /// See [`QueryCause`].

@@ -1,8 +1,8 @@
-//! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions at its first
-//! use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders' ends. An index that exceeds
-//! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a
-//! value, and perhaps in the order of a second column (`order`). The indexes of streams (`stream`) share the memory and
-//! the eviction of the key indexes.
+//! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions
+//! at its first use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders'
+//! ends. An index that exceeds its memory moves its entries to a temporary file. An index of a column is a key index
+//! that also finds its rows by a value, and perhaps in the order of a second column (`order`). The indexes of streams
+//! (`stream`) share the memory and the eviction of the key indexes.
 //!
 //! The principal that first needs some records pays for reading them.
 //!

@@ -1,7 +1,8 @@
-//! SQL statements, bounded, push and live queries, look-ups by key, and the dry run of a schema. They stand above the processors, which do not know them.
+//! SQL statements, bounded, push and live queries, look-ups by key, and the dry run of a schema. They stand above the
+//! processors, which do not know them.
 //!
-//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. A good place to start is `calls`: every
-//! call of [`QueryService`] begins there.
+//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. A good place to start is
+//! `calls`: every call of [`QueryService`] begins there.
 //!
 //! Not here: the language (`levada_sql`), the tasks of persistent queries (`levada_processors`), and HTTP.
 

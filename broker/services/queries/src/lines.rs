@@ -1,4 +1,5 @@
-//! The lines of a response, on their way from a query's task to the client. Each client is checked by itself, also in a shared run.
+//! The lines of a response, on their way from a query's task to the client. Each client is checked by itself, also in a
+//! shared run.
 
 mod live_viewer;
 mod sender;
@@ -63,7 +64,8 @@ impl SqlLines {
         Self { first: Some(first), is_push: true, viewer: Some(AnyViewer::Live(Box::new(viewer))) }
     }
 
-    /// The next lines, at least one. None after the last ones, and after an error. If the future is dropped, no line is lost.
+    /// The next lines, at least one. None after the last ones, and after an error. If the future is dropped, no line is
+    /// lost.
     pub async fn next(&mut self) -> Option<Result<SqlChunk, QueryError>> {
         if let Some(first) = self.first.take() {
             return Some(Ok(first));
@@ -171,7 +173,8 @@ impl Permissions {
         QueryError { cause, position: None, is_partial: self.is_partial }
     }
 
-    /// The warning after a wait for the writers that has timed out. It names only a processor that the principal may see.
+    /// The warning after a wait for the writers that has timed out. It names only a processor that the principal may
+    /// see.
     pub(crate) fn writer_warning(&self, lag: &WriterLag) -> String {
         let is_visible =
             self.engine.check_access(&self.who, Operation::Describe, Resource::Processor(&lag.processor)).is_ok();

@@ -1,7 +1,9 @@
-//! Live queries. The task of a run computes a bounded query again whenever its result may have changed, and publishes the result as a
-//! new *version* if it has. Between two computations it keeps the plan, the version, what it waits for, and perhaps groups.
+//! Live queries. The task of a run computes a bounded query again whenever its result may have changed, and publishes
+//! the result as a new *version* if it has. Between two computations it keeps the plan, the version, what it waits for,
+//! and perhaps groups.
 //!
-//! Not here: one computation (`query`), the changes of topics (`watcher`), and how viewers get versions (`live_run`, `lines`).
+//! Not here: one computation (`query`), the changes of topics (`watcher`), and how viewers get versions (`live_run`,
+//! `lines`).
 
 mod clock;
 mod definitions;

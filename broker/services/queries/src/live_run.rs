@@ -1,6 +1,8 @@
-//! What the task of a live query and its viewers have in common: the present version of the result. Equal requests share one run.
+//! What the task of a live query and its viewers have in common: the present version of the result. Equal requests
+//! share one run.
 //!
-//! The task never waits for a viewer, so a slow viewer skips versions. Not here: the task (`live`), and a viewer's lines (`lines`).
+//! The task never waits for a viewer, so a slow viewer skips versions. Not here: the task (`live`), and a viewer's
+//! lines (`lines`).
 
 mod version;
 
@@ -90,7 +92,8 @@ struct State {
 }
 
 impl LiveRuns {
-    /// Adds a viewer to the run of a request. If that run is [new](LiveMember::is_first), the caller must start its task or end it.
+    /// Adds a viewer to the run of a request. If that run is [new](LiveMember::is_first), the caller must start its
+    /// task or end it.
     pub(crate) fn join(
         &self,
         hash: KeyHash,

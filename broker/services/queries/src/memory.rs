@@ -105,7 +105,8 @@ impl Share {
         self.free_bytes = FREE_BYTES_WITHOUT_PERMIT;
     }
 
-    /// Notes that the limit of queries counts the owner again. Returns whether the owner has no more than it may always have.
+    /// Notes that the limit of queries counts the owner again. Returns whether the owner has no more than it may always
+    /// have.
     pub(crate) fn regain_free_bytes(&mut self) -> bool {
         self.free_bytes = FREE_BYTES;
         self.bytes() <= FREE_BYTES

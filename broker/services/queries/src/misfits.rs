@@ -1,4 +1,5 @@
-//! Which columns cannot be read from the values of a type. The dry run of a schema and the warnings about its versions use it.
+//! Which columns cannot be read from the values of a type. The dry run of a schema and the warnings about its versions
+//! use it.
 
 use levada_sql::Type;
 use levada_sql::syntax::Name;

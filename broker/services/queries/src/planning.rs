@@ -36,7 +36,8 @@ struct PlanJob {
 }
 
 impl QueryService {
-    /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
+    /// Plans with all that any node has declared before the call. The plan comes with the warnings about the
+    /// statement's text.
     pub(crate) async fn plan(
         &self,
         context: &RequestContext,
@@ -127,7 +128,8 @@ impl PlanJob {
         if set.is_some() && !is_bounded {
             planned = catalog::plan(&engine, &who, &statement, &Settings { start: set, ..settings })?;
         }
-        // The holder of a ticket would take a warning about the text for missing records. Its maker has got these warnings.
+        // The holder of a ticket would take a warning about the text for missing records. Its maker has got these
+        // warnings.
         if who.acts_for_ticket() {
             return Ok((planned, Vec::new()));
         }

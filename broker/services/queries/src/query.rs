@@ -1,7 +1,8 @@
-//! Bounded and push queries. Each run is a task that runs the documents of its plan in memory, in *rounds*: a round notes the ends
-//! of the sources, and reads up to them. A bounded query has one round.
+//! Bounded and push queries. Each run is a task that runs the documents of its plan in memory, in *rounds*: a round
+//! notes the ends of the sources, and reads up to them. A bounded query has one round.
 //!
-//! Not here: what a document does with records (`levada_processors::MemoryRun`), and how viewers take the lines (`run`).
+//! Not here: what a document does with records (`levada_processors::MemoryRun`), and how viewers take the lines
+//! (`run`).
 
 mod columns;
 mod computation;
@@ -77,12 +78,14 @@ struct Query {
     share: Share,
     /// The memory of the run without any record, unless the limit of queries or of viewers is enough to bound that.
     fixed_bytes: usize,
-    /// The run has a permit while it scans, and while it keeps a state that [the memory does not bound](Self::release_permit).
+    /// The run has a permit while it scans, and while it keeps a state that [the memory does not
+    /// bound](Self::release_permit).
     permit: Option<Permit>,
 }
 
 impl Query {
-    /// A stream that begins at its end has all records that are stored after this returns. It may wait for the writers of the sources.
+    /// A stream that begins at its end has all records that are stored after this returns. It may wait for the writers
+    /// of the sources.
     async fn open(
         service: &Arc<QueryService>,
         prepared: &Arc<PreparedQuery>,
@@ -250,8 +253,9 @@ impl Query {
         }
     }
 
-    /// After the stored records, the limit of queries does not count a run without state. Nor does it count a selective run, of which
-    /// each customer has several, unless the memory is full: then only that limit bounds the bytes that each run may always have.
+    /// After the stored records, the limit of queries does not count a run without state. Nor does it count a selective
+    /// run, of which each customer has several, unless the memory is full: then only that limit bounds the bytes that
+    /// each run may always have.
     fn release_permit(&mut self) {
         let RunProperties { has_state, is_selective, .. } = self.run.facts.properties;
         if !has_state || (is_selective && !self.share.is_exceeded()) {
@@ -337,7 +341,8 @@ impl Query {
     }
 }
 
-/// Returns when the run has no viewer, and takes none. A run with current rows first waits for one, so that a reload costs nothing.
+/// Returns when the run has no viewer, and takes none. A run with current rows first waits for one, so that a reload
+/// costs nothing.
 async fn until_unwanted(service: &QueryService, run: &Arc<Run>) {
     loop {
         if run.until_idle().await {

@@ -1,4 +1,5 @@
-//! A position in one partition, which notices when what was read before it is no longer true. Queries and key indexes use it.
+//! A position in one partition, which notices when what was read before it is no longer true. Queries and key indexes
+//! use it.
 
 use std::sync::Arc;
 
@@ -46,7 +47,8 @@ impl Reader {
         Ok(records)
     }
 
-    /// Moves forward over offsets that the topic's feed or an index has read in its place. The feed stops where a tombstone may be missing.
+    /// Moves forward over offsets that the topic's feed or an index has read in its place. The feed stops where a
+    /// tombstone may be missing.
     pub(crate) fn skip_to(&mut self, next: Offset) {
         if next > self.next {
             self.next = next;

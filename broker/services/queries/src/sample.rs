@@ -1,4 +1,5 @@
-//! Reads the last records of a topic, for descriptions and warnings. Not here: what they say about a statement ([`Sample`]).
+//! Reads the last records of a topic, for descriptions and warnings. Not here: what they say about a statement
+//! ([`Sample`]).
 
 use std::sync::Arc;
 
@@ -39,8 +40,8 @@ pub(crate) async fn sample(
     last_records(processors, who, topic, SQL_SAMPLE_RECORDS).await
 }
 
-/// The names of a source's fields, and the warnings for the query that reads it. It reads only the records that these need; the
-/// names are complete only with `needs_names`. Checks no permission.
+/// The names of a source's fields, and the warnings for the query that reads it. It reads only the records that these
+/// need; the names are complete only with `needs_names`. Checks no permission.
 pub(crate) async fn check_source(
     processors: &ProcessorService,
     who: &Principal,

@@ -41,7 +41,8 @@ pub struct QueryService {
     pub(crate) clock_turns: WeakMap<String, Semaphore>,
     /// For the keys of the rows of all live runs, so that a row keeps its key when a member changes to another run.
     pub(crate) row_secret: RandomState,
-    /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no other query.
+    /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no
+    /// other query.
     pub(crate) live_permits: PermitPool,
     /// One for each run that scans, or keeps a state over all rows.
     permits: PermitPool,

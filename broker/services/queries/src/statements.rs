@@ -1,8 +1,8 @@
-//! The statements that are no queries, with their permissions. Not here: their syntax and types (`levada_sql`), and how a change of
-//! processors takes effect (`levada_processors`).
+//! The statements that are no queries, with their permissions. Not here: their syntax and types (`levada_sql`), and how
+//! a change of processors takes effect (`levada_processors`).
 //!
-//! A statement is planned and checked with one image. Its change is applied only while the declarations and the queries that
-//! concern it are as in that image. Otherwise the caller plans it again.
+//! A statement is planned and checked with one image. Its change is applied only while the declarations and the queries
+//! that concern it are as in that image. Otherwise the caller plans it again.
 
 mod declarations;
 mod effects;
@@ -136,8 +136,8 @@ impl Attempt<'_> {
         self.service.engine.access().authorize(self.who, operation, resource)
     }
 
-    /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as the first
-    /// member. `all` has the stored ones of its kind, which `what` names.
+    /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as
+    /// the first member. `all` has the stored ones of its kind, which `what` names.
     fn to_stored<'a>(
         &self,
         declaration: serde_json::Result<String>,
@@ -201,7 +201,8 @@ fn done(statement: &str, name: &str) -> SqlDone {
     SqlDone { statement: statement.to_owned(), name: Some(name.to_owned()), ..SqlDone::default() }
 }
 
-/// The answer of `IF NOT EXISTS` for a name that exists. `is_same` says whether the statement has the stored definition.
+/// The answer of `IF NOT EXISTS` for a name that exists. `is_same` says whether the statement has the stored
+/// definition.
 fn kept(done: SqlDone, is_same: bool) -> Answer {
     let done = SqlDone { change: Some(SqlChange::Unchanged), ..done };
     if is_same {

@@ -1,5 +1,5 @@
-//! The warnings for columns that only some records of a topic with schemas give. Each record is decoded with its own schema, so a
-//! field that was renamed or has changed its type would otherwise be wrong without a word.
+//! The warnings for columns that only some records of a topic with schemas give. Each record is decoded with its own
+//! schema, so a field that was renamed or has changed its type would otherwise be wrong without a word.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! Tells live queries when their results may have changed. A *watcher* is one task that reads the end of a topic for all live queries of
-//! a node. It also reports what appends no record: a moved start, a compaction, an unclean election, a missing leader.
+//! Tells live queries when their results may have changed. A *watcher* is one task that reads the end of a topic for
+//! all live queries of a node. It also reports what appends no record: a moved start, a compaction, an unclean
+//! election, a missing leader.
 //!
-//! Each change has a few [tags](tags), and a [`Watch`] waits for the tags of what its query has read. Unlike a [feed](crate::feed), a
-//! watcher keeps no records and no positions for its queries, because they read the topic again.
+//! Each change has a few [tags](tags), and a [`Watch`] waits for the tags of what its query has read. Unlike a
+//! [feed](crate::feed), a watcher keeps no records and no positions for its queries, because they read the topic again.
 
 mod tags;
 mod watch;
@@ -219,7 +220,8 @@ impl WatchedPartition {
         }
     }
 
-    /// Whether the next records tell all that has changed. The question also makes a leader on another node report to this one.
+    /// Whether the next records tell all that has changed. The question also makes a leader on another node report to
+    /// this one.
     fn can_continue(&self) -> bool {
         let Reader { partition, next, .. } = &self.reader;
         partition.lag(*next, Isolation::ReadCommitted) <= LAG_MAX
@@ -228,7 +230,8 @@ impl WatchedPartition {
             && !self.reader.may_lack_tombstone()
     }
 
-    /// A leader reports no compaction. A smaller log shows one at once. An append can hide that, so any other change counts later.
+    /// A leader reports no compaction. A smaller log shows one at once. An append can hide that, so any other change
+    /// counts later.
     fn may_be_compacted(&mut self) -> bool {
         let size_bytes = self.reader.partition.size_bytes();
         let high_watermark = self.reader.partition.high_watermark();

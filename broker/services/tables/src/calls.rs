@@ -33,8 +33,8 @@ pub struct LoadedTable {
 }
 
 impl TableService {
-    /// None if the topic has no table. It checks no permission, and uses the marks that this node knows: call it after the topic
-    /// was described. `health` is what the checks of the store have found.
+    /// None if the topic has no table. It checks no permission, and uses the marks that this node knows: call it after
+    /// the topic was described. `health` is what the checks of the store have found.
     #[boxed]
     pub async fn table_status(&self, name: &TopicName, health: &StoreHealth) -> Option<IcebergTable> {
         let image = self.engine.image();
@@ -121,7 +121,8 @@ impl TableService {
         }
     }
 
-    /// None until the table has a commit at this location. An engine would look for the files of an earlier one in the old store.
+    /// None until the table has a commit at this location. An engine would look for the files of an earlier one in the
+    /// old store.
     async fn load(&self, who: &Principal, image: &Image, topic: TopicId) -> Result<Option<LoadedTable>, StoreError> {
         let Some((folder, path)) = self.metadata_file(image, topic) else { return Ok(None) };
         let key = folder.key(&path);

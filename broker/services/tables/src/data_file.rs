@@ -89,7 +89,8 @@ impl DataFile {
         Ok(())
     }
 
-    /// Adds the records of a batch that are in `offsets`. If the file becomes full, it returns the offset after its last record.
+    /// Adds the records of a batch that are in `offsets`. If the file becomes full, it returns the offset after its
+    /// last record.
     fn add_batch(
         &mut self,
         partition: PartitionIndex,

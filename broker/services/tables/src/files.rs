@@ -44,8 +44,8 @@ pub(crate) async fn compute<T: Send + 'static>(who: &Principal, work: impl FnOnc
     run_for(who, CpuWork::Parse, usize::MAX, || in_background(work)).await
 }
 
-/// The keys of all objects that a row reaches through any of its snapshots, with their sizes if they are known. A file that names
-/// others has its error instead, if it is missing or damaged. The version hint is not among them.
+/// The keys of all objects that a row reaches through any of its snapshots, with their sizes if they are known. A file
+/// that names others has its error instead, if it is missing or damaged. The version hint is not among them.
 ///
 /// # Errors
 /// If the store fails.
@@ -93,8 +93,8 @@ pub async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, Option<
     })
 }
 
-/// The row of a table without the objects that a restore has given up. It PUTs new metadata. The rows that the table loses count as
-/// `skipped`. If no snapshot can be read, the table begins again with the records that the topic has.
+/// The row of a table without the objects that a restore has given up. It PUTs new metadata. The rows that the table
+/// loses count as `skipped`. If no snapshot can be read, the table begins again with the records that the topic has.
 ///
 /// # Errors
 /// If the store fails.

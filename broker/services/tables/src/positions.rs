@@ -1,4 +1,5 @@
-//! The positions of a table in the partitions of its topic: what it has not read, and where it continues when records are gone.
+//! The positions of a table in the partitions of its topic: what it has not read, and where it continues when records
+//! are gone.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -67,8 +68,8 @@ impl Positions {
         })
     }
 
-    /// Asks the leaders for their marks. It moves each position back to what an unclean election or a restore has left, and
-    /// forward to the log start.
+    /// Asks the leaders for their marks. It moves each position back to what an unclean election or a restore has left,
+    /// and forward to the log start.
     pub(crate) async fn check(&mut self, topic: &TopicImage, nodes: &Nodes, state: &TopicState) -> Readable {
         let mut readable = Readable { partitions: Vec::new(), error: None };
         let mut known = Vec::new();

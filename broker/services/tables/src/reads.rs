@@ -94,8 +94,8 @@ impl Source {
     }
 }
 
-/// The epoch of a position must cover all records before it, or an unclean election would repeat them. A replica can have
-/// records of an epoch a moment before its node knows that epoch.
+/// The epoch of a position must cover all records before it, or an unclean election would repeat them. A replica can
+/// have records of an epoch a moment before its node knows that epoch.
 fn has_known_epochs(fetched: &Fetched) -> bool {
     fetched.batches.last().is_none_or(|batch| batch.header().leader_epoch <= fetched.leader_epoch)
 }

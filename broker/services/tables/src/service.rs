@@ -18,7 +18,8 @@ use crate::task::{Shown, Task};
 
 /// The tasks of the tables whose partition 0 this node leads.
 ///
-/// That rule only saves work. Two tasks of one table do no harm, because only one commit applies to each version of its row.
+/// That rule only saves work. Two tasks of one table do no harm, because only one commit applies to each version of its
+/// row.
 pub struct TableService {
     pub(crate) engine: EngineHandle,
     pub(crate) memory: Memory,
@@ -53,7 +54,8 @@ impl PeerCall for ReadTableWarning {
 }
 
 impl TableService {
-    /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
+    /// The service starts and stops with the engine; see
+    /// [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
     pub fn new(engine: EngineHandle) -> Self {
         Self { engine, memory: Memory::new(), running: Mutex::new(Some(BTreeMap::new())), followed: Mutex::default() }
     }

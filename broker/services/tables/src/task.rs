@@ -1,8 +1,9 @@
 //! The task of a table: when it commits, and the steps of a commit.
 //!
-//! The log is its buffer. The task reads nothing until a commit is due, and then writes the whole file at once, so a table holds no
-//! records between two commits. Each turn begins at the row in the image. A commit applies only to that version of the row, and
-//! changes the table's metadata and its positions together. So each record is in the table once, whatever fails.
+//! The log is its buffer. The task reads nothing until a commit is due, and then writes the whole file at once, so a
+//! table holds no records between two commits. Each turn begins at the row in the image. A commit applies only to that
+//! version of the row, and changes the table's metadata and its positions together. So each record is in the table
+//! once, whatever fails.
 //!
 //! A rebuild of a stream replaces all its records. The task waits while they are published, and its next commit
 //! replaces all rows.
@@ -47,11 +48,13 @@ pub(crate) struct Task {
     memory: Memory,
     name: TopicName,
     id: TopicId,
-    /// The settings, with the version of the topic that has them, and whether all nodes had [`Feature::TableColumnForms`].
+    /// The settings, with the version of the topic that has them, and whether all nodes had
+    /// [`Feature::TableColumnForms`].
     config: Option<((u64, bool), Arc<TableConfig>)>,
     /// `schema.decode` in that version.
     decoded: DecodedSchemas,
-    /// With `iceberg.columns=subject`: the schemas of the subject's versions, and the columns for them and for `config`.
+    /// With `iceberg.columns=subject`: the schemas of the subject's versions, and the columns for them and for
+    /// `config`.
     columns: Option<(Vec<SchemaId>, TableColumns)>,
     opened: Option<Opened>,
     /// When the last commit began that took all records that could be read. None while records are left.
@@ -205,7 +208,8 @@ impl Task {
         Ok(Some(Turn { began: Instant::now(), image, config, row, topic, folder, layout, rebuilds, old_ends }))
     }
 
-    /// The table that the row names. It also writes the version hint, so that a task which ended before that leaves no old one.
+    /// The table that the row names. It also writes the version hint, so that a task which ended before that leaves no
+    /// old one.
     async fn open(&mut self, Turn { row, folder, .. }: &Turn) -> Result<Table, TaskError> {
         let (Some(commit), store) = (&row.commit, folder.store.id()) else {
             (self.caught_up_at, self.merge_error) = (None, None);
@@ -231,7 +235,8 @@ impl Task {
 
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
     async fn set_columns(&mut self, Turn { config, folder, .. }: &Turn, table: &mut Table) {
-        // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's types.
+        // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's
+        // types.
         let has_older_node = !self.engine.image().nodes.has(Feature::ConnectTypes);
         if !config.follows_subject {
             return table.set_schema(&if has_older_node {
@@ -347,8 +352,8 @@ impl Task {
         Ok(Opened { store: turn.folder.store.id(), metadata, table: commit.table, has_hint: false })
     }
 
-    /// Returns false if the row has changed since the turn began. After an error the commit may still apply; then the next one does
-    /// not.
+    /// Returns false if the row has changed since the turn began. After an error the commit may still apply; then the
+    /// next one does not.
     async fn propose(&self, turn: &Turn, commit: TableCommit) -> Result<bool, TaskError> {
         let skipped = commit.skipped - turn.row.commit.as_ref().map_or(0, |last| last.skipped);
         let command = Command::CommitTable { topic: self.id, version: turn.row.version, commit };

@@ -14,7 +14,8 @@ pub struct AllowedAddresses {
     pub with_replies: Vec<AllowEntry>,
 }
 
-/// What a webhook does with the bodies of responses. To read a server's responses is more than to post to it, so each has its own flag.
+/// What a webhook does with the bodies of responses. To read a server's responses is more than to post to it, so each
+/// has its own flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Responses {
     Discarded,

@@ -22,12 +22,12 @@ use crate::service::{ReadWebhookError, WebhookService};
 const ASK_WAIT: Duration = Duration::from_secs(5);
 
 impl WebhookService {
-    /// Creates the webhook of a queue, or replaces it. Returns it, and whether it is new. The result has the secret only if this call
-    /// has generated it.
+    /// Creates the webhook of a queue, or replaces it. Returns it, and whether it is new. The result has the secret
+    /// only if this call has generated it.
     ///
     /// # Errors
-    /// Without Alter on the queue, or if the caller or the owner may not read the queue, its topic or a module, or write the
-    /// replies. When the document is wrong, or its address is not allowed.
+    /// Without Alter on the queue, or if the caller or the owner may not read the queue, its topic or a module, or
+    /// write the replies. When the document is wrong, or its address is not allowed.
     #[boxed]
     pub async fn put_webhook(
         &self,
@@ -84,8 +84,8 @@ impl WebhookService {
         }
     }
 
-    /// The webhook of a queue, with the last error of its sender. The path of a URL may have a token, so only a principal with Alter
-    /// on the queue sees it.
+    /// The webhook of a queue, with the last error of its sender. The path of a URL may have a token, so only a
+    /// principal with Alter on the queue sees it.
     ///
     /// # Errors
     /// Without Describe on the queue, or if it has no webhook.

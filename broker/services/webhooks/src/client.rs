@@ -1,4 +1,5 @@
-//! One POST to the URL of a webhook. Each connection goes to an address that the rule allows: there is no redirect and no proxy.
+//! One POST to the URL of a webhook. Each connection goes to an address that the rule allows: there is no redirect and
+//! no proxy.
 //! Not here: what a request contains, and what its result means (`delivery`).
 
 use std::error::Error;
@@ -127,8 +128,9 @@ pub(crate) fn check_url(allowed: &AllowList, responses: Responses, url: &Url) ->
 }
 
 impl HttpEndpoint {
-    /// In TLS 1.3 a server refuses a client only after the client has finished its handshake (RFC 8446, 4.4.2.4). The library then
-    /// reports a failed request, although the server has read none. While it writes a large body, it can even miss the server's alert.
+    /// In TLS 1.3 a server refuses a client only after the client has finished its handshake (RFC 8446, 4.4.2.4). The
+    /// library then reports a failed request, although the server has read none. While it writes a large body, it can
+    /// even miss the server's alert.
     fn result_of(&self, error: reqwest::Error) -> PostResult {
         let handshake = HandshakeError::find(&error);
         let mut refused_at = self.refused_at.lock();

@@ -1,5 +1,5 @@
-//! The delivery of one locked record: its steps, a request for each output, and its acknowledgement. Not here: which records are
-//! received, and when (`intake`).
+//! The delivery of one locked record: its steps, a request for each output, and its acknowledgement. Not here: which
+//! records are received, and when (`intake`).
 
 use std::future::pending;
 use std::sync::Arc;
@@ -65,7 +65,8 @@ pub(crate) struct LockedRecord {
     pub(crate) memory: Arc<PartMemory>,
 }
 
-/// The memory of a read, or of the outputs of a record. It counts for reads and for webhooks, until its records are delivered.
+/// The memory of a read, or of the outputs of a record. It counts for reads and for webhooks, until its records are
+/// delivered.
 pub(crate) struct PartMemory {
     of_reads: Option<Arc<HeldBytes>>,
     of_webhooks: HeldBytes,
@@ -152,7 +153,8 @@ impl<'a> Replies<'a> {
             );
             return Err(Failure::refused(reason));
         }
-        // A refusal would repeat a request that has succeeded. The open requests limit the first replies, but not the further ones.
+        // A refusal would repeat a request that has succeeded. The open requests limit the first replies, but not the
+        // further ones.
         let bytes = reply.size_bytes();
         self.memory.push(if self.records.is_empty() { memory.count_more(bytes) } else { memory.take_more(bytes)? });
         self.records.push(reply);
@@ -255,7 +257,8 @@ impl DeliveryContext {
         self.status.changed.notify_waiters();
     }
 
-    /// None until this node knows the epoch of the record. Only then does it know whether an unclean election began that epoch.
+    /// None until this node knows the epoch of the record. Only then does it know whether an unclean election began
+    /// that epoch.
     async fn event_of(&self, record: &LockedRecord) -> Option<Event> {
         let LockedRecord { topic, ref stored, leader_epoch, receipt: QueueReceipt { partition, .. }, .. } = *record;
         let row = self.engine.image().topics.by_id(topic)?.1.partitions.get(partition.0 as usize)?.clone();
@@ -330,7 +333,8 @@ impl DeliveryContext {
             && check_owner(&self.engine, &self.queue, &self.webhook).is_ok()
     }
 
-    /// Returns when the webhook may no longer send. Many records can wait for a slow module, and must not call it afterwards.
+    /// Returns when the webhook may no longer send. Many records can wait for a slow module, and must not call it
+    /// afterwards.
     #[expect(clippy::disallowed_methods, reason = "the check is due at intervals")]
     async fn until_outdated(&self) {
         while self.may_send() {
@@ -353,7 +357,8 @@ impl DeliveryContext {
         failure.map_or(Ok(result), Err)
     }
 
-    /// Never returns. A delivery continues after its lock is lost, since an accept counts until the record is delivered again.
+    /// Never returns. A delivery continues after its lock is lost, since an accept counts until the record is delivered
+    /// again.
     #[expect(clippy::disallowed_methods, reason = "a renewal is due at intervals")]
     async fn keep_lock(&self, receipt: QueueReceipt) -> Outcome {
         loop {
@@ -366,8 +371,8 @@ impl DeliveryContext {
     }
 }
 
-/// Retries until the lock would have expired, and returns whether the request had its effect. It acts as the broker, so that the
-/// result of a request is stored also if the owner has lost a permission meanwhile.
+/// Retries until the lock would have expired, and returns whether the request had its effect. It acts as the broker, so
+/// that the result of a request is stored also if the owner has lost a permission meanwhile.
 #[expect(clippy::disallowed_methods, reason = "it is a backoff")]
 pub(crate) async fn acknowledge(engine: &EngineHandle, queue: &GroupName, request: Acknowledge) -> bool {
     let deadline = Instant::now() + Duration::from_millis(LOCK_MS);

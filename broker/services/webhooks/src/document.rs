@@ -1,5 +1,5 @@
-//! Checks a user's document, and converts it to the row of the metadata and back. Not here: permissions, and the checks that depend
-//! on the cluster (`calls`).
+//! Checks a user's document, and converts it to the row of the metadata and back. Not here: permissions, and the checks
+//! that depend on the cluster (`calls`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -39,13 +39,14 @@ const OWN_HEADERS: [&str; 13] = [
     "webhook-timestamp",
 ];
 
-/// Checks what needs no broker in the document for a queue of this topic. Returns its URL in the form that a description has.
+/// Checks what needs no broker in the document for a queue of this topic. Returns its URL in the form that a
+/// description has.
 pub fn check_document(document: &PutWebhook, topic: TopicName) -> Result<String, WebhookError> {
     to_image(document, None, (Principal::operator(), topic), Timestamp(0)).map(|(_, url)| url.to_string())
 }
 
-/// The row for a document that replaces `old`, and its URL. `owner` is the caller, who becomes the owner by choosing a URL.
-/// So the records stop going there when that principal is disabled.
+/// The row for a document that replaces `old`, and its URL. `owner` is the caller, who becomes the owner by choosing a
+/// URL. So the records stop going there when that principal is disabled.
 pub(crate) fn to_image(
     document: &PutWebhook,
     old: Option<&WebhookImage>,
@@ -218,8 +219,9 @@ fn statuses_error(document: &PutWebhook) -> Option<String> {
     Some(format!("invalid status {wrong}: expected each of 400 to 499 at most once, except 408 and 429"))
 }
 
-/// No user can read the stored headers, so a document without any keeps them. They never go to another server, which could show them.
-/// A response can show them too, or what they give access to. So only a user who knows them chooses which responses are stored, and where.
+/// No user can read the stored headers, so a document without any keeps them. They never go to another server, which
+/// could show them. A response can show them too, or what they give access to. So only a user who knows them chooses
+/// which responses are stored, and where.
 fn headers(document: &PutWebhook, old: Option<&WebhookImage>) -> Result<BTreeMap<String, Secret>, String> {
     let Some(given) = &document.headers else {
         return match old.filter(|old| !old.headers.is_empty()) {

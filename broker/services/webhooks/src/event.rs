@@ -1,5 +1,5 @@
-//! The header `webhook-id`. Receivers find repeated requests by it. So an id names one record, and all versions of the broker give
-//! that record the same id.
+//! The header `webhook-id`. Receivers find repeated requests by it. So an id names one record, and all versions of the
+//! broker give that record the same id.
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 use base64::Engine as _;
@@ -27,7 +27,8 @@ impl Event {
     }
 }
 
-/// A digest of a record and the epoch of its batch. The epoch alone is not enough: two restores of one backup begin the same epoch.
+/// A digest of a record and the epoch of its batch. The epoch alone is not enough: two restores of one backup begin the
+/// same epoch.
 pub(crate) fn fingerprint(epoch: LeaderEpoch, RecordRef { timestamp, record, .. }: &RecordRef) -> String {
     let mut context = Context::new(&SHA256);
     context.update(&epoch.0.to_be_bytes());

@@ -1,5 +1,5 @@
-//! One lane of a sender: it receives as many records as it may deliver. Not here: the rules for that number (`pace`), and what happens
-//! to each record (`delivery`).
+//! One lane of a sender: it receives as many records as it may deliver. Not here: the rules for that number (`pace`),
+//! and what happens to each record (`delivery`).
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! Webhooks: workers inside the broker that post the records of a queue to a URL. They stand above the engine, and receive and
-//! acknowledge as any worker does. So retries, order and dead letters are those of the queue.
+//! Webhooks: workers inside the broker that post the records of a queue to a URL. They stand above the engine, and
+//! receive and acknowledge as any worker does. So retries, order and dead letters are those of the queue.
 //!
 //! A good place to start is `sender`, and then `intake` and `delivery`.
 //!
-//! Not here: the rules of queues (`levada_coordinator`), and the steps (`levada_processors`). The tests are in `tests` beside the
-//! code, because most of them replace the network.
+//! Not here: the rules of queues (`levada_coordinator`), and the steps (`levada_processors`). The tests are in `tests`
+//! beside the code, because most of them replace the network.
 
 // What a webhook is.
 mod addresses;

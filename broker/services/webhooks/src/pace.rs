@@ -1,7 +1,8 @@
-//! When a sender may deliver a record: how it spares an endpoint that fails, and tells it from records that fail. It has no I/O.
+//! When a sender may deliver a record: how it spares an endpoint that fails, and tells it from records that fail. It
+//! has no I/O.
 //!
-//! Only a record that has never failed shows whether the endpoint works. So new records and retries have a lane each, and the failure
-//! of a retry delays no new record.
+//! Only a record that has never failed shows whether the endpoint works. So new records and retries have a lane each,
+//! and the failure of a retry delays no new record.
 
 use std::time::Duration;
 
@@ -139,7 +140,8 @@ impl Pace {
         }
     }
 
-    /// Follows a `Retry-After`. That of a retry stops only the retries: otherwise one record could stop all others for ever.
+    /// Follows a `Retry-After`. That of a retry stops only the retries: otherwise one record could stop all others for
+    /// ever.
     pub(crate) fn retry_after(&mut self, lane: Lane, wait: Duration, now: Instant) {
         for stopped in [lane, Lane::Retries] {
             let retry_at = &mut self.lanes[stopped as usize].retry_at;
@@ -170,7 +172,8 @@ impl Pace {
                 _ => Duration::MAX,
             };
             new.backoff_end = Some(now + new.backoff.next_wait().min(wait_max));
-            // The retries become rarer too. But they continue, because an endpoint may fail only the first request of each record.
+            // The retries become rarer too. But they continue, because an endpoint may fail only the first request of
+            // each record.
             retries.backoff.next_wait();
         }
     }

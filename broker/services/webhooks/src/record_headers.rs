@@ -1,5 +1,5 @@
-//! The headers of a record that its request also has: the trace, and the attributes of a CloudEvent. Producers choose them, so no other
-//! header passes, and each header of the webhook itself wins.
+//! The headers of a record that its request also has: the trace, and the attributes of a CloudEvent. Producers choose
+//! them, so no other header passes, and each header of the webhook itself wins.
 
 use levada_model::{Record, json};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};

@@ -1,5 +1,5 @@
-//! The replies of a webhook with a `reply_topic`: their form, and the transaction that stores them and accepts their record. Not
-//! here: how a response is read (`client`).
+//! The replies of a webhook with a `reply_topic`: their form, and the transaction that stores them and accepts their
+//! record. Not here: how a response is read (`client`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,12 +48,14 @@ pub(crate) enum ReplyError {
 }
 
 impl ReplyWriter {
-    /// How long the owner's quota of bytes in stops new deliveries. A reply that exists is stored whatever the quota says.
+    /// How long the owner's quota of bytes in stops new deliveries. A reply that exists is stored whatever the quota
+    /// says.
     pub(crate) fn quota_pause(&self) -> Option<Duration> {
         self.engine.check_write_quota(&self.owner().ok()?).err().map(|exceeded| exceeded.pause())
     }
 
-    /// Prepares the replies for a record. Fails if their topic is missing or has no space, so that no request is wasted meanwhile.
+    /// Prepares the replies for a record. Fails if their topic is missing or has no space, so that no request is wasted
+    /// meanwhile.
     pub(crate) async fn prepare(
         &self,
         partition: PartitionIndex,
@@ -124,8 +126,8 @@ impl ReplyForm {
     }
 }
 
-/// The reason, if the replies themselves are the cause of an error. The words of a schema or a validator are left out: they can quote
-/// the response, and the reason goes to users who may not read the replies.
+/// The reason, if the replies themselves are the cause of an error. The words of a schema or a validator are left out:
+/// they can quote the response, and the reason goes to users who may not read the replies.
 fn refusal_of(error: &TransactionError) -> Option<String> {
     let TransactionError::Produce { error, .. } = error else { return None };
     match &**error {

@@ -1,4 +1,5 @@
-//! The worker of a queue that has a webhook: it runs a lane for new records and one for retries, and starts them again after a stop.
+//! The worker of a queue that has a webhook: it runs a lane for new records and one for retries, and starts them again
+//! after a stop.
 //! Not here: the receives of a lane (`intake`).
 
 use std::convert::Infallible;
@@ -69,7 +70,8 @@ impl Senders {
         }
     }
 
-    /// Delivers records until `end`. Then it waits for the requests that have begun, so that a change repeats none of them.
+    /// Delivers records until `end`. Then it waits for the requests that have begun, so that a change repeats none of
+    /// them.
     pub(crate) async fn send(
         &self,
         queue: &GroupName,

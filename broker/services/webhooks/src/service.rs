@@ -54,7 +54,8 @@ impl PeerCall for ReadWebhookError {
 }
 
 impl WebhookService {
-    /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
+    /// The service starts and stops with the engine; see
+    /// [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
     pub fn new(engine: EngineHandle, allowed: AllowedAddresses) -> Self {
         Self::with_endpoints(engine, allowed, open_http)
     }
@@ -151,7 +152,8 @@ impl Service for WebhookService {
     }
 }
 
-/// The version that a task runs next. Without one the task is removed, under the same lock, so that it misses no new webhook.
+/// The version that a task runs next. Without one the task is removed, under the same lock, so that it misses no new
+/// webhook.
 fn next_version(
     tasks: &Tasks,
     queue: &GroupName,

@@ -1,4 +1,5 @@
-//! What a sender has seen since it started on this node, for `last_error`, the field `waiting` of its queue, and the metrics.
+//! What a sender has seen since it started on this node, for `last_error`, the field `waiting` of its queue, and the
+//! metrics.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ pub struct WebhookStats {
     pub requests: u64,
     /// Those without a 2xx response, or with one that is too large for a reply.
     pub failures: u64,
-    /// The failures since the last success. It also counts the attempts to run while the sender cannot, such as without a permission.
+    /// The failures since the last success. It also counts the attempts to run while the sender cannot, such as without
+    /// a permission.
     pub failures_in_a_row: u64,
 }
 

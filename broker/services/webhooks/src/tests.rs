@@ -1,4 +1,5 @@
-//! Whole engines with webhooks, in simulated time and with an endpoint in memory. Only `client` has sockets, on loopback.
+//! Whole engines with webhooks, in simulated time and with an endpoint in memory. Only `client` has sockets, on
+//! loopback.
 
 mod bad_records;
 mod calls;

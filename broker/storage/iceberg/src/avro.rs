@@ -1,6 +1,7 @@
 //! The part of Avro that manifests need: container files with one block, longs and bytes.
 //!
-//! It reads only what it has written. The files have fixed schemas, so the callers write and read their fields in order.
+//! It reads only what it has written. The files have fixed schemas, so the callers write and read their fields in
+//! order.
 
 use std::io::{Read, Write};
 
@@ -22,7 +23,8 @@ const BLOCK_BYTES_MAX: u64 = 256 << 20;
 pub enum Layout {
     /// All releases read it.
     WithoutColumnSizes,
-    /// A manifest also has `column_sizes`, which the specification makes optional and pyiceberg's `inspect.entries()` needs.
+    /// A manifest also has `column_sizes`, which the specification makes optional and pyiceberg's `inspect.entries()`
+    /// needs.
     #[default]
     WithColumnSizes,
 }

@@ -1,4 +1,5 @@
-//! The JSON of a member as the type of its column. The readers are those of SQL, so a value has the same meaning in both.
+//! The JSON of a member as the type of its column. The readers are those of SQL, so a value has the same meaning in
+//! both.
 //!
 //! A conversion also says whether it is *exact*: whether the column has all that the text has.
 
@@ -23,8 +24,8 @@ pub(crate) fn scan_object<'a>(value: &'a [u8], visit: &mut dyn FnMut(Member<'a>)
     }
 }
 
-/// Adds the cell for a member that is not null, and returns whether it is exact. An error says what is wrong with the member; its
-/// cell is then null, unless it is a time that only looks wrong.
+/// Adds the cell for a member that is not null, and returns whether it is exact. An error says what is wrong with the
+/// member; its cell is then null, unless it is a time that only looks wrong.
 pub(crate) fn push_member(field: &Field, member: &str, is_decoded: bool, column: &mut Column) -> Result<bool, String> {
     if field.is_json() {
         column.push(Cell::Bytes(member.as_bytes()));

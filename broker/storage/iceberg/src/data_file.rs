@@ -20,9 +20,9 @@ const ROW_GROUP_BYTES: usize = 16 << 20;
 /// The size of a page and of a dictionary. No other thread gets the core while a page is compressed.
 const PAGE_BYTES: usize = 256 << 10;
 const FILE_BYTES_MAX: usize = 64 << 20;
-/// A file with a full row group gets all its room at once. Room that stays unused takes no memory, but each step of growing
-/// leaves a copy that the allocator keeps for seconds. A file ends after the row group that fills it, and a large record can make
-/// that group larger than the others.
+/// A file with a full row group gets all its room at once. Room that stays unused takes no memory, but each step of
+/// growing leaves a copy that the allocator keeps for seconds. A file ends after the row group that fills it, and a
+/// large record can make that group larger than the others.
 const LARGE_FILE_CAPACITY_BYTES: usize = FILE_BYTES_MAX + 2 * ROW_GROUP_BYTES;
 /// Ends a file of records that compress very well. Each row group stays in memory as a part of the footer.
 const ROW_GROUPS_MAX: usize = 128;
@@ -71,7 +71,8 @@ impl FileBuilder {
 
     /// Adds the rows of a file. Columns match by field id, and those that the file lacks are null.
     ///
-    /// The values are encoded again. Copying the encoded chunks would keep the tiny row groups, which is what slows readers.
+    /// The values are encoded again. Copying the encoded chunks would keep the tiny row groups, which is what slows
+    /// readers.
     pub(crate) fn copy(&mut self, path: &str, content: Bytes) -> Result<(), TableError> {
         let file = open(path, content)?;
         for index in 0..file.num_row_groups() {
@@ -127,8 +128,8 @@ impl FileBuilder {
     }
 }
 
-/// The rows of a data file, to check it without an engine. Bytes are given as lossy text, times in microseconds, dates in
-/// days, and NaN and the infinities as text.
+/// The rows of a data file, to check it without an engine. Bytes are given as lossy text, times in microseconds, dates
+/// in days, and NaN and the infinities as text.
 ///
 /// # Errors
 /// If the file is damaged.
@@ -162,8 +163,9 @@ fn read_row_group(group: &dyn RowGroupReader) -> Result<Vec<Map<String, Value>>>
     Ok(rows)
 }
 
-/// The library gives each double a new order, and has no option for that. Polars up to 1.42 and DataFusion 50 then reject the whole
-/// file. The two orders differ in NaN and in the sign of zero. Readers of `TYPE_ORDER` ignore both in the statistics.
+/// The library gives each double a new order, and has no option for that. Polars up to 1.42 and DataFusion 50 then
+/// reject the whole file. The two orders differ in NaN and in the sign of zero. Readers of `TYPE_ORDER` ignore both in
+/// the statistics.
 fn set_type_order(file: &mut [u8], columns: usize) -> Result<()> {
     let footer_end = file.len() - TRAILER_BYTES;
     for order in file[..footer_end].as_rchunks_mut().1.iter_mut().rev().take(columns) {

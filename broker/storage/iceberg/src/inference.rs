@@ -133,7 +133,8 @@ fn type_of(member: &str) -> Option<ColumnType> {
     })
 }
 
-/// Whether a word of the name is "id" or ends with it, as in `ID`, `order_id`, `idOrder` and `userid`, and not in `amountPaid`.
+/// Whether a word of the name is "id" or ends with it, as in `ID`, `order_id`, `idOrder` and `userid`, and not in
+/// `amountPaid`.
 fn is_id(name: &str) -> bool {
     let mut words = String::new();
     let mut before = ' ';

@@ -2,7 +2,8 @@
 //!
 //! A *path* is relative to the table's *location*, which is an absolute URL. All calls only compute.
 //!
-//! Not here: I/O, reading the topic, and publishing a commit (`levada_tables`); the rules of `iceberg.schema` (`levada_model`).
+//! Not here: I/O, reading the topic, and publishing a commit (`levada_tables`); the rules of `iceberg.schema`
+//! (`levada_model`).
 
 mod avro;
 mod column;

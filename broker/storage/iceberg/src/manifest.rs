@@ -1,7 +1,7 @@
 //! Manifests, which list data files, and manifest lists, which list the manifests of a snapshot.
 //!
-//! The code has the fields in the order of `manifest/entry.avsc` and `manifest/list.avsc`. Not here: which files go into which
-//! manifest (`table`).
+//! The code has the fields in the order of `manifest/entry.avsc` and `manifest/list.avsc`. Not here: which files go
+//! into which manifest (`table`).
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The paths of a table's files: `FOLDER/STEM.CRC.ENDING`.
 //!
-//! The three formats have no checksum of their own, so the name has the CRC-32 of the content. Otherwise a merge would copy a
-//! flipped bit, and the sweep would delete a file whose name a damaged manifest misspells.
+//! The three formats have no checksum of their own, so the name has the CRC-32 of the content. Otherwise a merge would
+//! copy a flipped bit, and the sweep would delete a file whose name a damaged manifest misspells.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use crate::TableError;
 
-/// The path of the file that names the current metadata, for readers without a catalog. It has no CRC, and is overwritten.
+/// The path of the file that names the current metadata, for readers without a catalog. It has no CRC, and is
+/// overwritten.
 pub const VERSION_HINT: &str = "metadata/version-hint.text";
 
 /// The contents of files by their paths.

@@ -68,7 +68,8 @@ impl Schema {
         Self { schema_id: 0, fields: fields.collect() }
     }
 
-    /// The next schema, if the columns differ. Those that stay keep their ids and their order. New ones follow, with new ids.
+    /// The next schema, if the columns differ. Those that stay keep their ids and their order. New ones follow, with
+    /// new ids.
     pub(crate) fn next(&self, columns: &[TableColumn], last_id: &mut i32) -> Option<Self> {
         let (own, old) = self.fields.split_at(RECORD_COLUMNS);
         let mut fields = own.to_vec();
@@ -123,8 +124,8 @@ impl Field {
         }
     }
 
-    /// JSON text takes each value, so such a column stays. Earlier releases gave it to more forms of a schema, such as `$ref`. They
-    /// gave text to a date, and that stays too.
+    /// JSON text takes each value, so such a column stays. Earlier releases gave it to more forms of a schema, such as
+    /// `$ref`. They gave text to a date, and that stays too.
     fn is_for(&self, column: &TableColumn) -> bool {
         let own = self.column_type();
         self.name == column.name

@@ -1,7 +1,7 @@
 //! A table in one committed state, and the commit that leads to the next.
 //!
-//! Each snapshot writes one manifest with all small and new files, so that a reader opens few manifests. Large files collect there
-//! until they fill a manifest of their own, which later snapshots share.
+//! Each snapshot writes one manifest with all small and new files, so that a reader opens few manifests. Large files
+//! collect there until they fill a manifest of their own, which later snapshots share.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -20,7 +20,8 @@ use crate::{DataWriter, Files, Layout, TableError};
 
 /// A file below this size is small. Ten of them make at most a full file.
 const SMALL_FILE_BYTES: u64 = 6 << 20;
-/// So many small files of one size class become one. The classes are powers of ten, so each row is copied only a few times.
+/// So many small files of one size class become one. The classes are powers of ten, so each row is copied only a few
+/// times.
 const MERGED_FILES: usize = 10;
 /// The large files in a manifest of their own.
 const MANIFEST_FILES: usize = 500;
@@ -91,7 +92,8 @@ impl Table {
     /// The table that a metadata file describes. If it was written at another location, it needs a commit.
     ///
     /// # Errors
-    /// [`TableError::Missing`] names the files that it needs next: the metadata, the manifest list, and then the manifests.
+    /// [`TableError::Missing`] names the files that it needs next: the metadata, the manifest list, and then the
+    /// manifests.
     pub fn open(location: &str, metadata_path: &str, files: &Files) -> Result<Self, TableError> {
         Self::open_earlier(location, metadata_path, files, 0)
     }
@@ -143,8 +145,8 @@ impl Table {
         fields.map(|field| TableColumn { name: field.name.clone(), kind: field.column_type() })
     }
 
-    /// Sets the columns of later writers and of the next commit. A column with a new type is a new column, unless it has
-    /// JSON text. After [`keep_columns`](Self::keep_columns), it only adds those with new names.
+    /// Sets the columns of later writers and of the next commit. A column with a new type is a new column, unless it
+    /// has JSON text. After [`keep_columns`](Self::keep_columns), it only adds those with new names.
     pub fn set_schema(&mut self, schema: &TableSchema) {
         let current = self.metadata.schema();
         let mut last_id = self.metadata.last_column_id;
@@ -188,8 +190,8 @@ impl Table {
         !self.is_committed || live_files(&self.manifests).any(|file| is_expired(file, expired_before))
     }
 
-    /// Builds one commit. Its usual snapshots are `delete` for expired files, `replace` for a merge, and `append`. Each call of
-    /// `stem` returns the start of a file name that was never used.
+    /// Builds one commit. Its usual snapshots are `delete` for expired files, `replace` for a merge, and `append`. Each
+    /// call of `stem` returns the start of a file name that was never used.
     ///
     /// # Errors
     /// Only if the Parquet library fails.
@@ -368,8 +370,8 @@ impl Draft<'_> {
     }
 }
 
-/// Checks a file, and returns the paths of the files that it needs, with their sizes if it has them. A table consists of all that
-/// its metadata file reaches in this way.
+/// Checks a file, and returns the paths of the files that it needs, with their sizes if it has them. A table consists
+/// of all that its metadata file reaches in this way.
 ///
 /// # Errors
 /// If the file is damaged.

@@ -1,4 +1,5 @@
-//! How a record becomes a row. No record is rejected: `record_value` has its bytes whenever the other columns lack something.
+//! How a record becomes a row. No record is rejected: `record_value` has its bytes whenever the other columns lack
+//! something.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -132,8 +133,8 @@ impl Properties {
         Self { fields: fields.to_vec(), names }
     }
 
-    /// Adds a cell to each column, unless the value is no JSON object. Returns whether they have all of the value, or what does not
-    /// fit.
+    /// Adds a cell to each column, unless the value is no JSON object. Returns whether they have all of the value, or
+    /// what does not fit.
     fn fill(&mut self, value: &[u8], is_decoded: bool, columns: &mut [Column]) -> Result<bool, String> {
         let mut members = vec![Choice::Missing; self.fields.len()];
         let mut is_whole = true;

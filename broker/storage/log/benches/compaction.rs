@@ -1,8 +1,9 @@
 //! Compaction against a plain copy of the same bytes, and the memory that it takes.
 //!
-//! `cargo bench -p levada-log`. `LEVADA_BENCH_MIB` (1024) is the log's size, `LEVADA_BENCH_KEYS` (1,000,000) how many keys
-//! it has, `LEVADA_BENCH_TURNS` (3) how often all is done, `LEVADA_BENCH_IN` the folder for it (the system's for temporary
-//! files). Each turn writes the log again, copies its segments file by file with a sync each, and compacts it.
+//! `cargo bench -p levada-log`. `LEVADA_BENCH_MIB` (1024) is the log's size, `LEVADA_BENCH_KEYS` (1,000,000) how many
+//! keys it has, `LEVADA_BENCH_TURNS` (3) how often all is done, `LEVADA_BENCH_IN` the folder for it (the system's for
+//! temporary files). Each turn writes the log again, copies its segments file by file with a sync each, and compacts
+//! it.
 #![expect(clippy::print_stdout, reason = "a bench reports on its standard output")]
 #![expect(clippy::disallowed_methods, reason = "the copy is what a plain program would do")]
 

@@ -2,12 +2,12 @@
 //!
 //! Two memories. A producer with an id of the broker's has Kafka's rule: contiguous sequences, the last five batches
 //! known. An `Idempotency-Key` is a derived id with one append: the same digest again is a repeat. Both forget only by
-//! their own clock (`producer_expiration_ms` after the last append) or when there are too many of them, here or in all logs
-//! together, and then the one whose last append is oldest; never because records were removed, and no producer while it has a
-//! transaction open.
+//! their own clock (`producer_expiration_ms` after the last append) or when there are too many of them, here or in all
+//! logs together, and then the one whose last append is oldest; never because records were removed, and no producer
+//! while it has a transaction open.
 //!
-//! A node's own producer has one append under way, so its sequences only have to rise. It never takes the place of a client's
-//! producer or key.
+//! A node's own producer has one append under way, so its sequences only have to rise. It never takes the place of a
+//! client's producer or key.
 //!
 //! Transactions follow KIP-890: each has an epoch of its own, and its end carries a higher one, so that late batches
 //! are fenced. Not here: the bytes of a snapshot, and which transactions were aborted (`partition::aborted`).
@@ -392,7 +392,8 @@ impl Producers {
         self.key_order.push_back((id, append.base_offset));
     }
 
-    /// Offset and largest timestamp of the first append with these numbers, if it is remembered. Nothing else is checked.
+    /// Offset and largest timestamp of the first append with these numbers, if it is remembered. Nothing else is
+    /// checked.
     ///
     /// # Errors
     /// [`AppendError::KeyReused`].

@@ -44,14 +44,16 @@ impl StorageError {
         [Errno::MFILE, Errno::NFILE].iter().any(|errno| code == Some(errno.raw_os_error()))
     }
 
-    /// Whether the path leads to nothing that the broker may open. That says nothing about the disk, or about other files.
+    /// Whether the path leads to nothing that the broker may open. That says nothing about the disk, or about other
+    /// files.
     pub fn is_inaccessible(&self) -> bool {
         use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
         matches!(self.source.kind(), PermissionDenied | NotFound | IsADirectory | NotADirectory)
             || self.source.raw_os_error() == Some(Errno::LOOP.raw_os_error())
     }
 
-    /// Whether a write found no space, by [`is_out_of_space`]. A failed sync does not count: it is not known what it lost.
+    /// Whether a write found no space, by [`is_out_of_space`]. A failed sync does not count: it is not known what it
+    /// lost.
     pub fn is_out_of_space(&self) -> bool {
         self.operation != "sync" && is_out_of_space(&self.source)
     }
@@ -71,8 +73,8 @@ impl<'de> Deserialize<'de> for StorageError {
     }
 }
 
-/// Whether space is missing: on the disk (ENOSPC), for this user (EDQUOT) or in this file (EFBIG). The disk works, and a
-/// retry may succeed later.
+/// Whether space is missing: on the disk (ENOSPC), for this user (EDQUOT) or in this file (EFBIG). The disk works, and
+/// a retry may succeed later.
 pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
 }
@@ -112,12 +114,12 @@ pub trait Storage: Send + Sync + 'static {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 }
 
-/// Replaces `path` by a file with these bytes, durably and as a whole: after a crash it is as before, or it has all bytes. They are
-/// first written to `unfinished`, a path in the same directory, which a crash may leave there.
+/// Replaces `path` by a file with these bytes, durably and as a whole: after a crash it is as before, or it has all
+/// bytes. They are first written to `unfinished`, a path in the same directory, which a crash may leave there.
 ///
 /// # Errors
-/// When the file system fails. `path` is then as before, unless only the last sync has failed. If space is missing, `unfinished`
-/// is removed, and [`StorageError::is_out_of_space`] is true.
+/// When the file system fails. `path` is then as before, unless only the last sync has failed. If space is missing,
+/// `unfinished` is removed, and [`StorageError::is_out_of_space`] is true.
 pub fn replace_file(storage: &dyn Storage, path: &Path, unfinished: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     replace_file_with(storage, path, unfinished, |file| file.write_at(&[IoSlice::new(bytes)], 0))
 }
@@ -139,8 +141,9 @@ pub(crate) fn replace_file_with(
     storage.sync_dir(dir).map_err(StorageError::at("sync", dir))
 }
 
-/// Writes zeros that appends of about `append_bytes` will overwrite. It writes them in pieces of that size, but at least a page. Linux
-/// caches a large write as one large folio. Each later write and sync of a few bytes then walks that folio, and counts all of it as dirty.
+/// Writes zeros that appends of about `append_bytes` will overwrite. It writes them in pieces of that size, but at
+/// least a page. Linux caches a large write as one large folio. Each later write and sync of a few bytes then walks
+/// that folio, and counts all of it as dirty.
 pub(crate) fn write_zeros(file: &dyn File, positions: Range<u64>, append_bytes: u64) -> io::Result<()> {
     const PAGE_BYTES: u64 = 4 << 10;
     static ZEROS: [u8; 64 << 10] = [0; _];

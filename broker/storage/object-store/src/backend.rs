@@ -1,6 +1,7 @@
 //! The few calls that a store must offer.
 //!
-//! Not here: the implementations (`library`, `sim`). `broker/storage/object-store/tests/it/suite.rs` checks each of them.
+//! Not here: the implementations (`library`, `sim`). `broker/storage/object-store/tests/it/suite.rs` checks each of
+//! them.
 
 use std::ops::Range;
 
@@ -24,8 +25,8 @@ pub(crate) struct Failure {
 
 pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 
-/// A store, with names relative to its URL. After a PUT has succeeded, the object is durable, and GET and LIST show it. They
-/// never show a part of an object. A failed call may have had its effect.
+/// A store, with names relative to its URL. After a PUT has succeeded, the object is durable, and GET and LIST show it.
+/// They never show a part of an object. A failed call may have had its effect.
 pub(crate) trait Backend: Send + Sync {
     /// Writes or replaces an object.
     fn put<'a>(&'a self, path: &'a str, pieces: Vec<Bytes>) -> Answer<'a, ()>;

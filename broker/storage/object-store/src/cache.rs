@@ -1,6 +1,8 @@
-//! The memory for cold reads: manifests, footers and blocks, of which the least recently used go first. Readers share its GETs.
+//! The memory for cold reads: manifests, footers and blocks, of which the least recently used go first. Readers share
+//! its GETs.
 //!
-//! Objects never change, so nothing here becomes stale. A GET is a task, and ends in the cache also if its reader has left.
+//! Objects never change, so nothing here becomes stale. A GET is a task, and ends in the cache also if its reader has
+//! left.
 //! Not here: what to load, and what to prefetch (`tier`).
 
 use std::any::Any;
@@ -21,7 +23,8 @@ use crate::error::StoreError;
 const GETS_MAX: usize = 32;
 /// A failure stays so long. A reader that polls then sees it, and its retries do not flood the store.
 const FAILURE_TIME: Duration = Duration::from_secs(1);
-/// After this time a reader has probably left. Its prefetched values then count as any others, and its GETs no longer start.
+/// After this time a reader has probably left. Its prefetched values then count as any others, and its GETs no longer
+/// start.
 const READER_TIME: Duration = Duration::from_secs(10);
 /// The most prefetched values that wait for their readers.
 const AHEAD_MAX: usize = 1024;
@@ -87,7 +90,8 @@ enum Slot {
     Finished { result: Result<Value, StoreError>, bytes: usize, last_use: u64, at: Instant },
 }
 
-/// A GET from the creation of its slot on. If it is dropped early, it removes that slot, so that a later reader starts again.
+/// A GET from the creation of its slot on. If it is dropped early, it removes that slot, so that a later reader starts
+/// again.
 struct Load {
     cache: Arc<Cache>,
     key: Key,
@@ -125,8 +129,8 @@ impl Cache {
         self.find_or_start(&wanted);
     }
 
-    /// Starts to load a value that a reader will probably need. Returns false if the GET would make another one wait, or if
-    /// unread values would take more than half of the cache.
+    /// Starts to load a value that a reader will probably need. Returns false if the GET would make another one wait,
+    /// or if unread values would take more than half of the cache.
     pub(crate) fn prefetch(self: &Arc<Self>, wanted: Wanted<'_>) -> bool {
         let mut state = self.state.lock();
         if state.find(wanted.key).is_some() {

@@ -24,8 +24,8 @@ const PUT_FACTOR_MAX: u32 = 32;
 /// Most objects in the [`Sightings`] of a node.
 const SIGHTINGS_MAX: usize = 1_000;
 
-/// What a node has learned about objects in passing, by their keys. A read may have used an old manifest, so only a check decides
-/// whether the cluster lacks the object.
+/// What a node has learned about objects in passing, by their keys. A read may have used an old manifest, so only a
+/// check decides whether the cluster lacks the object.
 pub type Sightings = WatchedValue<BTreeMap<String, Sighting>>;
 
 /// What a node has learned about an object.
@@ -67,7 +67,8 @@ struct State {
     slow_link: Option<SlowLink>,
 }
 
-/// The library does not say whether bytes still flow. So each time-out doubles the time of the next PUTs, until one ends.
+/// The library does not say whether bytes still flow. So each time-out doubles the time of the next PUTs, until one
+/// ends.
 #[derive(Clone, Copy)]
 struct SlowLink {
     factor: u32,

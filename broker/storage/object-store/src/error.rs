@@ -5,7 +5,8 @@ use thiserror::Error;
 /// A failed call to the store.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoreError {
-    /// The store is down, slow or full, rejects the call, or is not this cluster's. A failed write may have had its effect.
+    /// The store is down, slow or full, rejects the call, or is not this cluster's. A failed write may have had its
+    /// effect.
     #[error("the store is unavailable at {url}: {cause}")]
     Unavailable {
         /// What was called.

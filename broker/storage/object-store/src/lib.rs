@@ -1,7 +1,7 @@
 //! The object store: its client, the names and formats of its objects, and the cache of cold reads.
 //!
-//! A [`StoreRoot`] is the URL, a [`Store`] is what one cluster has below it, and a [`Tier`] is the objects of one partition.
-//! Format: `broker/docs/internals/formats/store.md`.
+//! A [`StoreRoot`] is the URL, a [`Store`] is what one cluster has below it, and a [`Tier`] is the objects of one
+//! partition. Format: `broker/docs/internals/formats/store.md`.
 //!
 //! Not here: the metadata that publish objects, and the decision to upload or delete one.
 

@@ -29,7 +29,8 @@ use crate::signing::Hashes;
 use crate::transfers::Transfers;
 use crate::url::Location;
 
-/// A read or a deletion fails after this time without a byte. On a slow link it may take any time. The caller limits a PUT.
+/// A read or a deletion fails after this time without a byte. On a slow link it may take any time. The caller limits a
+/// PUT.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The library retries so often, within this time. After that, the caller backs off.
 const RETRIES: usize = 2;
@@ -40,7 +41,8 @@ const CAUSE_CHARS_MAX: usize = 300;
 /// The variable that names a file with further certificate authorities, as for the tools of AWS.
 const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 
-/// The variables that select a web identity or the role of a container. Without them, the library uses the role of the instance.
+/// The variables that select a web identity or the role of a container. Without them, the library uses the role of the
+/// instance.
 const PLATFORM_VARIABLES: [(&str, AmazonS3ConfigKey); 7] = [
     ("AWS_WEB_IDENTITY_TOKEN_FILE", AmazonS3ConfigKey::WebIdentityTokenFile),
     ("AWS_ROLE_ARN", AmazonS3ConfigKey::RoleArn),
@@ -107,7 +109,8 @@ impl Library {
             let path = path?;
             let bytes = payload.content_length();
             let mut put = async move { uploads.put_opts(&path, payload, PutOptions::default()).await }.boxed();
-            // The first poll hashes all bytes for the signature. On a thread of the transfers, that would stop other calls.
+            // The first poll hashes all bytes for the signature. On a thread of the transfers, that would stop other
+            // calls.
             let (early, put) =
                 run_for(&Principal::broker(), CpuWork::Parse, bytes, move || ((&mut put).now_or_never(), put)).await;
             match early {
@@ -149,7 +152,8 @@ impl Backend for Library {
         self.transfers.run(Box::pin(async move {
             let options = GetOptions { range: range.map(GetRange::Bounded), ..GetOptions::default() };
             let found = match reads.get_opts(&path?, options).await {
-                // The library has no public type for a range that begins after the end. S3 and directories both have this word.
+                // The library has no public type for a range that begins after the end. S3 and directories both have
+                // this word.
                 Err(error) if format!("{error:?}").contains("InvalidRange") => return Ok(Bytes::new()),
                 found => found?,
             };

@@ -48,8 +48,8 @@ pub(crate) struct Manifest {
 }
 
 impl Entry {
-    /// When the newest record was appended, by its own time or the broker's, whichever is later. A timestamp in the future does not
-    /// count. Retention judges segments by the same rule.
+    /// When the newest record was appended, by its own time or the broker's, whichever is later. A timestamp in the
+    /// future does not count. Retention judges segments by the same rule.
     pub fn newest(&self, now: Timestamp) -> Timestamp {
         if self.largest_timestamp <= now { self.largest_timestamp.max(self.last_append) } else { self.last_append }
     }

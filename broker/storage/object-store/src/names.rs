@@ -1,4 +1,5 @@
-//! The names of all objects, relative to `URL/STORE_ID/`, and their parsing. Format: `broker/docs/internals/formats/store.md`.
+//! The names of all objects, relative to `URL/STORE_ID/`, and their parsing. Format:
+//! `broker/docs/internals/formats/store.md`.
 
 use levada_model::{BackupId, ModuleDigest, PartitionIndex, TopicId};
 use levada_threads::random_id;

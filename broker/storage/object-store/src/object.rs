@@ -20,8 +20,8 @@ const NO_TIMESTAMP: Timestamp = Timestamp(i64::MIN);
 
 /// Gathers the batches of an object.
 ///
-/// It copies them into one buffer for each block. A batch would keep the whole buffer of its read, and the allocator returns only
-/// large buffers to the system at once.
+/// It copies them into one buffer for each block. A batch would keep the whole buffer of its read, and the allocator
+/// returns only large buffers to the system at once.
 #[derive(Default)]
 pub struct ObjectBuilder {
     blocks: Vec<Block>,

@@ -1,7 +1,7 @@
 //! The hashes for S3's signatures.
 //!
-//! Without TLS, a signature covers a whole object. The library's own hash would keep a core for that time, and the threads of requests
-//! would wait behind it.
+//! Without TLS, a signature covers a whole object. The library's own hash would keep a core for that time, and the
+//! threads of requests would wait behind it.
 
 use std::thread;
 

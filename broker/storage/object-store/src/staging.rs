@@ -1,6 +1,7 @@
 //! What a store in a directory has beside its objects: the files of interrupted PUTs, and empty directories.
 //!
-//! The library writes `NAME#1` and then renames it. Its listings hide such files, so the sweep of objects never finds them.
+//! The library writes `NAME#1` and then renames it. Its listings hide such files, so the sweep of objects never finds
+//! them.
 
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};

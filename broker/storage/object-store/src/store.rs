@@ -162,8 +162,9 @@ impl Store {
         self.check_marker(self.client().get(&self.path_of(MARKER), None).await?)
     }
 
-    /// As [`check`](Self::check), for a writer before its PUTs and after them: a PUT also succeeds in another bucket, or in a
-    /// directory that is not mounted. It repeats a GET that fails, but none that finds no marker, because a mount hides those PUTs.
+    /// As [`check`](Self::check), for a writer before its PUTs and after them: a PUT also succeeds in another bucket,
+    /// or in a directory that is not mounted. It repeats a GET that fails, but none that finds no marker, because a
+    /// mount hides those PUTs.
     ///
     /// # Errors
     /// As [`check`](Self::check).
@@ -261,7 +262,8 @@ impl Store {
         self.client().delete(&self.path_of(""), keys.iter().map(|key| self.path_of(key)).collect()).await
     }
 
-    /// In a directory, removes and counts the files that PUTs left more than an hour ago. Removes empty directories, too.
+    /// In a directory, removes and counts the files that PUTs left more than an hour ago. Removes empty directories,
+    /// too.
     ///
     /// # Errors
     /// When the file system fails.

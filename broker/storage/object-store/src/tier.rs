@@ -30,8 +30,8 @@ pub use writing::Published;
 /// About the size of a manifest, before it is loaded.
 const MANIFEST_BYTES: usize = 128 << 10;
 
-/// The objects of one partition. A `manifest` is the name of a file, as the partition's row has it. Every call fails with a
-/// [`StoreError`] if the store is unavailable, or if a file that it needs is missing or damaged.
+/// The objects of one partition. A `manifest` is the name of a file, as the partition's row has it. Every call fails
+/// with a [`StoreError`] if the store is unavailable, or if a file that it needs is missing or damaged.
 #[derive(Clone, Debug)]
 pub struct Tier {
     store: Store,
@@ -83,8 +83,8 @@ impl Tier {
         self.find_in_pages(&*self.load_manifest(manifest).await?, from, &|_| true, is_found).await
     }
 
-    /// The names and sizes of all files that a manifest reaches: itself, its pages and its objects. It does not use the cache.
-    /// Only for tests.
+    /// The names and sizes of all files that a manifest reaches: itself, its pages and its objects. It does not use the
+    /// cache. Only for tests.
     #[cfg(feature = "sim")]
     #[boxed]
     pub async fn reach(&self, manifest: &str) -> Result<Vec<(String, u64)>, StoreError> {
@@ -163,7 +163,8 @@ impl Tier {
         Ok(find(&manifest.objects, from, is_found))
     }
 
-    /// The oldest object that ends above `from` and passes a filter. A page must pass the filter if one of its objects does.
+    /// The oldest object that ends above `from` and passes a filter. A page must pass the filter if one of its objects
+    /// does.
     async fn first_object(
         &self,
         manifest: &Manifest,

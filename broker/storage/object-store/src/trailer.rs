@@ -1,4 +1,5 @@
-//! The end of every file of a tier: JSON, its length, its CRC-32C and `LVOB`. Format: `broker/docs/internals/formats/store.md`.
+//! The end of every file of a tier: JSON, its length, its CRC-32C and `LVOB`. Format:
+//! `broker/docs/internals/formats/store.md`.
 
 use bytes::{BufMut, Bytes};
 use levada_log::crc32c;
@@ -42,7 +43,8 @@ pub(crate) fn check_crc(bytes: &[u8], declared: u32) -> Result<(), String> {
     if crc32c(bytes) == declared { Ok(()) } else { Err("a checksum is wrong".to_owned()) }
 }
 
-/// Checks the fields with which footers and manifests begin. A checksum does not show that a file is in the right place.
+/// Checks the fields with which footers and manifests begin. A checksum does not show that a file is in the right
+/// place.
 pub(crate) fn check_head(
     format: u32,
     found: (TopicId, PartitionIndex),

@@ -1,7 +1,7 @@
 //! The threads that move bytes to and from a real store.
 //!
-//! A task that sends an object keeps its thread for many milliseconds. On the runtime of requests, no thread would poll the other
-//! sockets meanwhile. So the library, its connections and its hashes have a runtime of their own.
+//! A task that sends an object keeps its thread for many milliseconds. On the runtime of requests, no thread would poll
+//! the other sockets meanwhile. So the library, its connections and its hashes have a runtime of their own.
 
 use std::io;
 use std::thread::available_parallelism;
@@ -18,8 +18,8 @@ use crate::backend::{Answer, Failure};
 pub(crate) struct Transfers(Mutex<Option<Runtime>>);
 
 impl Transfers {
-    /// Runs a call on these threads. It ends if the answer is dropped. The answer borrows `self`, because it would panic without
-    /// the runtime.
+    /// Runs a call on these threads. It ends if the answer is dropped. The answer borrows `self`, because it would
+    /// panic without the runtime.
     pub(crate) fn run<T: Send + 'static>(&self, call: Answer<'static, T>) -> Answer<'_, T> {
         Box::pin(async move {
             let runtime = self.start().map_err(|error| Failure::new(format!("cannot start threads: {error}")))?;

@@ -1,5 +1,5 @@
-//! A module host without WebAssembly: its modules are JSON documents. Like the real host, it runs them on its own threads and
-//! returns typed errors. Not here: what the modules do in a call (`calls.rs`, `stateful.rs`).
+//! A module host without WebAssembly: its modules are JSON documents. Like the real host, it runs them on its own
+//! threads and returns typed errors. Not here: what the modules do in a call (`calls.rs`, `stateful.rs`).
 
 mod calls;
 mod stateful;
@@ -37,7 +37,8 @@ thread_local! {
 pub struct Host {
     /// The compiled modules, which the real host stores on the disk.
     pub artifacts: Mutex<BTreeSet<ModuleDigest>>,
-    /// Further members of the interpreter, which is a transform. The text of a script is a document that adds its own to them.
+    /// Further members of the interpreter, which is a transform. The text of a script is a document that adds its own
+    /// to them.
     pub interpreter: Mutex<serde_json::Map<String, Value>>,
     /// The number of calls of `compile`.
     pub compiled: AtomicUsize,

@@ -216,7 +216,8 @@ impl<N: OpenNode> ClusterOf<N> {
 
 /// Faults of links and clocks.
 impl<N: OpenNode> ClusterOf<N> {
-    /// Holds all messages from and to the node. For the other nodes this is like SIGSTOP, but the node's own timers run.
+    /// Holds all messages from and to the node. For the other nodes this is like SIGSTOP, but the node's own timers
+    /// run.
     pub fn pause(&self, node: u32) {
         for calls in [Calls::all().from(node), Calls::all().to(node)] {
             let rules = [Effect::Hold, Effect::HoldResponse].map(|effect| self.block(calls, effect));
@@ -336,8 +337,8 @@ impl<N: OpenNode> ClusterOf<N> {
         self.wait(&|| self.agreed("controller", &|view| view.controller)).await
     }
 
-    /// Waits until the started nodes are ready and exactly the reachable ones are live, all their replicas are in sync, and
-    /// all their images say so.
+    /// Waits until the started nodes are ready and exactly the reachable ones are live, all their replicas are in sync,
+    /// and all their images say so.
     pub async fn in_sync(&self) {
         self.wait(&|| self.check_sync()).await;
     }

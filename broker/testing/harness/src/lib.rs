@@ -1,12 +1,13 @@
 //! What the tests of several crates share. Only tests depend on this crate.
 //!
-//! Any test can wait with [`Wait`]. The feature `engine` adds engines on simulated disks (`Bench`), disks that block (`Gate`),
-//! simulated clusters (`simulate`, `Cluster`), and short forms of the engine's calls.
+//! Any test can wait with [`Wait`]. The feature `engine` adds engines on simulated disks (`Bench`), disks that block
+//! (`Gate`), simulated clusters (`simulate`, `Cluster`), and short forms of the engine's calls.
 //!
-//! The unit tests of the engine and of the processors can use only the waiting. They compile their crate again, so their types
-//! differ from those that this crate uses.
+//! The unit tests of the engine and of the processors can use only the waiting. They compile their crate again, so
+//! their types differ from those that this crate uses.
 //!
-//! Not here: the host of native modules (`levada_fake_host`), and random transactions with their checks (`levada_history`).
+//! Not here: the host of native modules (`levada_fake_host`), and random transactions with their checks
+//! (`levada_history`).
 
 #[cfg(feature = "engine")]
 mod calls;

@@ -91,8 +91,8 @@ impl Node {
         OpenNode::open(options)
     }
 
-    /// Sets the limits of [`open_with_limits`](Self::open_with_limits) for the nodes that this thread opens from now on, such as those
-    /// of a simulated cluster.
+    /// Sets the limits of [`open_with_limits`](Self::open_with_limits) for the nodes that this thread opens from now
+    /// on, such as those of a simulated cluster.
     pub fn set_state_limits(bytes: u64, standby_log_bytes: u64) {
         STATE_LIMITS.set(Some((bytes, standby_log_bytes)));
     }

@@ -48,7 +48,8 @@ impl Wait {
         Self { begun: Begun::Real(Instant::now()), limit, pace: Pace::Every(Duration::from_millis(1)) }
     }
 
-    /// Fails after [`PATIENCE`] of real time. Its pauses grow to 50 ms, which leaves the cores to the work that it waits for.
+    /// Fails after [`PATIENCE`] of real time. Its pauses grow to 50 ms, which leaves the cores to the work that it
+    /// waits for.
     pub fn patient() -> Self {
         let pace = Pace::Slowing { first: Duration::from_millis(1), divisor: 4, max: Duration::from_millis(50) };
         Self::within(PATIENCE).at(pace)
@@ -59,7 +60,8 @@ impl Wait {
         Self::within(LONG).at(Pace::Busy)
     }
 
-    /// Lets simulated time pass, and fails after [`PATIENCE`] of it. Real time has no effect, so a seed repeats its run.
+    /// Lets simulated time pass, and fails after [`PATIENCE`] of it. Real time has no effect, so a seed repeats its
+    /// run.
     pub fn simulated() -> Self {
         let pace = Pace::Slowing { first: Duration::from_millis(5), divisor: 20, max: PATIENCE };
         Self { begun: Begun::Simulated(tokio::time::Instant::now()), limit: PATIENCE, pace }

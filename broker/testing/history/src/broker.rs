@@ -43,7 +43,8 @@ pub trait Broker: Send + Sync {
     /// Starts a producer with a transactional id.
     fn start(&self, id: &str, timeout_ms: u64) -> impl Future<Output = Result<Self::Producer, Refusal>> + Send;
 
-    /// Begins a transaction. [`Refusal::Ended`]: it timed out before a response arrived, and the producer must start again.
+    /// Begins a transaction. [`Refusal::Ended`]: it timed out before a response arrived, and the producer must start
+    /// again.
     fn begin(&self, producer: &Self::Producer) -> impl Future<Output = Result<Self::Transaction, Refusal>> + Send;
 
     /// Sends records of a transaction to a partition. `sequence` is that of the first record within this partition and

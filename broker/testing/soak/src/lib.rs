@@ -1,7 +1,7 @@
 //! How long the slow tests run.
 //!
-//! `cargo test` runs each test with few cases. The variable `LEVADA_FULL` selects the full counts and sizes, as before a release.
-//! `LEVADA_SOAK` also multiplies the random cases, and `LEVADA_FIRST_SEED` selects other cases.
+//! `cargo test` runs each test with few cases. The variable `LEVADA_FULL` selects the full counts and sizes, as before
+//! a release. `LEVADA_SOAK` also multiplies the random cases, and `LEVADA_FIRST_SEED` selects other cases.
 
 use std::ops::Range;
 

@@ -1,6 +1,6 @@
-//! Builds modules for WebAssembly with one call of cargo. That call has a target directory and a profile of its own, and gets no
-//! settings of the outer build. All profiles of the outer build, and clippy, share the directory, so modules are built once. If
-//! Rust's target for WebAssembly is missing, rustup adds it.
+//! Builds modules for WebAssembly with one call of cargo. That call has a target directory and a profile of its own,
+//! and gets no settings of the outer build. All profiles of the outer build, and clippy, share the directory, so
+//! modules are built once. If Rust's target for WebAssembly is missing, rustup adds it.
 //!
 //! The build scripts of `plugins/bundle` and `runtime/fixtures` use this crate. Not here: the list of modules.
 
@@ -23,8 +23,8 @@ const INLINING: &str = "-Cllvm-args=-hot-callsite-rel-freq=2 -locally-hot-callsi
 /// Sources that all modules depend on, relative to the workspace's root.
 const SOURCES: &[&str] = &["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "plugins/sdk", "plugins/wit"];
 
-/// Builds modules and returns the directory of the `.wasm` files. `arguments` of `cargo build` select the modules, and `sources`
-/// are their directories. Errors name the modules as `subject`.
+/// Builds modules and returns the directory of the `.wasm` files. `arguments` of `cargo build` select the modules, and
+/// `sources` are their directories. Errors name the modules as `subject`.
 pub fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf {
     let manifest_dir = PathBuf::from(cargo_variable("CARGO_MANIFEST_DIR"));
     let root = manifest_dir.join("../..").canonicalize().expect("the root of the workspace");
@@ -50,8 +50,8 @@ pub fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf
     target_dir.join(TARGET).join(PROFILE)
 }
 
-/// Adds Rust's target for WebAssembly if it is missing, and returns whether it is there now. If it is not, the build script runs
-/// again when the toolchain gets a target.
+/// Adds Rust's target for WebAssembly if it is missing, and returns whether it is there now. If it is not, the build
+/// script runs again when the toolchain gets a target.
 pub fn ensure_target() -> bool {
     if has_target() || (add_target() && has_target()) {
         return true;
@@ -63,8 +63,8 @@ pub fn ensure_target() -> bool {
     false
 }
 
-/// The directory for the output of the build script. It is read at run time, because the target directory may move after the
-/// script was built.
+/// The directory for the output of the build script. It is read at run time, because the target directory may move
+/// after the script was built.
 pub fn out_dir() -> PathBuf {
     PathBuf::from(cargo_variable("OUT_DIR"))
 }
@@ -97,8 +97,8 @@ fn target_libraries() -> PathBuf {
     PathBuf::from(folder.trim())
 }
 
-/// Creates a command without the variables that configure the outer build: flags, profiles, wrappers (such as clippy), targets.
-/// Variables for the directories and registries of cargo and rustup stay.
+/// Creates a command without the variables that configure the outer build: flags, profiles, wrappers (such as clippy),
+/// targets. Variables for the directories and registries of cargo and rustup stay.
 fn command(program: OsString) -> Command {
     const KEPT: &[&str] =
         &["CARGO_HOME", "CARGO_MAKEFLAGS", "CARGO_NET_", "CARGO_HTTP_", "CARGO_REGISTR", "CARGO_SOURCE_"];

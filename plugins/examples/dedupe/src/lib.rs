@@ -1,4 +1,5 @@
-//! Passes only the first record of each key: the shortest stateful module. The processor's `ttl_ms` ends the state of a key.
+//! Passes only the first record of each key: the shortest stateful module. The processor's `ttl_ms` ends the state of a
+//! key.
 
 use levada_plugin::{Emitted, Event, Fault, Fields, Module, Reaction, Stateful};
 use serde::de::IgnoredAny;

@@ -1,5 +1,5 @@
-//! Replaces a record by the items of an array in its value: an order with ten lines becomes ten records. Items keep their bytes,
-//! and have the headers and the timestamp of the original record.
+//! Replaces a record by the items of an array in its value: an order with ten lines becomes ten records. Items keep
+//! their bytes, and have the headers and the timestamp of the original record.
 
 use levada_plugin::{Emitted, Fields, Module, Pointer, Record, Transform, Verdict};
 use serde::Deserialize;

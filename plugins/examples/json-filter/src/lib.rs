@@ -1,5 +1,5 @@
-//! Keeps records by one field of their JSON value: by its existence, its value, its range, or a text that it contains. Values that
-//! are not JSON are dropped.
+//! Keeps records by one field of their JSON value: by its existence, its value, its range, or a text that it contains.
+//! Values that are not JSON are dropped.
 
 use levada_plugin::{Fields, Filter, Module, Pointer, Record};
 use serde::Deserialize;

@@ -1,4 +1,5 @@
-//! Matches each order with its payment, in any order, and reports those that stay alone: a state machine over two topics.
+//! Matches each order with its payment, in any order, and reports those that stay alone: a state machine over two
+//! topics.
 
 use levada_plugin::{Emitted, Event, Fault, Fields, Module, Reaction, Stateful};
 use serde::{Deserialize, Serialize};

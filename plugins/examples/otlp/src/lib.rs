@@ -1,4 +1,5 @@
-//! The decoder of an inlet for OpenTelemetry's logs and spans in Protobuf (OTLP/HTTP). Each of them becomes a record with a JSON object.
+//! The decoder of an inlet for OpenTelemetry's logs and spans in Protobuf (OTLP/HTTP). Each of them becomes a record
+//! with a JSON object.
 
 mod messages;
 

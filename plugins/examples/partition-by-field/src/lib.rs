@@ -1,5 +1,6 @@
-//! Chooses the partition by a field of the JSON value: records with equal fields go to one partition, whatever their keys are.
-//! Kafka's clients would choose the same partition for a key with that text. Records without the field are placed by their key.
+//! Chooses the partition by a field of the JSON value: records with equal fields go to one partition, whatever their
+//! keys are. Kafka's clients would choose the same partition for a key with that text. Records without the field are
+//! placed by their key.
 
 use levada_plugin::{Fields, KeyRecord, Module, Partitioner, Pointer, default_partition};
 use serde::Deserialize;

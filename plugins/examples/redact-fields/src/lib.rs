@@ -1,5 +1,5 @@
-//! Replaces fields of JSON values by a fixed text. All other bytes of a value stay unchanged, so numbers keep their digits and
-//! members their order. Values that are not JSON are rejected, because their fields are unknown.
+//! Replaces fields of JSON values by a fixed text. All other bytes of a value stay unchanged, so numbers keep their
+//! digits and members their order. Values that are not JSON are rejected, because their fields are unknown.
 
 mod spans;
 

@@ -1,5 +1,5 @@
-//! Rejects records whose JSON value does not match a schema, and reports the field and the reason. It supports the most common
-//! keywords of JSON Schema. A config with another keyword is rejected, so that no rule is silently ignored.
+//! Rejects records whose JSON value does not match a schema, and reports the field and the reason. It supports the most
+//! common keywords of JSON Schema. A config with another keyword is rejected, so that no rule is silently ignored.
 
 mod schema;
 

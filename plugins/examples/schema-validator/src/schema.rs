@@ -1,5 +1,5 @@
-//! A part of JSON Schema (2020-12): `type`, `enum`, `required`, `properties`, `additionalProperties` as true or false, `items`,
-//! and ranges. Titles and descriptions are allowed and ignored.
+//! A part of JSON Schema (2020-12): `type`, `enum`, `required`, `properties`, `additionalProperties` as true or false,
+//! `items`, and ranges. Titles and descriptions are allowed and ignored.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
-//! Keeps each tenant on a few partitions, so that a busy tenant affects few others (shuffle sharding). The config can assign
-//! partitions to single tenants. The tenant is the part of the key before a separator. The whole key chooses one of the tenant's
-//! partitions, so equal keys stay together. Records without a key are placed as the broker would place them.
+//! Keeps each tenant on a few partitions, so that a busy tenant affects few others (shuffle sharding). The config can
+//! assign partitions to single tenants. The tenant is the part of the key before a separator. The whole key chooses one
+//! of the tenant's partitions, so equal keys stay together. Records without a key are placed as the broker would place
+//! them.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! A second version of `strong-quakes`, to compare with the first on the records of a topic. It rounds magnitudes to one decimal,
-//! drops explosions and other events that are no earthquakes, and rejects records without a magnitude.
+//! A second version of `strong-quakes`, to compare with the first on the records of a topic. It rounds magnitudes to
+//! one decimal, drops explosions and other events that are no earthquakes, and rejects records without a magnitude.
 //!
 //! `cargo build --profile module --target wasm32-unknown-unknown -p strong-quakes --example rounded`
 

@@ -1,4 +1,5 @@
-//! Finds the strongest earthquake of each group and window, and counts all of them. Of equally strong ones it keeps the first.
+//! Finds the strongest earthquake of each group and window, and counts all of them. Of equally strong ones it keeps the
+//! first.
 
 use levada_plugin::{Aggregator, Fault, Fields, Group, Module, NoConfig, Record};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! Assigns partitions to members in proportion to their weights: a machine with 16 cores can get four times as many as one with
+//! Assigns partitions to members in proportion to their weights: a machine with 16 cores can get four times as many as
+//! one with
 //! 4. Members keep the partitions that they own as far as their share allows, so that few partitions move.
 
 use std::cmp::Ordering;
@@ -104,8 +105,8 @@ impl Reader {
         lists[self.member].push(partition);
     }
 
-    /// The smaller of two readers gets the next partition: the one that has fewer partitions for its weight, or if these are equal,
-    /// the one that can keep a partition which it owns.
+    /// The smaller of two readers gets the next partition: the one that has fewer partitions for its weight, or if
+    /// these are equal, the one that can keep a partition which it owns.
     fn compare(&self, other: &Self) -> Ordering {
         let one = (self.before + self.share + 1) as u128 * u128::from(other.weight);
         let another = (other.before + other.share + 1) as u128 * u128::from(self.weight);

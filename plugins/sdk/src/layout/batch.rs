@@ -52,7 +52,8 @@ impl<'a> Record<'a> {
     /// When the record has no value, or the value is not JSON or not of this type.
     pub fn json<T: Deserialize<'a>>(&self) -> Result<T, serde_json::Error> {
         let value = self.value.unwrap_or_default();
-        // In bytes, the parser checks the encoding of each name, which takes much longer than one check of all the text.
+        // In bytes, the parser checks the encoding of each name, which takes much longer than one check of all the
+        // text.
         match as_ascii(value) {
             Some(text) => serde_json::from_str(text),
             None => serde_json::from_slice(value),
@@ -80,7 +81,8 @@ impl<'a> Record<'a> {
         self.headers().find(|(own, _)| *own == name).and_then(|(_, value)| value)
     }
 
-    /// Returns a random number for this record. It does not depend on the batch, differs in each use of the module, and is no secret.
+    /// Returns a random number for this record. It does not depend on the batch, differs in each use of the module, and
+    /// is no secret.
     #[must_use]
     pub fn random(&self) -> u64 {
         crate::random::seed(self.index)
@@ -199,7 +201,8 @@ impl<'a> Section<'a> {
     }
 }
 
-/// The bytes as text, if they are ASCII. It tests 32 bytes at once, because the broker checks a deadline in each turn of a loop.
+/// The bytes as text, if they are ASCII. It tests 32 bytes at once, because the broker checks a deadline in each turn
+/// of a loop.
 #[expect(unsafe_code, reason = "the check of the standard library takes three times as long in a module")]
 fn as_ascii(bytes: &[u8]) -> Option<&str> {
     let is_ascii = match bytes.last_chunk() {

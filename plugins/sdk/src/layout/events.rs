@@ -1,7 +1,7 @@
 //! The JSON form of the calls of a stateful module: a reader of events, and a writer of results.
 //!
-//! The contract fixes the order of an event's members, so the reader compares texts and searches nothing. Only the state and
-//! the parts of a record need a JSON parser.
+//! The contract fixes the order of an event's members, so the reader compares texts and searches nothing. Only the
+//! state and the parts of a record need a JSON parser.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! Tests of the layouts with the contract's vectors, which the broker uses too. Here, layouts of calls are read and those of
-//! results are written, and for tests of modules also the other way round.
+//! Tests of the layouts with the contract's vectors, which the broker uses too. Here, layouts of calls are read and
+//! those of results are written, and for tests of modules also the other way round.
 
 use std::fs;
 use std::path::Path;

@@ -13,8 +13,8 @@ use crate::{Fault, Fields, Stateful};
 
 /// One key of a stateful module, with its state and its timer.
 ///
-/// The test chooses the order of the events: no timer fires by itself, and no state expires. To test a module with the broker's
-/// clock, run `levada module test --processor`.
+/// The test chooses the order of the events: no timer fires by itself, and no state expires. To test a module with the
+/// broker's clock, run `levada module test --processor`.
 #[derive(Debug)]
 pub struct TestKey<'a, M> {
     module: &'a M,
@@ -73,7 +73,8 @@ impl<'a, M: Stateful> TestKey<'a, M> {
         outputs
     }
 
-    /// `members` are those of the event after its state. `defaults` has its time, and the missing parts of emitted records.
+    /// `members` are those of the event after its state. `defaults` has its time, and the missing parts of emitted
+    /// records.
     fn handle(&mut self, members: &str, defaults: &TestRecord, needs_value: bool) -> Result<Vec<TestOutput>, Fault> {
         let state = self.state.as_ref().map_or_else(String::new, |state| format!(r#","state":{state}"#));
         let events = format!(r#"[{{"key":{},"time":{}{state}{members}}}]"#, json!(self.key), defaults.timestamp_ms);

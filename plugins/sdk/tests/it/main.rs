@@ -1,8 +1,8 @@
-//! Native tests of modules. The host's tests run the same modules as WebAssembly, and compare them with the broker's side of
-//! the contract.
+//! Native tests of modules. The host's tests run the same modules as WebAssembly, and compare them with the broker's
+//! side of the contract.
 //!
-//! The modules are included by path, because no library can have them: `export!` must be in the crate that defines the module's
-//! type, and a crate exports only one module to WebAssembly.
+//! The modules are included by path, because no library can have them: `export!` must be in the crate that defines the
+//! module's type, and a crate exports only one module to WebAssembly.
 
 #[path = "../../../../runtime/fixtures/guests/examples/bare.rs"]
 mod bare;

@@ -6,8 +6,9 @@ use std::process::Command;
 
 use levada_templates::{Language, World, write_project};
 
-/// Only one of the five projects is built here, because each build takes long. The modules of all five are also tests of this
-/// crate, and `.ci/release` builds all projects. The lock file is that of the repository, so no registry is needed.
+/// Only one of the five projects is built here, because each build takes long. The modules of all five are also tests
+/// of this crate, and `.ci/release` builds all projects. The lock file is that of the repository, so no registry is
+/// needed.
 #[test]
 fn a_written_project_in_rust_builds_to_webassembly() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -1,8 +1,8 @@
 //! Prepares what Go's compiler writes for the encoder of components.
 //!
-//! Go cannot embed the types of a world, so the build only names one, in a custom section. The usual adapter for WASI does not
-//! serve either: Go's collector reads the clock where a component must not call the host. So the SDK exports each function of
-//! WASI that it has as `wasi.NAME`, and the adapter calls these.
+//! Go cannot embed the types of a world, so the build only names one, in a custom section. The usual adapter for WASI
+//! does not serve either: Go's collector reads the clock where a component must not call the host. So the SDK exports
+//! each function of WASI that it has as `wasi.NAME`, and the adapter calls these.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;

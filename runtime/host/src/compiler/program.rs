@@ -68,8 +68,8 @@ fn run(priority: CompilerPriority) -> io::Result<Result<(), ()>> {
     written
 }
 
-/// Makes the system kill this process when the thread that waits for it ends. Otherwise it would outlive a host that was
-/// killed. Only Linux has this.
+/// Makes the system kill this process when the thread that waits for it ends. Otherwise it would outlive a host that
+/// was killed. Only Linux has this.
 fn stop_with_parent() -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
@@ -85,7 +85,8 @@ fn limit(limits: TaskLimits, priority: CompilerPriority) -> io::Result<()> {
     Ok(())
 }
 
-/// The system counts all writable addresses, also the untouched ones in the pool of the engine. So the task's memory is added to them.
+/// The system counts all writable addresses, also the untouched ones in the pool of the engine. So the task's memory is
+/// added to them.
 fn data_bytes_max() -> Option<u64> {
     let of_task: u64 = std::env::var(MEMORY_VARIABLE).ok()?.parse().ok()?;
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
@@ -93,8 +94,8 @@ fn data_bytes_max() -> Option<u64> {
     Some(kib.trim().parse::<u64>().ok()? * 1024 + of_task)
 }
 
-/// Sets a limit of the system, unless it is already lower. The hard limit is one higher, because the process gets a signal that
-/// names the cause between the two.
+/// Sets a limit of the system, unless it is already lower. The hard limit is one higher, because the process gets a
+/// signal that names the cause between the two.
 fn lower_limit(resource: Resource, most: u64) -> io::Result<()> {
     let system = getrlimit(resource);
     let maximum = system.maximum.map_or(most + 1, |maximum| maximum.min(most + 1));
@@ -142,7 +143,8 @@ fn encode(module: &[u8], wasi: bool) -> Result<Vec<u8>, String> {
 
 fn compile(engine: &Engine, component: &[u8]) -> wasmtime::Result<Vec<u8>> {
     let code = engine.precompile_component(component)?;
-    // Only loading shows whether its instances fit into the pool. An error is the component's, since the code is our own.
+    // Only loading shows whether its instances fit into the pool. An error is the component's, since the code is our
+    // own.
     load_compiled(&code, engine)?;
     Ok(code)
 }

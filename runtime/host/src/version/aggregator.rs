@@ -130,8 +130,8 @@ impl Aggregator for ModuleAggregator {
 }
 
 impl ModuleAggregator {
-    /// The accumulators for a function of `aggregator-json`, or none if the call must use `aggregator`. The texts of that
-    /// interface are about as large as the layouts, which have `layout_bytes`.
+    /// The accumulators for a function of `aggregator-json`, or none if the call must use `aggregator`. The texts of
+    /// that interface are about as large as the layouts, which have `layout_bytes`.
     fn json_accumulators(&self, groups: &Groups, layout_bytes: usize) -> Option<String> {
         (self.takes_json && 2 * layout_bytes <= MODULE_CALL_BYTES_MAX).then(|| json::accumulators(groups))?
     }

@@ -1,5 +1,5 @@
-//! A version with a config: how its instances start, and how a call runs and is counted. Not here: the arguments and results
-//! of each world.
+//! A version with a config: how its instances start, and how a call runs and is counted. Not here: the arguments and
+//! results of each world.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -35,9 +35,9 @@ struct CallOutcome<A> {
 }
 
 impl Extension {
-    /// Calls the module on one of the host's threads, waits, and decodes the result. A call that fails is counted, and written
-    /// to the module's log with its `subject`. The subject is none if the caller will repeat the call with fewer records. Then
-    /// the log lines of the call are dropped too, since the module will write them again.
+    /// Calls the module on one of the host's threads, waits, and decodes the result. A call that fails is counted, and
+    /// written to the module's log with its `subject`. The subject is none if the caller will repeat the call with
+    /// fewer records. Then the log lines of the call are dropped too, since the module will write them again.
     pub(super) fn call<A: ResultSize + Send + 'static, R>(
         &self,
         call: Call,

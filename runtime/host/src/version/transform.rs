@@ -1,5 +1,5 @@
-//! A module as transform. Batches that can be written as JSON go to `transform-json` if the module exports it, others to
-//! `transform`.
+//! A module as transform. Batches that can be written as JSON go to `transform-json` if the module exports it, others
+//! to `transform`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -139,7 +139,8 @@ fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts()
     }
     let absent = with("/nonexistent/compiler", &[]).compile(&wasm).err().expect("rejected");
     assert!(absent.is_hosts(), "{absent}");
-    // Its output is checked: here it returns a core module instead of a component, and a component instead of machine code.
+    // Its output is checked: here it returns a core module instead of a component, and a component instead of machine
+    // code.
     let other = Bench::new();
     let digest = other.module(&wasm).describe().digest;
     let kept = other.directory.path().join("compiled").join(digest.hex()).join("component.wasm");

@@ -1,8 +1,8 @@
-//! Tests of harmful modules. They are written as WebAssembly text, and implement the canonical ABI by hand, so that they can
-//! violate it.
+//! Tests of harmful modules. They are written as WebAssembly text, and implement the canonical ABI by hand, so that
+//! they can violate it.
 //!
-//! Not here: compiled files that an attacker replaced together with their checksums. The host cannot detect these, but only the
-//! broker's user may write to the directory.
+//! Not here: compiled files that an attacker replaced together with their checksums. The host cannot detect these, but
+//! only the broker's user may write to the directory.
 
 mod answers;
 mod artifacts;

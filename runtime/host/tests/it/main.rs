@@ -1,4 +1,5 @@
-//! Tests of the host with real modules: the broker's conformance suites, harmful modules, and the log and statistics of a module.
+//! Tests of the host with real modules: the broker's conformance suites, harmful modules, and the log and statistics of
+//! a module.
 
 mod compiler;
 mod conformance;

@@ -1,4 +1,5 @@
-//! Tests of modules that are slow, but not stuck. Their work needs far more than 20 ms and far less than 5 s on every machine.
+//! Tests of modules that are slow, but not stuck. Their work needs far more than 20 ms and far less than 5 s on every
+//! machine.
 
 use std::sync::Arc;
 

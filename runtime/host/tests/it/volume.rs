@@ -1,5 +1,5 @@
-//! Runs modules of each world with many records, and compares the results with native code: 50,000 records, or a million with
-//! `LEVADA_SOAK`.
+//! Runs modules of each world with many records, and compares the results with native code: 50,000 records, or a
+//! million with `LEVADA_SOAK`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Parses and plans any text against a small catalog, and checks the results. The fuzz target and the ordinary tests share this crate.
+//! Parses and plans any text against a small catalog, and checks the results. The fuzz target and the ordinary tests
+//! share this crate.
 
 use std::sync::LazyLock;
 

@@ -48,7 +48,8 @@ pub struct SqlAggregator {
 /// The expressions that gave NULL, because they failed.
 #[derive(Debug, Default)]
 pub struct AggregateFaults {
-    /// In arguments of aggregates. A record counts once, also if it is in several windows, and not when it is subtracted.
+    /// In arguments of aggregates. A record counts once, also if it is in several windows, and not when it is
+    /// subtracted.
     pub of_records: Vec<Fault>,
     /// In the result's columns and in `HAVING`. Only the number of their offsets has a meaning.
     pub of_results: Vec<Fault>,

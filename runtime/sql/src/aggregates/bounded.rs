@@ -16,7 +16,8 @@ use crate::faults::Faults;
 use crate::value::Value;
 
 impl AggregatePlan {
-    /// For each column of the input, its name if the aggregates read it. A result takes the key's columns from the group's key.
+    /// For each column of the input, its name if the aggregates read it. A result takes the key's columns from the
+    /// group's key.
     pub fn read_columns(&self) -> Vec<Option<&str>> {
         self.0.input.decoder.used_names().collect()
     }

@@ -1,4 +1,5 @@
-//! One call of a built-in aggregate: what a row changes in the state, and its result. Not here: the checks of its arguments (`site`).
+//! One call of a built-in aggregate: what a row changes in the state, and its result. Not here: the checks of its
+//! arguments (`site`).
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
 //! The values that an aggregate keeps: the smallest one, the distinct ones, the last three, or all.
 //!
-//! A list stays in its stored form. A change decodes only the values that it compares, and writing it is one copy. Not here:
-//! the values of a large group that are outside its accumulator (`tail`).
+//! A list stays in its stored form. A change decodes only the values that it compares, and writing it is one copy. Not
+//! here: the values of a large group that are outside its accumulator (`tail`).
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -24,7 +24,8 @@ pub(super) struct ListRule {
     pub(super) total: Option<Total>,
 }
 
-/// A sum over the head and the tail of a list that keeps all values. The number is its index among the sums of the state.
+/// A sum over the head and the tail of a list that keeps all values. The number is its index among the sums of the
+/// state.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Total {
     /// How often values were added.

@@ -23,7 +23,8 @@ pub(super) struct ModuleCall {
     pub(super) returns: Type,
 }
 
-/// The module with the config of each call. With several calls, its part of an accumulator has theirs in order, each with its length.
+/// The module with the config of each call. With several calls, its part of an accumulator has theirs in order, each
+/// with its length.
 pub(super) struct CalledModules(pub(super) Vec<Arc<dyn Aggregator>>);
 
 impl ModuleCall {
@@ -80,7 +81,8 @@ impl CalledModules {
             .collect()
     }
 
-    /// The same for calls that return accumulators: the module's part of each new accumulator, or none without a module.
+    /// The same for calls that return accumulators: the module's part of each new accumulator, or none without a
+    /// module.
     pub(super) fn new_parts(
         &self,
         groups: &Groups,

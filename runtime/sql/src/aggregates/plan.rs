@@ -97,7 +97,8 @@ impl AggregatePlan {
         scope.finish(&query.columns, query.having.as_ref())
     }
 
-    /// Checks `aggregate.sql` of a document. Its state depends only on `input`, `calls`, the calls of its module, and `subtract`.
+    /// Checks `aggregate.sql` of a document. Its state depends only on `input`, `calls`, the calls of its module, and
+    /// `subtract`.
     ///
     /// # Errors
     /// With a span in the text of the wrong field.

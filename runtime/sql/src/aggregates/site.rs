@@ -1,4 +1,5 @@
-//! The checks of one call of a built-in aggregate: its arguments, its clauses and its type, and the parts that it needs in the state.
+//! The checks of one call of a built-in aggregate: its arguments, its clauses and its type, and the parts that it needs
+//! in the state.
 
 use std::ops::RangeInclusive;
 
@@ -126,7 +127,8 @@ impl CallSite<'_> {
         let sum = self.layout.take_sums(statistic.sum_count());
         let parts = if self.clauses.is_distinct {
             let order = Order::Sorted { is_descending: false, is_counted: self.layout.subtracts };
-            // The merge of a session needs the values in the entries, and only a list that shows a value has them there.
+            // The merge of a session needs the values in the entries, and only a list that shows a value has them
+            // there.
             let rule =
                 ListRule { ty: first.ty().clone(), order, keep: Keep::All { shown: 1 }, total: Some(Total::Sum(sum)) };
             Parts::DistinctSum { statistic, list: self.layout.take_list(rule), sum }

@@ -1,7 +1,8 @@
-//! Sorted values that are cut in two at a rank: the state of percentiles, and of the approximate count of different values.
+//! Sorted values that are cut in two at a rank: the state of percentiles, and of the approximate count of different
+//! values.
 //!
-//! The *lower* list has the values up to the rank, and the *upper* list has the others. Both begin at the cut. So their heads have all
-//! that the result needs, and a record moves about one value from one head to the other.
+//! The *lower* list has the values up to the rank, and the *upper* list has the others. Both begin at the cut. So their
+//! heads have all that the result needs, and a record moves about one value from one head to the other.
 
 use levada_model::SplitMix;
 
@@ -15,7 +16,8 @@ use crate::scaled::{Rounding, Scaled};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
-/// The approximate count keeps so many of the smallest hashes. Its standard error is one divided by the root of this number.
+/// The approximate count keeps so many of the smallest hashes. Its standard error is one divided by the root of this
+/// number.
 const HASHES_MAX: u64 = 4_096;
 const HASH_BITS: u32 = 48;
 /// The digits that an approximate percentile keeps of each value.
@@ -78,7 +80,8 @@ impl Split {
         Ok(self.lower + usize::from(!is_lower))
     }
 
-    /// Moves values until the cut is at its rank. After a merge, each list may also have values that belong to the other one.
+    /// Moves values until the cut is at its rank. After a merge, each list may also have values that belong to the
+    /// other one.
     pub(super) fn balance(
         self,
         state: &mut GroupState,
@@ -196,7 +199,8 @@ pub(super) fn round(number: Scaled) -> Scaled {
     number.round(SIGNIFICANT_DIGITS - digits - i64::from(number.exponent), Rounding::Nearest)
 }
 
-/// What the approximate count keeps of a value: FNV-1a of its key, mixed as in SplitMix64. Hashes are stored, so it must not change.
+/// What the approximate count keeps of a value: FNV-1a of its key, mixed as in SplitMix64. Hashes are stored, so it
+/// must not change.
 pub(super) fn hash(value: &Value<'_>) -> i64 {
     let mut key = Vec::with_capacity(48);
     write_key(value, false, &mut key);

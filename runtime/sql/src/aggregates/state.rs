@@ -115,8 +115,8 @@ impl GroupState {
         Ok(())
     }
 
-    /// Ends a change: it moves the cuts of splits to their ranks, and values to tails, where that is possible. Then it fails if the
-    /// lists together are too large, so that many aggregates cannot multiply the limit of one.
+    /// Ends a change: it moves the cuts of splits to their ranks, and values to tails, where that is possible. Then it
+    /// fails if the lists together are too large, so that many aggregates cannot multiply the limit of one.
     #[inline]
     pub(super) fn settle(&mut self, layout: &Layout, tails: &mut Tails<'_>) -> Result<(), StateError> {
         layout.splits.iter().try_for_each(|split| split.balance(self, layout, tails))?;

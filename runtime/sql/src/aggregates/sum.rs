@@ -19,7 +19,8 @@ pub(super) enum ExactSum {
     Long(Digits),
 }
 
-/// The sum of `digits[i]` × 10 ^ (`exponent` + i). All digits have the sign of the number, and the outer ones are not 0.
+/// The sum of `digits[i]` × 10 ^ (`exponent` + i). All digits have the sign of the number, and the outer ones are
+/// not 0.
 #[derive(Clone, Debug)]
 pub(super) struct Digits {
     digits: Vec<i32>,

@@ -1,7 +1,8 @@
-//! Lists that keep all values of a large group. The accumulator has the *head* of such a list, and entries have its *tail*.
+//! Lists that keep all values of a large group. The accumulator has the *head* of such a list, and entries have its
+//! *tail*.
 //!
-//! All values of the head come before those of the tail, and the head has at least the values that the result shows. The
-//! head of `COUNT_DISTINCT` is empty while there is a tail. Not here: the bytes of a key (`key`).
+//! All values of the head come before those of the tail, and the head has at least the values that the result shows.
+//! The head of `COUNT_DISTINCT` is empty while there is a tail. Not here: the bytes of a key (`key`).
 
 use std::ops::ControlFlow;
 
@@ -206,8 +207,8 @@ impl WholeList<'_, '_> {
         self.entries().map(|(entries, set)| entries.delete(set, &key))
     }
 
-    /// Moves the first values of the tail to the head, and returns their number. The head gets half of its spare room, so
-    /// that the next additions need not move them back.
+    /// Moves the first values of the tail to the head, and returns their number. The head gets half of its spare room,
+    /// so that the next additions need not move them back.
     fn refill(&mut self, from: &[u8]) -> Result<usize, StateError> {
         let missing = self.shown() - self.head.len();
         // A scan beyond the last entry would pass deleted keys, and reach the next list.

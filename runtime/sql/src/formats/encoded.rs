@@ -1,4 +1,5 @@
-//! The JSON that the engine encodes with a sink's schema. Times are text there, because a number would be in the schema's unit.
+//! The JSON that the engine encodes with a sink's schema. Times are text there, because a number would be in the
+//! schema's unit.
 
 use levada_api::SinkSchema;
 use levada_model::{Timestamp, json};

@@ -1,4 +1,5 @@
-//! The key columns of a record, in each format. `TEXT` is the form of group keys: the text of one value, or a JSON array.
+//! The key columns of a record, in each format. `TEXT` is the form of group keys: the text of one value, or a JSON
+//! array.
 
 use std::borrow::Cow;
 
@@ -68,7 +69,8 @@ impl KeyLayout {
         self.is_declared && self.format.schema_type().is_some()
     }
 
-    /// The keys of the rows that are read from such records. One with a schema becomes text, which is the same for all versions.
+    /// The keys of the rows that are read from such records. One with a schema becomes text, which is the same for all
+    /// versions.
     pub(crate) fn of_rows(&self) -> Self {
         let format = if self.format.schema_type().is_some() { KeyFormatWord::Text } else { self.format };
         Self { format, is_record: false, ..self.clone() }
@@ -226,7 +228,8 @@ impl KeyLayout {
         if has_field { Ok(()) } else { Err("the record has no such field".to_owned()) }
     }
 
-    /// With schemas, Kafka Connect writes `{"schema":…,"payload":…}`. That is no envelope if a column has one of these names.
+    /// With schemas, Kafka Connect writes `{"schema":…,"payload":…}`. That is no envelope if a column has one of these
+    /// names.
     fn connect_payload<'a>(&self, key: &'a str) -> Option<&'a str> {
         let mut members = json::members(key);
         let schema = members.next().filter(|first| first.0 == "schema")?;

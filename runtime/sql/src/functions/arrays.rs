@@ -142,7 +142,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     },
 ];
 
-/// The comparison of the elements of an array with the second argument of a call. It is that of `=`, but NULL equals NULL.
+/// The comparison of the elements of an array with the second argument of a call. It is that of `=`, but NULL equals
+/// NULL.
 pub(super) struct ElementTest {
     /// What each element needs first.
     conversion: Option<Conversion>,
@@ -313,7 +314,8 @@ fn map_values(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }))
 }
 
-/// Adds to the work for the record, because each of so many comparisons may read all of the largest JSON among these values.
+/// Adds to the work for the record, because each of so many comparisons may read all of the largest JSON among these
+/// values.
 pub(super) fn spend_comparisons(
     args: &mut Arguments<'_, '_>,
     count: usize,

@@ -1,4 +1,5 @@
-//! Functions that calculate with the calendar: intervals, parts of a time, and time zones. Not here: the arithmetic (`calendar`).
+//! Functions that calculate with the calendar: intervals, parts of a time, and time zones. Not here: the arithmetic
+//! (`calendar`).
 
 #![expect(clippy::disallowed_methods, reason = "the calendar computes these times")]
 

@@ -1,4 +1,5 @@
-//! ksqlDB's functions of texts that are JSON. JSON of another kind than a function needs gives NULL. Other text is a failure.
+//! ksqlDB's functions of texts that are JSON. JSON of another kind than a function needs gives NULL. Other text is a
+//! failure.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -116,7 +117,8 @@ fn records(object: &str) -> Value<'static> {
 
 fn contains(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
-    // As in ksqlDB, a number is not equal to its text. But JSON has no times, so an element must be converted for a time.
+    // As in ksqlDB, a number is not equal to its text. But JSON has no times, so an element must be converted for a
+    // time.
     let test = if call.ty(1).is_time() { Some(ElementTest::new(call, &Type::Json)?) } else { None };
     Ok(Function::new(Type::Boolean, move |args| {
         let array = checked(args, 0).unwrap_or_default();

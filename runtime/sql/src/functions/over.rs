@@ -1,5 +1,5 @@
-//! The descriptions of the functions that need `OVER`. Their examples are for four rows, in which `x` is 3, 1, NULL and 3, and give
-//! the values of the rows in the order of `x`. Not here: their code (`over`).
+//! The descriptions of the functions that need `OVER`. Their examples are for four rows, in which `x` is 3, 1, NULL and
+//! 3, and give the values of the rows in the order of `x`. Not here: their code (`over`).
 
 use super::{Code, FunctionInfo, find};
 use crate::error::{Span, SqlError};

@@ -184,8 +184,8 @@ fn generate_times(call: &mut Call<'_>, written_step: Option<Interval>) -> Result
     }))
 }
 
-/// The values for 0, 1, 2 and so on, until one is beyond the second argument or the range of its type. `value_at` uses the previous
-/// value only if it must, so that a short month or a rounding error does not move the later ones.
+/// The values for 0, 1, 2 and so on, until one is beyond the second argument or the range of its type. `value_at` uses
+/// the previous value only if it must, so that a short month or a rounding error does not move the later ones.
 fn values_until_last<'a>(
     args: &mut Arguments<'a, '_>,
     direction: Ordering,

@@ -1,8 +1,8 @@
-//! A join on any conditions in a bounded query. A query in an expression is such a join too: each left row gets one value from its
-//! partners.
+//! A join on any conditions in a bounded query. A query in an expression is such a join too: each left row gets one
+//! value from its partners.
 //!
-//! A join does not know the sizes of its sides. So it reads both in turns, until the smaller one has ended. What it has kept until then
-//! decides each turn, so the same rows always give the same results in the same order.
+//! A join does not know the sizes of its sides. So it reads both in turns, until the smaller one has ended. What it has
+//! kept until then decides each turn, so the same rows always give the same results in the same order.
 
 mod index;
 mod kept_rows;

@@ -1,5 +1,5 @@
-//! Ranks and `OVER` in a bounded query: it collects the rows of each partition, and sorts them at the end. Of a rank it keeps at most
-//! about twice the rows of each top. Not here: the values of the calls (`over`).
+//! Ranks and `OVER` in a bounded query: it collects the rows of each partition, and sorts them at the end. Of a rank it
+//! keeps at most about twice the rows of each top. Not here: the values of the calls (`over`).
 
 use std::collections::{HashMap, VecDeque};
 

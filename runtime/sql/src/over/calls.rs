@@ -128,7 +128,8 @@ impl Ranking {
         names.into_iter().find(|(word, _)| name.is(word)).map(|(_, ranking)| ranking)
     }
 
-    /// The number of a row after `index` others, of which `before_peers` are not its peers. These form `groups` sets of peers.
+    /// The number of a row after `index` others, of which `before_peers` are not its peers. These form `groups` sets of
+    /// peers.
     pub(crate) fn number(self, index: u64, before_peers: u64, groups: u64) -> u64 {
         1 + match self {
             Self::RowNumber => index,

@@ -1,4 +1,5 @@
-//! The values of the calls, row by row. The bounds of a frame only move forward, so each row enters an aggregate once, and leaves it once.
+//! The values of the calls, row by row. The bounds of a frame only move forward, so each row enters an aggregate once,
+//! and leaves it once.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -179,8 +180,8 @@ impl Current<'_> {
         Ok(other.partial_cmp(&(own + distance)).unwrap_or(Ordering::Equal))
     }
 
-    /// The position of a row, and the own one. Where their rounding could decide, both count from the own row instead. So
-    /// nanoseconds since 1970 are exact, and the state keeps its doubles.
+    /// The position of a row, and the own one. Where their rounding could decide, both count from the own row instead.
+    /// So nanoseconds since 1970 are exact, and the state keeps its doubles.
     fn positions(self, index: u64, distance: f64, partition: &dyn Partition) -> Result<(f64, f64), ModuleCallError> {
         let other = partition.row(index)?;
         let size = other.position.abs().max(self.position.abs());
@@ -195,7 +196,8 @@ impl Current<'_> {
     }
 }
 
-/// A number of a `DECIMAL` type as a whole number of its last digit. Sums of such numbers are exact, where 0.1 + 0.2 is not 0.3.
+/// A number of a `DECIMAL` type as a whole number of its last digit. Sums of such numbers are exact, where 0.1 + 0.2 is
+/// not 0.3.
 pub(super) fn in_steps(number: f64, ty: &Type) -> f64 {
     let Type::Decimal { scale, .. } = ty else { return number };
     let steps = number * 10_f64.powi((*scale).into());

@@ -1,5 +1,6 @@
-//! `OVER` in a processor. The state of a partition has the cursors and the aggregates of the calls. Its entries have the earlier rows
-//! that a call can still need, and the many values of an aggregate. `broker/docs/internals/formats/sql-accumulator.md` has the bytes.
+//! `OVER` in a processor. The state of a partition has the cursors and the aggregates of the calls. Its entries have
+//! the earlier rows that a call can still need, and the many values of an aggregate.
+//! `broker/docs/internals/formats/sql-accumulator.md` has the bytes.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;

@@ -1,6 +1,6 @@
-//! A rank in a processor. The rows of a partition are entries, whose keys have their order. Of a stream only the top stays. Of a
-//! table all rows stay, because a deletion can bring any row into the top. `broker/docs/internals/formats/sql-accumulator.md` has the
-//! bytes.
+//! A rank in a processor. The rows of a partition are entries, whose keys have their order. Of a stream only the top
+//! stays. Of a table all rows stay, because a deletion can bring any row into the top.
+//! `broker/docs/internals/formats/sql-accumulator.md` has the bytes.
 //!
 //! A call reads the top before and after its changes, and gives a result for each position that differs.
 
@@ -145,8 +145,8 @@ impl Entry {
         &self.key[self.order_bytes..]
     }
 
-    /// Adds or removes the row, and returns by how much the number of rows has changed. A row that has failed when it was added is
-    /// not there to remove.
+    /// Adds or removes the row, and returns by how much the number of rows has changed. A row that has failed when it
+    /// was added is not there to remove.
     fn store(self, is_removed: bool, entries: &mut dyn Entries, set: EntrySet) -> Result<i64, StateError> {
         let stored = entries.get(set, &self.key).map(|value| Self::read(&self.key, &value)).transpose()?;
         let (before, time) = stored.map_or((0, self.time), |stored| (stored.count, stored.time));

@@ -14,7 +14,8 @@ use crate::types::Type;
 /// What exists. Each name is exact: the planner matches case and makes suggestions, from the lists.
 pub trait Catalog {
     fn declaration(&self, name: &str) -> Option<Declaration>;
-    /// What the columns of a declaration mean that has no [`Declaration::selected`]. [`review`](super::review) finds that out.
+    /// What the columns of a declaration mean that has no [`Declaration::selected`]. [`review`](super::review) finds
+    /// that out.
     fn earlier_meanings(&self, _name: &str) -> ColumnMeanings {
         ColumnMeanings::default()
     }
@@ -49,7 +50,8 @@ pub trait Catalog {
     fn has_connect_types(&self) -> bool {
         false
     }
-    /// The schema with the named id. Without an id, the latest version of the topic's subject, if the topic decodes that.
+    /// The schema with the named id. Without an id, the latest version of the topic's subject, if the topic decodes
+    /// that.
     ///
     /// # Errors
     /// Why the id or the message does not exist, with the remedy.
@@ -112,7 +114,8 @@ pub struct Declaration {
     pub row: ProcessorRow,
     /// `SOURCE`: statements cannot write it.
     pub is_read_only: bool,
-    /// Each declaration in a format with schemas has it. The metadata know by this member that older nodes cannot read the text.
+    /// Each declaration in a format with schemas has it. The metadata know by this member that older nodes cannot read
+    /// the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schemas: Option<NamedSchemas>,
     /// A mirror has made it, or a query has and all nodes had feature level 15.
@@ -133,7 +136,8 @@ pub struct Selected {
     pub(super) is_mirrored: bool,
 }
 
-/// A query from before level 15 that another one has replaced. That one keeps the order of its columns, its state and its rows.
+/// A query from before level 15 that another one has replaced. That one keeps the order of its columns, its state and
+/// its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct OlderQuery {
     pub(super) has_wrong_rows: bool,
@@ -153,7 +157,8 @@ pub struct FunctionDeclaration {
     pub module: String,
     /// A JSON object.
     pub config: Option<String>,
-    /// Only with `LANGUAGE JAVASCRIPT`. Then the module has the name of the function, and gets its version when it is stored.
+    /// Only with `LANGUAGE JAVASCRIPT`. Then the module has the name of the function, and gets its version when it is
+    /// stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub script: Option<FunctionScript>,
 }

@@ -1,4 +1,5 @@
-//! From a whole query to its tree of relations and its stages, for each kind of query. Not here: their sinks, and what `WITH` sets.
+//! From a whole query to its tree of relations and its stages, for each kind of query. Not here: their sinks, and what
+//! `WITH` sets.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -33,8 +34,8 @@ pub(super) enum Wish {
     Any,
     /// It can read nothing else.
     Stream,
-    /// It shows the rows as they come, and should not keep a stream in memory for that. In a bounded query: it depends on the order
-    /// of the rows in time.
+    /// It shows the rows as they come, and should not keep a stream in memory for that. In a bounded query: it depends
+    /// on the order of the rows in time.
     Live,
     /// It can read nothing else. In a bounded query: a stream may look up its rows of any time.
     Table,

@@ -23,12 +23,13 @@ use crate::types::Type;
 pub struct Settings<'a> {
     /// A value for each `?` of the whole text.
     pub params: &'a [Box<RawValue>],
-    /// Set for the query of a ticket: the indexes of the `params` that its holder fills. The planner then tests the ticket's own
-    /// conditions first, and rejects a query that would reveal something of the rows that they exclude.
+    /// Set for the query of a ticket: the indexes of the `params` that its holder fills. The planner then tests the
+    /// ticket's own conditions first, and rejects a query that would reveal something of the rows that they exclude.
     pub page_params: Option<&'a [usize]>,
     /// Whether the ticket is being made, so that NULL stands for each value of the page.
     pub lacks_page_values: bool,
-    /// For the first of the plan's [`memberships`](QueryPlan::memberships): the values of each, as a JSON array. The others have none.
+    /// For the first of the plan's [`memberships`](QueryPlan::memberships): the values of each, as a JSON array. The
+    /// others have none.
     pub members: &'a [Box<RawValue>],
     /// Only the planner sets it: the last `params` are the lists of memberships, whose columns have these types.
     pub member_types: &'a [Type],
@@ -42,7 +43,8 @@ pub struct Settings<'a> {
     pub is_live: bool,
     /// Each of the [`topics_to_sample`](super::topics_to_sample), with the fields of its last records.
     pub sampled_fields: &'a [(String, Vec<String>)],
-    /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`, or with the `timestamp` of a sink.
+    /// Whether the cluster has a node that cannot run a persistent query with `decodes_payload`, or with the
+    /// `timestamp` of a sink.
     pub has_older_node: bool,
 }
 
@@ -250,7 +252,8 @@ pub struct Stage {
     pub once: Option<OnceOperation>,
     /// Those of its sources that are no earlier stages.
     pub reads: Vec<TopicRead>,
-    /// Whether it is an aggregate without `GROUP BY` and `WINDOW`. In a bounded query, its group `[]` exists also without records.
+    /// Whether it is an aggregate without `GROUP BY` and `WINDOW`. In a bounded query, its group `[]` exists also
+    /// without records.
     pub has_one_row: bool,
     /// Its part of the query's tree, with one line for each relation.
     pub relations: String,
@@ -286,8 +289,8 @@ pub struct QueryPlan {
     pub limit: Option<u64>,
     /// Whether it is a push query that only filters, projects and unites streams, and looks rows up in tables.
     pub allows_cursor: bool,
-    /// The inner queries that select the customers of a ticket, each with one column. They run first, in this order. After each one,
-    /// the statement needs a new plan, with its values in [`Settings::members`].
+    /// The inner queries that select the customers of a ticket, each with one column. They run first, in this order.
+    /// After each one, the statement needs a new plan, with its values in [`Settings::members`].
     pub memberships: Vec<QueryPlan>,
     /// What a node needs to plan the same text, if it knows views.
     pub needs: Needs,

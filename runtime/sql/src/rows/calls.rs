@@ -71,7 +71,8 @@ impl RowCall {
         self.columns.clone()
     }
 
-    /// Runs it on a batch of JSON rows. `module` gets one batch with the arguments, and returns a verdict for each record.
+    /// Runs it on a batch of JSON rows. `module` gets one batch with the arguments, and returns a verdict for each
+    /// record.
     ///
     /// # Errors
     /// That of `module`, or if the batch is not in the format of a log.

@@ -53,8 +53,8 @@ pub struct RowChain {
     pub(super) writes_whole_rows: bool,
     /// The slots that are read for more than to pass them on.
     pub(super) operands: HashSet<usize>,
-    /// For each slot, the parts that are used or written with only the digits of their types. None for a source without a schema,
-    /// whose times lose their digits without a warning.
+    /// For each slot, the parts that are used or written with only the digits of their types. None for a source without
+    /// a schema, whose times lose their digits without a warning.
     pub(super) cut_parts: Option<HashMap<usize, BTreeSet<Vec<String>>>>,
     /// The fields that the expression which is being bound takes from its next column: `c` and `b` for `a->b->c`.
     path: Vec<String>,
@@ -155,7 +155,8 @@ impl RowChain {
         Ok(chain)
     }
 
-    /// The same chain for rows that only a sink with a schema gets. They keep what their record has beyond the types of the columns.
+    /// The same chain for rows that only a sink with a schema gets. They keep what their record has beyond the types of
+    /// the columns.
     #[must_use]
     pub fn writing_whole_rows(self) -> Self {
         Self { writes_whole_rows: true, ..self }
@@ -227,7 +228,8 @@ impl RowChain {
         start..self.slots.len()
     }
 
-    /// Reads a column here, unless an earlier operation has it. So the columns of a row that `where` drops are never converted.
+    /// Reads a column here, unless an earlier operation has it. So the columns of a row that `where` drops are never
+    /// converted.
     pub(super) fn need(&mut self, slot: usize) {
         self.need_part(slot, Vec::new());
     }
@@ -256,7 +258,8 @@ impl RowChain {
         }
     }
 
-    /// Reads a column for a sink with a schema. Returns a slot that also has what the record has beyond the column's type.
+    /// Reads a column for a sink with a schema. Returns a slot that also has what the record has beyond the column's
+    /// type.
     pub(super) fn pass_whole(&mut self, from: usize) -> usize {
         self.read(from);
         let load = self.operations.iter().find_map(|operation| match operation {

@@ -1,6 +1,6 @@
-//! What a decoded value can have beyond the types of SQL: NaN, a time outside of the calendar or its day, digits below a millisecond,
-//! and the order of a map. Such a part must not cost a column its other parts, and a column that is only passed on keeps it.
-//! A time that loses digits gets a warning.
+//! What a decoded value can have beyond the types of SQL: NaN, a time outside of the calendar or its day, digits below
+//! a millisecond, and the order of a map. Such a part must not cost a column its other parts, and a column that is only
+//! passed on keeps it. A time that loses digits gets a warning.
 
 use std::borrow::Cow;
 
@@ -61,8 +61,8 @@ fn is_non_finite(value: &Value<'_>) -> bool {
     matches!(value, Value::Json(text) if matches!(&**text, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#))
 }
 
-/// Converts JSON that has failed as a whole. None if a part has failed for another reason than its excess. With `keeps_nan`,
-/// NaN and the infinities stay JSON.
+/// Converts JSON that has failed as a whole. None if a part has failed for another reason than its excess. With
+/// `keeps_nan`, NaN and the infinities stay JSON.
 #[cold]
 pub(super) fn read_rest<'a>(
     json: Value<'a>,
@@ -77,7 +77,8 @@ pub(super) fn read_rest<'a>(
     convert_parts(json.convert(&open).ok()?, ty, keeps_nan, lost, doubts)
 }
 
-/// The value of a column with what its JSON has beyond it. Only a sink with a schema may get the result, which has other types.
+/// The value of a column with what its JSON has beyond it. Only a sink with a schema may get the result, which has
+/// other types.
 pub(super) fn with_excess<'a>(value: &Value<'a>, ty: &Type, written: &'a str) -> Value<'a> {
     let json = Value::json(written);
     match (value, ty) {
@@ -112,8 +113,8 @@ pub(super) fn with_excess<'a>(value: &Value<'a>, ty: &Type, written: &'a str) ->
     }
 }
 
-/// Warns if a time in the JSON of a column has more digits than its type. `path` names the part of the column that is used, with
-/// the outermost field last.
+/// Warns if a time in the JSON of a column has more digits than its type. `path` names the part of the column that is
+/// used, with the outermost field last.
 #[inline]
 pub(super) fn warn_of_cut_time(column: &str, ty: &Type, written: &str, path: &[String], faults: &mut Faults) {
     if (ty.is_time() || ty.is_nested())

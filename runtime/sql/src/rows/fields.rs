@@ -19,7 +19,8 @@ use crate::value::{Failure, Value};
 #[derive(Default)]
 pub(super) struct Fields {
     list: Vec<Field>,
-    /// A [bit](length_bit) for each length that a member with one of the names can have. Most other members need no further test.
+    /// A [bit](length_bit) for each length that a member with one of the names can have. Most other members need no
+    /// further test.
     lengths: u64,
 }
 
@@ -53,7 +54,8 @@ impl Fields {
         })
     }
 
-    /// Replaces `found`, and returns the JSON text of the whole value. It is not inlined, so that the scan has all registers.
+    /// Replaces `found`, and returns the JSON text of the whole value. It is not inlined, so that the scan has all
+    /// registers.
     #[inline(never)]
     pub(super) fn find<'a>(&self, value: &'a [u8], found: &mut Found<'a>) -> Result<&'a str, JsonError> {
         found.clear();

@@ -1,5 +1,5 @@
-//! The rows for a `GROUP BY` that runs in memory. They never become records: each has the key of its group, and the values that the
-//! aggregates read.
+//! The rows for a `GROUP BY` that runs in memory. They never become records: each has the key of its group, and the
+//! values that the aggregates read.
 
 use std::ops::Range;
 
@@ -47,9 +47,9 @@ pub(super) struct GroupRowEnd {
 }
 
 impl RowProgram {
-    /// Makes a program from [`into_groups`](super::RowChain::into_groups) give [`GroupRows`] with these columns. A column without a
-    /// name is NULL. A tombstone and a row without a group stay outputs. So do all rows of a program that reads no source, or lacks
-    /// a column.
+    /// Makes a program from [`into_groups`](super::RowChain::into_groups) give [`GroupRows`] with these columns. A
+    /// column without a name is NULL. A tombstone and a row without a group stay outputs. So do all rows of a program
+    /// that reads no source, or lacks a column.
     pub fn give_group_rows(&mut self, names: &[Option<&str>]) {
         if !self.reader.is_source {
             return;
@@ -77,8 +77,8 @@ impl RowProgram {
         slots.nth(names.iter().position(|name| name == column)?)
     }
 
-    /// If the last step computes `ARRAY[…]` in this slot, it computes only the elements from now on. Returns their slots. The key of
-    /// each bounded `GROUP BY` is such an array, so that NULL is a group.
+    /// If the last step computes `ARRAY[…]` in this slot, it computes only the elements from now on. Returns their
+    /// slots. The key of each bounded `GROUP BY` is such an array, so that NULL is a group.
     fn replace_array(&mut self, slot: usize) -> Option<Vec<usize>> {
         let index = self
             .operations

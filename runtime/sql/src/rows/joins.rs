@@ -1,6 +1,7 @@
 //! The keys of a join's sides, and the joined row. Not here: which rows match (`levada_streams`).
 //!
-//! The operator compares keys as text. So both sides convert each part of the key to one type, in which equal values have one text.
+//! The operator compares keys as text. So both sides convert each part of the key to one type, in which equal values
+//! have one text.
 
 use levada_api::{JoinSide, ProcessorJoin, RowKindWord, WindowBoundWord};
 use levada_model::{Feature, Needs};

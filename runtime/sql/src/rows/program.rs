@@ -1,4 +1,5 @@
-//! The compiled form of a pass over a batch. Its operations fill the slots of one row, and its ends write that row as a record.
+//! The compiled form of a pass over a batch. Its operations fill the slots of one row, and its ends write that row as a
+//! record.
 //! Not here: how it runs (`run`).
 
 use std::borrow::Cow;

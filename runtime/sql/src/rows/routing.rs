@@ -1,8 +1,9 @@
-//! The term of a `WHERE` by which records are routed: `column = value` or `column IN (…)`. Many queries that differ only in their
-//! values then share one computation of the column. Not here: the tables that find queries or rows by a value (`levada_queries`).
+//! The term of a `WHERE` by which records are routed: `column = value` or `column IN (…)`. Many queries that differ
+//! only in their values then share one computation of the column. Not here: the tables that find queries or rows by a
+//! value (`levada_queries`).
 //!
-//! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may. The indexes also route records
-//! by the key of a join, by a time, and by their rank in a sort.
+//! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may. The indexes also
+//! route records by the key of a join, by a time, and by their rank in a sort.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -36,7 +37,8 @@ pub struct RoutingTerm {
     pub values: Vec<RouteValue>,
 }
 
-/// A column of a source, with the conversion that `=` applies to it. So `user = 7` and `user = 'ann'` have different ones.
+/// A column of a source, with the conversion that `=` applies to it. So `user = 7` and `user = 'ann'` have different
+/// ones.
 #[derive(Clone)]
 pub struct RoutingColumn(Arc<CompiledColumn>);
 
@@ -238,8 +240,8 @@ impl RoutingColumn {
         self.0.program.reader.value.is_some()
     }
 
-    /// The routes of decoded records of one partition, in their order. A record that is missing there has [`Route::All`]. None if the
-    /// batch is malformed or too large; its parts may succeed.
+    /// The routes of decoded records of one partition, in their order. A record that is missing there has
+    /// [`Route::All`]. None if the batch is malformed or too large; its parts may succeed.
     pub fn routes(&self, batch: &CallBatch) -> Option<Vec<RoutedRecord>> {
         let program = &self.0.program;
         let routes_tombstones = !self.reads_value() && !program.reader.is_table;
@@ -363,7 +365,8 @@ fn needs_value(program: &RowProgram) -> bool {
     })
 }
 
-/// The same records with empty values, because a stream skips a tombstone before it reads the key. None if one is malformed.
+/// The same records with empty values, because a stream skips a tombstone before it reads the key. None if one is
+/// malformed.
 fn without_values(batch: &CallBatch) -> Option<CallBatch> {
     let mut sections = Vec::new();
     for section in &batch.sections {
@@ -377,8 +380,8 @@ fn without_values(batch: &CallBatch) -> Option<CallBatch> {
     Some(CallBatch { moment: batch.moment, sections })
 }
 
-/// For `=` or `IN` on a column: the conversion of the column, and the constants with which its result is compared. They come from
-/// the bound condition, so that they are what the query itself uses.
+/// For `=` or `IN` on a column: the conversion of the column, and the constants with which its result is compared. They
+/// come from the bound condition, so that they are what the query itself uses.
 fn compared_with(condition: Bound) -> Option<(Option<Conversion>, Vec<Value<'static>>)> {
     match condition.into_node() {
         Node::InSet(column, constants) => Some((conversion_of(*column), constants)),

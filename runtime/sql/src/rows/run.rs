@@ -317,7 +317,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// A column that has failed. A part that only exceeds its type is NULL alone, and stays if it is a NaN that is only passed on.
+    /// A column that has failed. A part that only exceeds its type is NULL alone, and stays if it is a NaN that is only
+    /// passed on.
     #[cold]
     fn load_rest(&mut self, load: &Load, failure: Failure) -> Value<'a> {
         let payload = self.decode_payload(load);
@@ -450,7 +451,8 @@ impl<'a> Run<'a> {
         self.outputs.list.push(Draft { offset: self.input.offset, timestamp, key, value, group, headers });
     }
 
-    /// A record cannot have a time before 1970. Its readers in SQL use the column, and report a row that has no time there.
+    /// A record cannot have a time before 1970. Its readers in SQL use the column, and report a row that has no time
+    /// there.
     fn sink_time(&mut self) -> Timestamp {
         let Some((slot, pattern)) = &self.program.time else { return self.input.timestamp };
         match to_time(

@@ -1,4 +1,5 @@
-//! Finds the terms `column = value` at the front of a `WHERE`, which are tested before the other columns of a row are read.
+//! Finds the terms `column = value` at the front of a `WHERE`, which are tested before the other columns of a row are
+//! read.
 
 use super::name::Name;
 use super::tree::{Expr, ExprKind, Operator};
@@ -31,8 +32,8 @@ impl Expr {
         }
     }
 
-    /// Conditions that together mean this one: each equality at the start of an `AND`, and then the rest. A row that fails one of them
-    /// needs no column of the later ones.
+    /// Conditions that together mean this one: each equality at the start of an `AND`, and then the rest. A row that
+    /// fails one of them needs no column of the later ones.
     pub(crate) fn into_filters(self) -> Vec<Self> {
         let ExprKind::And(mut filters) = self.kind else { return vec![self] };
         let rest = filters.split_off(filters.iter().take_while(|term| is_equality(term)).count());

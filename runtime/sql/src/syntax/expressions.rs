@@ -1,4 +1,5 @@
-//! The grammar of expressions, by precedence climbing. Another spelling of a form, such as `::`, gives the tree of that form.
+//! The grammar of expressions, by precedence climbing. Another spelling of a form, such as `::`, gives the tree of that
+//! form.
 
 use levada_model::Feature;
 

@@ -1,5 +1,5 @@
-//! What other dialects write around the sources of a query, and what to write instead. Few of these words are reserved here, so
-//! without this check most would become an alias, and the query would give other rows.
+//! What other dialects write around the sources of a query, and what to write instead. Few of these words are reserved
+//! here, so without this check most would become an alias, and the query would give other rows.
 
 use super::lexer::TokenKind;
 use super::parser::Parser;

@@ -15,7 +15,8 @@ pub(super) struct Token<'a> {
     /// As it was written, with its quotes.
     pub(super) text: &'a str,
     pub(super) span: Span,
-    /// The rest of its line, if that is a comment with `#` which looks like an operator of PostgreSQL. Otherwise it is empty.
+    /// The rest of its line, if that is a comment with `#` which looks like an operator of PostgreSQL. Otherwise it is
+    /// empty.
     pub(super) hash: &'a str,
 }
 

@@ -1,4 +1,5 @@
-//! What a statement defines and reads, as far as its text shows that. It gives the order in which to plan the statements of files.
+//! What a statement defines and reads, as far as its text shows that. It gives the order in which to plan the
+//! statements of files.
 
 use super::name::Name;
 use super::queries::Query;

@@ -33,7 +33,8 @@ pub(super) struct Parser<'a> {
     pub(super) nesting: usize,
     /// The open parentheses around expressions. They add no level to the tree.
     pub(super) parentheses: usize,
-    /// The depth of the deepest tree so far within the innermost expression that has begun. `a + b + c` is deep without nesting.
+    /// The depth of the deepest tree so far within the innermost expression that has begun. `a + b + c` is deep without
+    /// nesting.
     pub(super) depth: usize,
     /// The queries in parentheses that have begun and not ended.
     pub(super) queries: usize,

@@ -1,6 +1,7 @@
 //! Prints trees and types as SQL, with only the parentheses that they need.
 //!
-//! Stored documents have this text, and `OR REPLACE` compares it. So the form of an expression must not change between releases.
+//! Stored documents have this text, and `OR REPLACE` compares it. So the form of an expression must not change between
+//! releases.
 
 use std::fmt::{Display, Formatter, Result};
 

@@ -1,7 +1,8 @@
-//! The tree and the grammar of queries: `WITH`, `SELECT`, and set operations. Not here: `FROM` (`sources`), `GROUP BY` (`groups`).
+//! The tree and the grammar of queries: `WITH`, `SELECT`, and set operations. Not here: `FROM` (`sources`), `GROUP BY`
+//! (`groups`).
 //!
-//! The planner sees only `SELECT`s. The name of a query of `WITH` is replaced by that query, and a set operation is the source of
-//! a `SELECT *`.
+//! The planner sees only `SELECT`s. The name of a query of `WITH` is replaced by that query, and a set operation is the
+//! source of a `SELECT *`.
 
 use std::sync::Arc;
 
@@ -342,8 +343,8 @@ impl Parser<'_> {
         })
     }
 
-    /// `VALUES (1, 'a'), (2, 'b')` becomes `SELECT EXPLODE(ARRAY[1, 2]), EXPLODE(ARRAY['a', 'b'])`. A union would need a stage for
-    /// each row.
+    /// `VALUES (1, 'a'), (2, 'b')` becomes `SELECT EXPLODE(ARRAY[1, 2]), EXPLODE(ARRAY['a', 'b'])`. A union would need
+    /// a stage for each row.
     fn rows_of_values(&mut self) -> Result<Query, SqlError> {
         let start = self.advance().span;
         let rows = self.list(|parser| {

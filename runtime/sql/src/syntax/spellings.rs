@@ -72,7 +72,8 @@ impl Parser<'_> {
         self.expect(")").and(Ok(call))
     }
 
-    /// From the token so many ahead to the end of the list that has it, the distances of the tokens outside inner lists.
+    /// From the token so many ahead to the end of the list that has it, the distances of the tokens outside inner
+    /// lists.
     pub(super) fn rest_of_arguments(&self, first: usize) -> impl Iterator<Item = usize> {
         let places = std::iter::successors(Some(first), |ahead| Some(self.closing_ahead(*ahead) + 1));
         places.take_while(|ahead| !self.ahead(*ahead).is(")") && self.ahead(*ahead).kind != TokenKind::End)

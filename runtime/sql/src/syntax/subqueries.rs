@@ -76,8 +76,8 @@ impl Parser<'_> {
         ["ANY (", "SOME (", "ALL ("].iter().any(|start| self.is_at(start)) && has_query
     }
 
-    /// What follows a comparison, if that is a quantifier. All values pass a test if not any one passes the opposite test. That holds
-    /// for NULL too.
+    /// What follows a comparison, if that is a quantifier. All values pass a test if not any one passes the opposite
+    /// test. That holds for NULL too.
     pub(super) fn quantified(&mut self, operands: Vec<Expr>, operator: Operator) -> Result<ExprKind, SqlError> {
         let word = self.advance();
         let is_all = word.is("ALL");

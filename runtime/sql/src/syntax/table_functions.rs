@@ -1,6 +1,8 @@
-//! The grammar of `UNNEST` and `GENERATE_SERIES` in `FROM`. Each becomes an inner query that selects `EXPLODE` of its arrays.
+//! The grammar of `UNNEST` and `GENERATE_SERIES` in `FROM`. Each becomes an inner query that selects `EXPLODE` of its
+//! arrays.
 //!
-//! Not here: the functions of windows (`windows`), and how such a query gets the columns of earlier sources (`plan::clauses::lateral`).
+//! Not here: the functions of windows (`windows`), and how such a query gets the columns of earlier sources
+//! (`plan::clauses::lateral`).
 
 use std::sync::Arc;
 
@@ -46,7 +48,8 @@ impl Parser<'_> {
     }
 }
 
-/// The scalar `GENERATE_SERIES` is ksqlDB's, which counts down if the last value is the smaller one. A chart needs no rows then.
+/// The scalar `GENERATE_SERIES` is ksqlDB's, which counts down if the last value is the smaller one. A chart needs no
+/// rows then.
 fn series(arguments: Vec<Expr>, span: Span) -> Result<Expr, SqlError> {
     if !(2..=3).contains(&arguments.len()) {
         return Err(SqlError::syntax(

@@ -1,4 +1,5 @@
-//! The grammar of intervals, units of time and time zones. Each form becomes a call, so no tree has a form of its own for it.
+//! The grammar of intervals, units of time and time zones. Each form becomes a call, so no tree has a form of its own
+//! for it.
 
 use levada_model::Feature;
 use levada_model::limits::JSON_INTEGER_MAX;
@@ -90,7 +91,8 @@ impl Parser<'_> {
         Ok(Expr::call("DATE_PART", vec![part, self.expression()?], start).kind)
     }
 
-    /// What follows `AT TIME ZONE`. A moment becomes the time on the clocks of the zone, and such a time becomes a moment.
+    /// What follows `AT TIME ZONE`. A moment becomes the time on the clocks of the zone, and such a time becomes a
+    /// moment.
     pub(super) fn at_time_zone(&mut self, time: Expr) -> Result<ExprKind, SqlError> {
         let zone = self.zone()?;
         let span = time.span;
@@ -165,7 +167,8 @@ impl Parser<'_> {
 }
 
 impl Expr {
-    /// If it is `AT TIME ZONE` of what its text shows as a moment: lets it convert a local time instead, and returns true.
+    /// If it is `AT TIME ZONE` of what its text shows as a moment: lets it convert a local time instead, and returns
+    /// true.
     pub(crate) fn turn_to_moment(&mut self) -> bool {
         let ExprKind::Call { name, arguments, .. } = &mut self.kind else { return false };
         let is_turned = name.is("CONVERT_TZ") && arguments.len() == 3 && arguments[1].span == name.span;
@@ -181,8 +184,8 @@ impl Expr {
     }
 }
 
-/// Whether it is a time on the clocks of some zone: a literal without an offset, or what has been converted to a zone. The planner
-/// finds more such times, in the columns of other queries.
+/// Whether it is a time on the clocks of some zone: a literal without an offset, or what has been converted to a zone.
+/// The planner finds more such times, in the columns of other queries.
 fn is_local(time: &Expr) -> bool {
     match &time.kind {
         ExprKind::String(text) => {

@@ -1,4 +1,5 @@
-//! The trees and the grammar of windows as functions: `TUMBLE`, `HOP` and `SESSION`, in the forms of Flink and of RisingWave.
+//! The trees and the grammar of windows as functions: `TUMBLE`, `HOP` and `SESSION`, in the forms of Flink and of
+//! RisingWave.
 //!
 //! Not here: the clause `WINDOW` (`groups`), and what the planner makes of them.
 

@@ -1,5 +1,5 @@
-//! Patterns that are valid, but have a field in a place where almost nobody wants it. The letters differ between databases, so
-//! each kind of pattern has its own words for these slips.
+//! Patterns that are valid, but have a field in a place where almost nobody wants it. The letters differ between
+//! databases, so each kind of pattern has its own words for these slips.
 
 /// What a field of a pattern stands for.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! The work for a record: each way to cause much of it is refused and can be interrupted, and ordinary work on large records passes.
+//! The work for a record: each way to cause much of it is refused and can be interrupted, and ordinary work on large
+//! records passes.
 
 use levada_api::ProcessorRow;
 use levada_model::run_while;

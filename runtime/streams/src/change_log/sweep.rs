@@ -1,5 +1,5 @@
-//! The *sweep* that keeps a change log short. It writes each part and each entry again, some with each commit. Then the log before the
-//! sweep is not needed any more.
+//! The *sweep* that keeps a change log short. It writes each part and each entry again, some with each commit. Then the
+//! log before the sweep is not needed any more.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -21,7 +21,8 @@ pub(super) struct Sweep {
     inside: Option<(GroupKey, Item)>,
 }
 
-/// What a sweep writes of a group, in this order. Entries are found through their parts, so a sweep never keeps a dropped set.
+/// What a sweep writes of a group, in this order. Entries are found through their parts, so a sweep never keeps a
+/// dropped set.
 #[derive(Clone, Debug)]
 enum Item {
     Part(Bounds),
@@ -42,7 +43,8 @@ impl Sweep {
                 }
                 let inside = self.inside.take().filter(|(key, _)| *key == group.key);
                 let from = inside.map_or(Item::Part(Bounds::MIN), |(_, item)| item);
-                // A group of a join can have millions of parts. An evicted one is not divided, so that it is read only once.
+                // A group of a join can have millions of parts. An evicted one is not divided, so that it is read only
+                // once.
                 let parts_until = if slot.is_some() { until_bytes } else { usize::MAX };
                 let mut flow = self.rewrite_parts(group, &from, changes, parts_until);
                 if flow.is_continue() {
@@ -54,7 +56,8 @@ impl Sweep {
         matches!(self.next, ScanPlace::End)
     }
 
-    /// Writes the old parts of a group. It checks each part: one changed part says nothing about the other parts of its group.
+    /// Writes the old parts of a group. It checks each part: one changed part says nothing about the other parts of its
+    /// group.
     fn rewrite_parts(
         &self,
         group: &Group,
@@ -74,7 +77,8 @@ impl Sweep {
     }
 }
 
-/// Writes the entries of a group's parts, in the order of their sets. Unlike the bounds of a session, its set never changes.
+/// Writes the entries of a group's parts, in the order of their sets. Unlike the bounds of a session, its set never
+/// changes.
 fn rewrite_entries(
     store: &Store,
     group: &Group,

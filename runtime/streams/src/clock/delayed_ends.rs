@@ -9,7 +9,8 @@ use std::time::Duration;
 /// A stream is read at most this much later than its delay. Ends that are noted within this time become due together.
 pub const DELAY_STEP: Duration = Duration::from_millis(50);
 
-/// Ends of partitions that wait for their delay. `Time` is a moment of the caller's clock, and `Ends` is one offset or several.
+/// Ends of partitions that wait for their delay. `Time` is a moment of the caller's clock, and `Ends` is one offset or
+/// several.
 pub(super) struct DelayedEnds<Time, Ends> {
     /// Each with the time at which it is due, the earliest first.
     noted: VecDeque<(Time, Ends)>,

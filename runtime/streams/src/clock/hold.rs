@@ -1,21 +1,23 @@
 //! When records may advance stream time.
 //!
-//! The shares of one request become readable in their partitions at different moments. If the first share advanced stream time
-//! at once, the others would be late. So new records are *held*: they count in their windows, but advance stream time only with
-//! a later *release*. A time is released when
+//! The shares of one request become readable in their partitions at different moments. If the first share advanced
+//! stream time at once, the others would be late. So new records are *held*: they count in their windows, but advance
+//! stream time only with a later *release*. A time is released when
 //!
-//! - its record was read at least [`HOLD`] ago, so that earlier records of other partitions have had the time to appear,
+//! - its record was read at least [`HOLD`] ago, so that earlier records of other partitions have had the time to
+//!   appear,
 //! - no source is behind it that has unread records, or that got one within [`HOLD`], and
 //! - no earlier record can still come from the processors that write a source (`mixed`).
 //!
-//! A record needs no hold if it closes no window: its operator task has already reached a time after which the same windows are open.
-//! This rule saves the two commits of a release, but works only for tumbling and hopping windows.
+//! A record needs no hold if it closes no window: its operator task has already reached a time after which the same
+//! windows are open. This rule saves the two commits of a release, but works only for tumbling and hopping windows.
 //!
-//! The records that exist when the reader starts are *history*. A task waits for [`HOLD`] once, unless it knows that they are
-//! older. Then it merges them without a hold, so that the same history always gives the same rows.
+//! The records that exist when the reader starts are *history*. A task waits for [`HOLD`] once, unless it knows that
+//! they are older. Then it merges them without a hold, so that the same history always gives the same rows.
 //!
-//! With *shared time*, all times are held as those of the first operator task, and each release goes to all tasks with the time that
-//! they have reached together. The history gets no release before its end, so that no moment of the clock decides its rows.
+//! With *shared time*, all times are held as those of the first operator task, and each release goes to all tasks with
+//! the time that they have reached together. The history gets no release before its end, so that no moment of the clock
+//! decides its rows.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -116,13 +118,15 @@ struct SourceTime {
 struct TaskTime {
     /// The latest time of the task's held records.
     held: Option<Timestamp>,
-    /// The latest time of the held records that this regroup task has written. The times of earlier tasks are only guessed.
+    /// The latest time of the held records that this regroup task has written. The times of earlier tasks are only
+    /// guessed.
     taken: Option<Timestamp>,
     /// Records before this time close none of its windows.
     next_close: Option<Timestamp>,
 }
 
-/// Held stream time. Before the hold has [begun](Self::begin_hold), the records and the activity of a source have no effect.
+/// Held stream time. Before the hold has [begun](Self::begin_hold), the records and the activity of a source have no
+/// effect.
 impl<Time: ClockTime> TaskClock<Time> {
     /// Begins to hold records for the operator tasks of a regroup task.
     pub fn begin_hold(&mut self, start: HoldStart<'_>, now: Time) {
@@ -141,8 +145,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         };
     }
 
-    /// Gives all operator tasks one stream time, after the hold has begun. `reached` is the [shared time](Self::shared_time) of the
-    /// regroup task before this one.
+    /// Gives all operator tasks one stream time, after the hold has begun. `reached` is the [shared
+    /// time](Self::shared_time) of the regroup task before this one.
     pub fn share_time(&mut self, reached: Option<Timestamp>) {
         debug_assert!(self.has_hold(), "the start of a hold would forget the shared time");
         self.hold.is_shared = true;
@@ -159,8 +163,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         !self.hold.tasks.is_empty()
     }
 
-    /// Notes that a task has just read the ends of all sources. A pause of the process, or a source without a leader, counts only
-    /// as about one [step](HOLD_STEP), because records cannot appear meanwhile.
+    /// Notes that a task has just read the ends of all sources. A pause of the process, or a source without a leader,
+    /// counts only as about one [step](HOLD_STEP), because records cannot appear meanwhile.
     pub fn note_sources_seen(&mut self, now: Time) {
         self.hold.advance(now, HOLD_STEP * 5 / 4);
         self.hold.ripen(self.hold.age);
@@ -210,8 +214,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         true
     }
 
-    /// Notes that a source has had records with a time, up to the position `next`. If the steps passed none of them, `dropped`
-    /// is their latest time.
+    /// Notes that a source has had records with a time, up to the position `next`. If the steps passed none of them,
+    /// `dropped` is their latest time.
     pub fn note_activity(&mut self, source: usize, next: Offset, dropped: Option<Timestamp>) {
         let Some(source) = self.hold.sources.get_mut(source) else { return };
         source.latest = source.latest.max(dropped);
@@ -337,7 +341,8 @@ impl<Time: ClockTime> Hold<Time> {
         }
     }
 
-    /// How far stream time may advance. `slowest` is the time of the source that is furthest behind, if a source holds time back.
+    /// How far stream time may advance. `slowest` is the time of the source that is furthest behind, if a source holds
+    /// time back.
     pub(super) fn released_time(&self, slowest: Option<Timestamp>, writers: Option<WriterLimits>) -> ReleasedTime {
         let limit = match slowest {
             None if self.waiting.is_empty() => Timestamp(TIME_MS_MAX),
@@ -376,7 +381,8 @@ impl<Time: ClockTime> Hold<Time> {
         limits.min()
     }
 
-    /// The source and its distance in milliseconds, if it has had a record and its time is far before the releasable one.
+    /// The source and its distance in milliseconds, if it has had a record and its time is far before the releasable
+    /// one.
     fn far_behind(&self, (time, source): (Timestamp, usize)) -> Option<(usize, i64)> {
         let behind_ms = self.releasable.0.saturating_sub(time.0);
         (self.sources[source].latest.is_some() && behind_ms > BEHIND_MS_MIN).then_some((source, behind_ms))

@@ -1,12 +1,13 @@
-//! How far stream time may advance while a source is *mixed*: several tasks write it, each at its own speed. Its partitions are
-//! then not sorted by time, even if the input of these tasks is. Not here: the other limits of stream time (`hold`).
+//! How far stream time may advance while a source is *mixed*: several tasks write it, each at its own speed. Its
+//! partitions are then not sorted by time, even if the input of these tasks is. Not here: the other limits of stream
+//! time (`hold`).
 //!
-//! A *check* begins with a time that the reader has read. It waits for the writers, and notes the ends of the sources. If
-//! the writers' input is sorted, all earlier records are before these ends. So stream time may advance to that time when the reader
-//! has reached the ends, unless a writer still has [earlier rows](PendingRows) in its state.
+//! A *check* begins with a time that the reader has read. It waits for the writers, and notes the ends of the sources.
+//! If the writers' input is sorted, all earlier records are before these ends. So stream time may advance to that time
+//! when the reader has reached the ends, unless a writer still has [earlier rows](PendingRows) in its state.
 //!
-//! All windows of a long history would stay open until then. So a task first *surveys* it: it reads ahead, and notes only the
-//! earliest time of each batch. Stream time then follows the earliest record that is still unread.
+//! All windows of a long history would stay open until then. So a task first *surveys* it: it reads ahead, and notes
+//! only the earliest time of each batch. Stream time then follows the earliest record that is still unread.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -23,8 +24,8 @@ const SILENT_MS_MIN: i64 = 60 * 60 * 1_000;
 /// The limits before the first check.
 const UNCHECKED: WriterLimits = WriterLimits { complete: Timestamp(0), pending: Timestamp(0) };
 
-/// The rows that writers give only when their stream time advances: final rows of windows, outer rows of joins, and the records
-/// of timers. They are older than the rows before them.
+/// The rows that writers give only when their stream time advances: final rows of windows, outer rows of joins, and the
+/// records of timers. They are older than the rows before them.
 #[derive(Clone, Debug, Default)]
 pub struct PendingRows {
     /// For each task that has some: its stream time, and the earliest time that they can have.
@@ -78,8 +79,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         self.mixed.is_some()
     }
 
-    /// Begins a check if there is none, and the last question to the writers is a [step](HOLD_STEP) ago. Returns whether the task
-    /// must now ask whether the writers are done. All questions of one check belong to one wait.
+    /// Begins a check if there is none, and the last question to the writers is a [step](HOLD_STEP) ago. Returns
+    /// whether the task must now ask whether the writers are done. All questions of one check belong to one wait.
     pub fn begin_check(&mut self, now: Time) -> bool {
         match &mut self.mixed {
             Some(mixed) if mixed.asks_at <= Some(now) => {
@@ -96,8 +97,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         }
     }
 
-    /// Notes that the writers of the check are done, and the ends that the sources have after that. Returns how far the check
-    /// lets stream time advance.
+    /// Notes that the writers of the check are done, and the ends that the sources have after that. Returns how far the
+    /// check lets stream time advance.
     pub fn note_check_ends(&mut self, pending: &PendingRows, ends: Vec<Offset>) -> Option<Timestamp> {
         let mixed = self.mixed.as_mut()?;
         let Some(Check::Writers(time)) = mixed.check else { return None };
@@ -107,8 +108,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         Some(limits.pending)
     }
 
-    /// Notes the position of each source, which may complete the check. Returns a source and the offsets of it that the task must
-    /// [survey](Self::note_survey) next, if any.
+    /// Notes the position of each source, which may complete the check. Returns a source and the offsets of it that the
+    /// task must [survey](Self::note_survey) next, if any.
     pub fn note_positions(&mut self, positions: &[Offset]) -> Option<(usize, Range<Offset>)> {
         let holds_any = self.holds_any();
         let mixed = self.mixed.as_mut()?;
@@ -126,7 +127,8 @@ impl<Time: ClockTime> TaskClock<Time> {
         (unread >= SURVEY_OFFSETS_MIN).then(|| (source, mixed.surveys[source].next..ends[source]))
     }
 
-    /// Notes that the task has surveyed a source up to `next`, and the earliest time of the records that passed the steps.
+    /// Notes that the task has surveyed a source up to `next`, and the earliest time of the records that passed the
+    /// steps.
     pub fn note_survey(&mut self, source: usize, next: Offset, earliest: Option<Timestamp>) {
         if let Some(mixed) = &mut self.mixed {
             mixed.surveys[source].add(next, earliest);

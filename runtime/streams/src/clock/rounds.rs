@@ -1,7 +1,7 @@
 //! The *rounds* in which a reader reads its sources, so that its results do not depend on timing.
 //!
-//! A round notes the ends of the sources, and waits for their *writers*: the processors whose sink is a source. Then the reader
-//! reads up to these ends. So each record finds all records that the writers make of earlier input.
+//! A round notes the ends of the sources, and waits for their *writers*: the processors whose sink is a source. Then
+//! the reader reads up to these ends. So each record finds all records that the writers make of earlier input.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use super::ClockTime;
 use super::delayed_ends::DelayedEnds;
 use super::mixed::PendingRows;
 
-/// When a round waits for the writers. In a query, the first round always begins with a wait, and so does a round for which a stage
-/// [needs the writers](super::StageClock::needs_writers).
+/// When a round waits for the writers. In a query, the first round always begins with a wait, and so does a round for
+/// which a stage [needs the writers](super::StageClock::needs_writers).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoundOrder {
-    /// A regroup task waits after it has noted the ends. Its merge stops at the earliest record beyond them, which may be a result
-    /// of a writer.
+    /// A regroup task waits after it has noted the ends. Its merge stops at the earliest record beyond them, which may
+    /// be a result of a writer.
     EndsFirst,
     /// A query without a join has no further wait.
     Plain,
     /// A query with a join begins each round with a wait.
     WritersFirst,
-    /// A query with a stream-table join waits between the ends of the streams and those of the tables. A table must have what its
-    /// writers make of the records that the streams have.
+    /// A query with a stream-table join waits between the ends of the streams and those of the tables. A table must
+    /// have what its writers make of the records that the streams have.
     TablesLast,
 }
 
@@ -62,7 +62,8 @@ pub struct SourceEnd {
 pub struct RoundBounds {
     /// Records from here on wait for the next round. So do the later records of all sources, unless one is overdue.
     pub end: Offset,
-    /// Records before this have waited for a whole round. A source that always has earlier ones must not block them forever.
+    /// Records before this have waited for a whole round. A source that always has earlier ones must not block them
+    /// forever.
     pub overdue: Offset,
 }
 
@@ -79,7 +80,8 @@ pub struct RoundClock<Time> {
     ripe: Vec<Offset>,
     /// For each source.
     bounds: Vec<RoundBounds>,
-    /// When the last wait of this round began, and the rows that the writers still have. None unless the writers were done.
+    /// When the last wait of this round began, and the rows that the writers still have. None unless the writers were
+    /// done.
     waited: Option<(Time, PendingRows)>,
 }
 
@@ -100,7 +102,8 @@ impl SourceSelection {
 }
 
 impl<Time: ClockTime> RoundClock<Time> {
-    /// A clock whose rounds have this order, and read the [delayed](SourceEnd::is_delayed) sources `delay` later than the others.
+    /// A clock whose rounds have this order, and read the [delayed](SourceEnd::is_delayed) sources `delay` later than
+    /// the others.
     pub fn new(order: RoundOrder, delay: Duration) -> Self {
         Self {
             order,
@@ -147,8 +150,8 @@ impl<Time: ClockTime> RoundClock<Time> {
         self.is_first
     }
 
-    /// Notes the end of each source, which starts its delay. If that is the next step, the ends also set the bounds of the round. A
-    /// source that the step does not select repeats its last end. New sources come last.
+    /// Notes the end of each source, which starts its delay. If that is the next step, the ends also set the bounds of
+    /// the round. A source that the step does not select repeats its last end. New sources come last.
     pub fn note_ends(&mut self, ends: &[SourceEnd], now: Time) {
         self.delayed.note(ends.iter().map(|end| end.offset).collect(), now, self.delay);
         let Some(&RoundStep::NoteEnds(selection)) = self.steps.first() else { return };
@@ -167,8 +170,8 @@ impl<Time: ClockTime> RoundClock<Time> {
         self.finish_step();
     }
 
-    /// Notes the result of a wait for the writers: when it began, and the rows that the writers still have. None if the reader
-    /// continues without the writers.
+    /// Notes the result of a wait for the writers: when it began, and the rows that the writers still have. None if the
+    /// reader continues without the writers.
     pub fn note_writers(&mut self, waited: Option<(Time, PendingRows)>) {
         self.waited = waited;
         if self.next_step() == Some(RoundStep::WaitForWriters) {
@@ -176,7 +179,8 @@ impl<Time: ClockTime> RoundClock<Time> {
         }
     }
 
-    /// The result of this round's last wait for the writers, as it was [noted](Self::note_writers). None without a wait.
+    /// The result of this round's last wait for the writers, as it was [noted](Self::note_writers). None without a
+    /// wait.
     pub fn waited(&self) -> Option<(Time, PendingRows)> {
         self.waited.clone()
     }
@@ -186,8 +190,8 @@ impl<Time: ClockTime> RoundClock<Time> {
         self.bounds.get(source).copied().unwrap_or(RoundBounds::ALL)
     }
 
-    /// Notes the positions of the sources after a merge. The round ends if the merge was blocked, or has reached all ends. Returns
-    /// whether it has ended while the next records wait for their delay.
+    /// Notes the positions of the sources after a merge. The round ends if the merge was blocked, or has reached all
+    /// ends. Returns whether it has ended while the next records wait for their delay.
     pub fn note_merge(&mut self, positions: impl Iterator<Item = Offset>, is_blocked: bool, now: Time) -> bool {
         let is_read = self.bounds.iter().zip(positions).all(|(bounds, position)| position >= bounds.end);
         if self.next_step() != Some(RoundStep::Read) || !(is_blocked || is_read) {

@@ -1,7 +1,7 @@
 //! The clock of a stage that runs in memory, in a query or a dry run.
 //!
-//! A stage reads all records of a round before it releases a time. So it has no unread record and needs no survey, and the
-//! round's own wait for the writers is its check. Its first round is its history.
+//! A stage reads all records of a round before it releases a time. So it has no unread record and needs no survey, and
+//! the round's own wait for the writers is its check. Its first round is its history.
 
 use std::time::Duration;
 
@@ -85,8 +85,8 @@ impl<Time: ClockTime> StageClock<Time> {
         self.hold.advance(now, Duration::MAX);
     }
 
-    /// Whether the next records of the stage are held. History is held only if a source is mixed, and while the stage can keep all its
-    /// windows open until the first round ends.
+    /// Whether the next records of the stage are held. History is held only if a source is mixed, and while the stage
+    /// can keep all its windows open until the first round ends.
     pub fn holds_records(&self, can_keep_history: impl FnOnce() -> bool) -> bool {
         !self.is_history() || (self.is_mixed && can_keep_history())
     }
@@ -132,7 +132,8 @@ impl<Time: ClockTime> StageClock<Time> {
         self.hold.waiting.front().map(|(releasable_at, _)| releasable_at.saturating_sub(self.hold.age))
     }
 
-    /// The round has all records that were stored at this age, with the writers' results. None if a writer may be behind.
+    /// The round has all records that were stored at this age, with the writers' results. None if a writer may be
+    /// behind.
     fn complete_age(&self) -> Option<Duration> {
         if !self.is_mixed {
             return Some(self.hold.age);

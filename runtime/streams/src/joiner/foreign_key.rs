@@ -1,8 +1,8 @@
 //! The join of two tables on the key of the right one. All parts are endless.
 //!
-//! A right group has its row at the start 0. Then come its *referrers*, the left rows with their keys, each with a sequence number
-//! as its start. So a right change reads only one group. A left group has a *link*: the foreign key, with the same sequence number.
-//! Without a foreign key, it has the left row at the start 0.
+//! A right group has its row at the start 0. Then come its *referrers*, the left rows with their keys, each with a
+//! sequence number as its start. So a right change reads only one group. A left group has a *link*: the foreign key,
+//! with the same sequence number. Without a foreign key, it has the left row at the start 0.
 
 use std::iter;
 use std::ops::Range;

@@ -1,7 +1,8 @@
-//! The join of a stream and a table. A group has the versions of a key's row: each one is valid from its start to before its end.
+//! The join of a stream and a table. A group has the versions of a key's row: each one is valid from its start to
+//! before its end.
 //!
-//! The current row is endless. The first row starts at 0, because a table is often loaded after its stream. A part without a row is
-//! the time between a deletion and the next row.
+//! The current row is endless. The first row starts at 0, because a table is often loaded after its stream. A part
+//! without a row is the time between a deletion and the next row.
 
 use levada_model::Timestamp;
 

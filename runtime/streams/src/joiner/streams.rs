@@ -1,5 +1,6 @@
-//! The join of two streams. A record is a part that ends at the time of its last possible partner, so the partners of a record are
-//! one range of a group. The part's start is a sequence number. It is a window while it must give a pair when it closes.
+//! The join of two streams. A record is a part that ends at the time of its last possible partner, so the partners of a
+//! record are one range of a group. The part's start is a sequence number. It is a window while it must give a pair
+//! when it closes.
 
 use std::ops::Range;
 
@@ -65,7 +66,8 @@ impl Joiner<'_> {
         rest
     }
 
-    /// Closes the next record of the backlog, in the order of end and arrival. An outer one without a partner gives its pair.
+    /// Closes the next record of the backlog, in the order of end and arrival. An outer one without a partner gives its
+    /// pair.
     pub(super) fn close_next_record(&mut self) {
         let Some((bounds, slot)) = self.next_closing() else {
             self.progress.finish_before(self.progress.open_from, &self.options.windows());

@@ -1,4 +1,5 @@
-//! A table, and the join of two tables on both keys. A group has an endless part for the row of each side. A table is a right side.
+//! A table, and the join of two tables on both keys. A group has an endless part for the row of each side. A table is a
+//! right side.
 
 use super::{Joiner, Probe, Side, tombstone};
 use crate::options::{JoinKind, OperatorOptions};

@@ -1,11 +1,12 @@
-//! The records that wait for stream time before a sorted stateful module gets them. Not here: the calls for them (`wave`).
+//! The records that wait for stream time before a sorted stateful module gets them. Not here: the calls for them
+//! (`wave`).
 //!
-//! As a row of `OVER` does, a record waits as a part that ends at the record's time, and closes like a window. Timers are such parts
-//! too, so one index has the order of all events. The start of a part decides between equal times: first the timers, then the records
-//! by source, partition and arrival, and last the late records.
+//! As a row of `OVER` does, a record waits as a part that ends at the record's time, and closes like a window. Timers
+//! are such parts too, so one index has the order of all events. The start of a part decides between equal times: first
+//! the timers, then the records by source, partition and arrival, and last the late records.
 //!
-//! The parts are not in the groups of their keys, but in *bundles* of records that arrived together. So a frequent key can move to the
-//! state file in pieces, and an arrival neither reads nor writes the state of its key.
+//! The parts are not in the groups of their keys, but in *bundles* of records that arrived together. So a frequent key
+//! can move to the state file in pieces, and an arrival neither reads nor writes the state of its key.
 
 use std::iter;
 
@@ -75,7 +76,8 @@ impl Arrivals<'_> {
         outcome
     }
 
-    /// A late record follows all events that are due at its arrival. So its place does not depend on how many of them are done.
+    /// A late record follows all events that are due at its arrival. So its place does not depend on how many of them
+    /// are done.
     fn next_bounds(&mut self, time: Timestamp, place: RecordPlace<'_>, outcome: &mut Outcome) -> Bounds {
         let sequence = self.progress.next_sequence() % (1 << SEQUENCE_BITS);
         let start = Bounds::FIRST_WAITING_START + sequence;

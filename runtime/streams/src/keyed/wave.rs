@@ -1,7 +1,9 @@
-//! The calls of a stateful module for some records or timers, on copies of their keys. Each call has the next event of each key.
+//! The calls of a stateful module for some records or timers, on copies of their keys. Each call has the next event of
+//! each key.
 //!
-//! *Due* is the time up to which the timers of a key fire before its next event. For a record, it is the stream time after that
-//! record, minus the grace. For a record that has waited, it is the time at which the record's part ends, whatever stream time is.
+//! *Due* is the time up to which the timers of a key fire before its next event. For a record, it is the stream time
+//! after that record, minus the grace. For a record that has waited, it is the time at which the record's part ends,
+//! whatever stream time is.
 //!
 //! The file is long because filling a wave, calling the module and reading the results share the copies of the keys.
 
@@ -246,7 +248,8 @@ impl<'a> Wave<'a> {
 
 /// Calling.
 impl Wave<'_> {
-    /// First fires the timers that come before the first record of their key. If the wave stops there, no record has had an effect.
+    /// First fires the timers that come before the first record of their key. If the wave stops there, no record has
+    /// had an effect.
     pub(super) fn execute(&mut self) -> Result<(), Stop> {
         self.waiting.clear();
         for key in 0..self.keys.len() {
@@ -294,8 +297,8 @@ impl Wave<'_> {
         Ok(())
     }
 
-    /// Calls the module with the next event of the first waiting keys. A key waits again if `has_more` says so. In a wave of one
-    /// step, a call has one event, so that the first waiting key is the one that fails.
+    /// Calls the module with the next event of the first waiting keys. A key waits again if `has_more` says so. In a
+    /// wave of one step, a call has one event, so that the first waiting key is the one that fails.
     fn call(&mut self, has_more: impl Fn(&Self, usize) -> bool) -> Result<(), ModuleCallError> {
         let count = if self.steps == 1 { 1 } else { self.waiting.len().min(STATEFUL_CALL_EVENTS_MAX) };
         for place in 0..count {

@@ -38,8 +38,8 @@ impl Operator {
         self.store.set_file(file);
     }
 
-    /// Lets a new operator continue at the last checkpoint of a file, and returns the `place` of that checkpoint. Then it can
-    /// [restore](Self::restore) the later commits.
+    /// Lets a new operator continue at the last checkpoint of a file, and returns the `place` of that checkpoint. Then
+    /// it can [restore](Self::restore) the later commits.
     ///
     /// # Errors
     /// If the file fails, or has no checkpoint for this kind of operator. The operator is then unusable.
@@ -56,8 +56,9 @@ impl Operator {
         self.store.check_file().map(|()| head.place)
     }
 
-    /// Writes the committed values that the file lacks. `place` says which commit this is. Entries leave memory, and each group can
-    /// be [evicted](Self::evict) until it changes. It also removes a part of the [garbage](Self::file_has_garbage).
+    /// Writes the committed values that the file lacks. `place` says which commit this is. Entries leave memory, and
+    /// each group can be [evicted](Self::evict) until it changes. It also removes a part of the
+    /// [garbage](Self::file_has_garbage).
     ///
     /// # Errors
     /// If the file fails.
@@ -73,7 +74,8 @@ impl Operator {
         self.store.check_file()
     }
 
-    /// Drops groups that have not changed since the last checkpoint, until this much memory is free. Returns how much is.
+    /// Drops groups that have not changed since the last checkpoint, until this much memory is free. Returns how much
+    /// is.
     pub fn evict(&mut self, bytes: usize) -> usize {
         self.store.evict(bytes)
     }
@@ -98,8 +100,8 @@ impl Operator {
         self.store.has_garbage()
     }
 
-    /// The first failure of the file. After it, each call that could give a wrong result fails, and the task must restore a new
-    /// operator.
+    /// The first failure of the file. After it, each call that could give a wrong result fails, and the task must
+    /// restore a new operator.
     pub fn file_failure(&self) -> Option<&FileError> {
         self.store.file_failure()
     }

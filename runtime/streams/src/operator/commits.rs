@@ -27,7 +27,8 @@ impl Operator {
         self.log.clone().write(&self.store, &self.progress, note)
     }
 
-    /// Notes that the transaction with these changes has committed. The operator must be unchanged since it returned them.
+    /// Notes that the transaction with these changes has committed. The operator must be unchanged since it returned
+    /// them.
     pub fn commit(&mut self, changes: &Changes) {
         self.log = changes.log_after.clone();
         self.commit_in_memory();
@@ -66,8 +67,8 @@ impl Operator {
         self.log.check_ends(&reader)
     }
 
-    /// Sets by how much the change log may exceed twice the state before a sweep begins. It must exceed a commit without
-    /// changes. Tests use it to get sweeps with little data.
+    /// Sets by how much the change log may exceed twice the state before a sweep begins. It must exceed a commit
+    /// without changes. Tests use it to get sweeps with little data.
     pub fn set_log_slack(&mut self, bytes: usize) {
         self.log.slack_bytes = bytes;
     }

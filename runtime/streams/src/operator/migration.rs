@@ -37,8 +37,8 @@ impl Operator {
         self.progress.state_version
     }
 
-    /// Converts all accumulators for a new aggregator and back for the `old` one, and stores nothing. The old one may not
-    /// support the newer version: its author could not know it.
+    /// Converts all accumulators for a new aggregator and back for the `old` one, and stores nothing. The old one may
+    /// not support the newer version: its author could not know it.
     ///
     /// # Errors
     /// The first call that fails.
@@ -65,11 +65,12 @@ impl Operator {
         Ok(())
     }
 
-    /// Converts accumulators for a new aggregator, until the uncommitted changes reach `bytes_max`. Returns whether all are converted.
-    /// Until the next commit, queries need the old aggregator.
+    /// Converts accumulators for a new aggregator, until the uncommitted changes reach `bytes_max`. Returns whether all
+    /// are converted. Until the next commit, queries need the old aggregator.
     ///
-    /// Between two calls, the task may only commit, write checkpoints and evict. These commits must be in one transaction with the
-    /// last one. Until it has succeeded, the state has both versions: it answers no queries, and an abort needs a restore.
+    /// Between two calls, the task may only commit, write checkpoints and evict. These commits must be in one
+    /// transaction with the last one. Until it has succeeded, the state has both versions: it answers no queries, and
+    /// an abort needs a restore.
     ///
     /// # Errors
     /// The first call that fails. The state is then as before this call.

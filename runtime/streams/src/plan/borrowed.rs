@@ -1,4 +1,5 @@
-//! The folds and rows of a plan, for an aggregator that borrows its input. Not here: the search for a row that fails (`calls`).
+//! The folds and rows of a plan, for an aggregator that borrows its input. Not here: the search for a row that fails
+//! (`calls`).
 
 use levada_extension::{BorrowedCalls, BorrowedGroup, FoldStep, ModuleCallError, Moment};
 

@@ -233,7 +233,8 @@ fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord
     CallBatch { moment: calls.moment, sections }
 }
 
-/// Whether a record can follow another in one section, which has the records of one partition in the order of their offsets.
+/// Whether a record can follow another in one section, which has the records of one partition in the order of their
+/// offsets.
 fn shares_section(last: Option<RecordPlace<'_>>, next: Option<RecordPlace<'_>>) -> bool {
     match (last, next) {
         (Some(last), Some(next)) => {

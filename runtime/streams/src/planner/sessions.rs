@@ -1,7 +1,8 @@
 //! What a record does to sessions.
 //!
-//! A record between two sessions joins them. If both have entries, those of the smaller one must be added to the larger one, and there
-//! may be millions. So that merge is a backlog. Until its last step, the two sessions stay as they are, and the merged one gives no row.
+//! A record between two sessions joins them. If both have entries, those of the smaller one must be added to the larger
+//! one, and there may be millions. So that merge is a backlog. Until its last step, the two sessions stay as they are,
+//! and the merged one gives no row.
 
 use std::iter;
 
@@ -48,7 +49,8 @@ impl Planner<'_> {
         Vec::new()
     }
 
-    /// Adds the next entries of a merge. It is the first step of its plan, so the sessions have no planned accumulators.
+    /// Adds the next entries of a merge. It is the first step of its plan, so the sessions have no planned
+    /// accumulators.
     pub(super) fn continue_merge(&mut self, merge: SessionMerge) -> Result<(), ModuleCallError> {
         let slot = self.store.open(&merge.group, iter::empty());
         let group = self.store.group(slot);

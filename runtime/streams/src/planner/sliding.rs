@@ -1,8 +1,8 @@
 //! What a record does to sliding windows.
 //!
-//! A record is in up to two windows for each other record nearby, so a fold for each record and window is quadratic work. Final
-//! rows need no values in between. If the aggregator can fold ranges, a plan only notes the windows of each record, and computes
-//! each window once at its end.
+//! A record is in up to two windows for each other record nearby, so a fold for each record and window is quadratic
+//! work. Final rows need no values in between. If the aggregator can fold ranges, a plan only notes the windows of each
+//! record, and computes each window once at its end.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -31,8 +31,8 @@ pub(crate) struct DeferredFolds {
 }
 
 impl DeferredFolds {
-    /// What it will add to the plan, in rows and accumulators. The first record counts as little: a plan cannot be smaller than
-    /// one record, and the next records often have the same windows.
+    /// What it will add to the plan, in rows and accumulators. The first record counts as little: a plan cannot be
+    /// smaller than one record, and the next records often have the same windows.
     pub(super) fn size(&self) -> usize {
         self.part_count + self.closed.len()
     }
@@ -53,8 +53,8 @@ impl DeferredFolds {
 }
 
 impl Planner<'_> {
-    /// As a window slides, its records change only where one enters or leaves it. A group has a part for each of these ends,
-    /// also where the window becomes empty. So a new window has the same records as the part before it.
+    /// As a window slides, its records change only where one enters or leaves it. A group has a part for each of these
+    /// ends, also where the window becomes empty. So a new window has the same records as the part before it.
     pub(super) fn add_to_sliding(
         &mut self,
         input: Input,

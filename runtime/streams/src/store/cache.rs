@@ -1,7 +1,8 @@
-//! Memory as a cache of whole groups over the state file. A group in memory hides its version in the file, even if it has no parts.
+//! Memory as a cache of whole groups over the state file. A group in memory hides its version in the file, even if it
+//! has no parts.
 //!
-//! Only a group that equals its version in the file is evicted, and it is loaded before its next change. So an undo and a rollback
-//! never need the file. Not here: how groups get there (`checkpoint`).
+//! Only a group that equals its version in the file is evicted, and it is loaded before its next change. So an undo and
+//! a rollback never need the file. Not here: how groups get there (`checkpoint`).
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -18,8 +19,8 @@ use crate::inline::GroupKey;
 
 /// The memory at which one load ends. It is enough for a whole batch of small groups.
 const LOAD_BYTES: usize = WINDOW_PLAN_BYTES_MAX / 2;
-/// After so many keys in a row that are in memory, a load looks no further ahead. A few keys gain nothing from their order, and each
-/// record would be looked up twice.
+/// After so many keys in a row that are in memory, a load looks no further ahead. A few keys gain nothing from their
+/// order, and each record would be looked up twice.
 const HITS_AHEAD_MAX: usize = 8;
 /// A load may look so many keys ahead, however few records the last run has used.
 const KEYS_AHEAD_MIN: usize = 16;
@@ -173,7 +174,8 @@ impl Store {
         self.cache.loaded_bytes
     }
 
-    /// No part in the file ends between `from` and this time. It is exact after [`find_saved_end`](Self::find_saved_end).
+    /// No part in the file ends between `from` and this time. It is exact after
+    /// [`find_saved_end`](Self::find_saved_end).
     #[inline]
     pub(crate) fn saved_end_from(&self, from: i64) -> Option<i64> {
         self.known_end_from(from).unwrap_or(Some(from))
@@ -204,14 +206,14 @@ impl Store {
         }
     }
 
-    /// Lets loads look only as far ahead as a run has come. Otherwise groups are evicted before their records are next, and each
-    /// short run loads them again.
+    /// Lets loads look only as far ahead as a run has come. Otherwise groups are evicted before their records are next,
+    /// and each short run loads them again.
     pub(crate) fn note_used(&mut self, keys: usize) {
         self.cache.last_used = Some(keys);
     }
 
-    /// A group in memory. One that does not exist is created without parts. If the file must be read, the groups with the `next`
-    /// keys are loaded too, in the order of their keys.
+    /// A group in memory. One that does not exist is created without parts. If the file must be read, the groups with
+    /// the `next` keys are loaded too, in the order of their keys.
     ///
     /// A slot is valid until the next commit, rollback or eviction.
     #[inline]
@@ -231,8 +233,8 @@ impl Store {
         })
     }
 
-    /// The first part in a range. The groups whose keys pass the test are loaded for that, unless they are in memory because they
-    /// have a part before `loaded_before`.
+    /// The first part in a range. The groups whose keys pass the test are loaded for that, unless they are in memory
+    /// because they have a part before `loaded_before`.
     pub(crate) fn next_ending_in(
         &mut self,
         range: Range<Bounds>,
@@ -248,8 +250,8 @@ impl Store {
         }
     }
 
-    /// Loads the first groups whose keys pass a test and that have a part in a range. Returns the bounds before which all such
-    /// groups are in memory. No two parts may have the same bounds.
+    /// Loads the first groups whose keys pass a test and that have a part in a range. Returns the bounds before which
+    /// all such groups are in memory. No two parts may have the same bounds.
     pub(crate) fn load_ending_in(&mut self, range: Range<Bounds>, is_needed: impl Fn(&str) -> bool) -> Bounds {
         if self.saved_end_from(range.start.end).is_none_or(|end| Bounds::first_with_end(end) >= range.end) {
             return range.end;
@@ -327,7 +329,8 @@ impl Store {
             return 0;
         }
         let before = self.memory_bytes();
-        // A run that removes an uncommitted part may leave its group as it was at the commit. An undo still needs the group.
+        // A run that removes an uncommitted part may leave its group as it was at the commit. An undo still needs the
+        // group.
         let in_run: BTreeSet<_> = self.before_run.iter().map(|(slot, ..)| *slot).collect();
         for slot in (self.cache.next_slot..self.groups.capacity()).chain(0..self.cache.next_slot) {
             if before - self.memory_bytes() >= bytes {

@@ -1,4 +1,5 @@
-//! A checkpoint: one write that brings the state file to the last commit. Not here: when it is due (`levada_processors`).
+//! A checkpoint: one write that brings the state file to the last commit. Not here: when it is due
+//! (`levada_processors`).
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use super::{Bounds, Part, Slot, Store};
 use crate::file::{FileError, FileWriter, StateFile};
 use crate::inline::GroupKey;
 
-/// A checkpoint may remove so many expired parts and dropped entries, and two more for each key that it writes. So the removals
-/// keep up with any load, and the end of a huge window does not stop the task for long.
+/// A checkpoint may remove so many expired parts and dropped entries, and two more for each key that it writes. So the
+/// removals keep up with any load, and the end of a huge window does not stop the task for long.
 const REMOVALS_MIN: usize = 100_000;
 
 /// What a start needs to know about the tables.

@@ -1,5 +1,5 @@
-//! The bytes of a part in the state file. A checkpoint writes most pages of the file again, so its cost follows the file's size. A
-//! count needs 23 bytes here, and 57 in the change log. Not here: those bytes (`encoding`).
+//! The bytes of a part in the state file. A checkpoint writes most pages of the file again, so its cost follows the
+//! file's size. A count needs 23 bytes here, and 57 in the change log. Not here: those bytes (`encoding`).
 
 use levada_extension::EntrySet;
 use levada_model::{Offset, varint};

@@ -1,4 +1,5 @@
-//! The entries of all sets, in three layers: the changes since the last commit, those since the last checkpoint, and the file.
+//! The entries of all sets, in three layers: the changes since the last commit, those since the last checkpoint, and
+//! the file.
 //!
 //! Memory has only changes. A state without a file has had no checkpoint, so its second layer has all entries.
 //! Not here: which part has a set (`store`), and what entries mean (the aggregator).
@@ -17,7 +18,8 @@ use crate::inline::InlineBytes;
 /// The memory of an entry without its bytes: in a tree whose nodes are two thirds full, and the allocator's share.
 pub(super) const ENTRY_BYTES: usize = 80;
 
-/// None hides an entry of an older layer. Without such an entry, a deleted key is not stored, so that scans need not pass it.
+/// None hides an entry of an older layer. Without such an entry, a deleted key is not stored, so that scans need not
+/// pass it.
 type Value = Option<InlineBytes>;
 
 #[derive(Default)]

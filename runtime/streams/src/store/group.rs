@@ -25,8 +25,8 @@ pub(crate) struct Part {
     pub(crate) is_window: bool,
     /// Only in an SQL aggregate: whether its last row had a value.
     pub(crate) is_in_sink: bool,
-    /// In an aggregate that subtracts: the rows that the accumulator contains. For a timer: how many before it were due when they
-    /// were set. For a waiting record: its [`item_index`](crate::KeyedRecord::item_index).
+    /// In an aggregate that subtracts: the rows that the accumulator contains. For a timer: how many before it were due
+    /// when they were set. For a waiting record: its [`item_index`](crate::KeyedRecord::item_index).
     pub(crate) row_count: u32,
     pub(crate) origin: Origin,
     /// None without records.
@@ -65,7 +65,8 @@ impl Bounds {
     /// Greater than those of any part.
     pub(crate) const MAX: Self = Self::endless(i64::MAX);
 
-    /// The part of a record that waits for a stateful module has at least this start. No time and no sequence number is so large.
+    /// The part of a record that waits for a stateful module has at least this start. No time and no sequence number is
+    /// so large.
     pub(crate) const FIRST_WAITING_START: i64 = 1 << 62;
 
     pub(crate) const fn endless(start: i64) -> Self {

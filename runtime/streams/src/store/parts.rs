@@ -1,4 +1,5 @@
-//! The parts of one group, in order. A large group is cut into chunks, so a change in its middle moves only one of them.
+//! The parts of one group, in order. A large group is cut into chunks, so a change in its middle moves only one of
+//! them.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;

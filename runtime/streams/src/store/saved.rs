@@ -1,7 +1,8 @@
-//! Reads of the state file, and the keys of its tables. `broker/docs/internals/formats/processor-state.md` describes them.
+//! Reads of the state file, and the keys of its tables. `broker/docs/internals/formats/processor-state.md` describes
+//! them.
 //!
-//! A read that fails finds nothing, and notes the failure. So the rules of windows and joins need no error paths: the operator checks
-//! for a failure before it returns any result.
+//! A read that fails finds nothing, and notes the failure. So the rules of windows and joins need no error paths: the
+//! operator checks for a failure before it returns any result.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -82,7 +83,8 @@ impl Saved {
         first
     }
 
-    /// Adds the keys after `after` of the groups that have a part with these bounds. Only the first `count` of all keys stay.
+    /// Adds the keys after `after` of the groups that have a part with these bounds. Only the first `count` of all keys
+    /// stay.
     pub(super) fn add_keys(&self, bounds: Bounds, after: Option<&str>, keys: &mut BTreeSet<GroupKey>, count: usize) {
         self.scan_ends((bounds, after.unwrap_or_default()), |found, key| {
             if found != bounds || (keys.len() == count && keys.last().is_some_and(|last| **last <= *key)) {

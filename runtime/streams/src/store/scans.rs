@@ -1,7 +1,7 @@
 //! The two ways to visit groups in memory and in the file, while the store changes between the steps.
 //!
-//! A [scan](Store::scan) loads and sorts nothing, and may visit a group twice. A [`KeyQueue`] gives each group once, in the order of
-//! keys, and in memory.
+//! A [scan](Store::scan) loads and sorts nothing, and may visit a group twice. A [`KeyQueue`] gives each group once, in
+//! the order of keys, and in memory.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -51,8 +51,8 @@ impl ScanPlace {
 }
 
 impl Store {
-    /// Continues a scan to the end of its phase, or until `visit` stops it. Then that group is the next one. The second phase
-    /// begins at the key `first`. `visit` also gets the slot of a group in memory.
+    /// Continues a scan to the end of its phase, or until `visit` stops it. Then that group is the next one. The second
+    /// phase begins at the key `first`. `visit` also gets the slot of a group in memory.
     pub(crate) fn scan(
         &self,
         place: &ScanPlace,

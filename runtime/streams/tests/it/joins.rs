@@ -1,4 +1,5 @@
-//! Joins and tables: worked examples, time, large groups, memory, and the change log. `random_joins` checks them against a model.
+//! Joins and tables: worked examples, time, large groups, memory, and the change log. `random_joins` checks them
+//! against a model.
 
 use bytes::Bytes;
 use levada_model::limits::{GROUP_KEY_BYTES_MAX, WINDOW_PLAN_BYTES_MAX};

@@ -1,4 +1,5 @@
-//! Joins and tables with random records, batches, plan sizes, commits, aborts, kills and evictions, against nested loops.
+//! Joins and tables with random records, batches, plan sizes, commits, aborts, kills and evictions, against nested
+//! loops.
 
 use std::collections::BTreeMap;
 

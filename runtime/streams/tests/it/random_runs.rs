@@ -1,4 +1,5 @@
-//! Random records, batches, commits, aborts, kills and evictions. The committed rows and the state must always be those of the model.
+//! Random records, batches, commits, aborts, kills and evictions. The committed rows and the state must always be those
+//! of the model.
 
 use levada_extension::Aggregator;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;

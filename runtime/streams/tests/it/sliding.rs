@@ -1,4 +1,5 @@
-//! Final rows of sliding windows with built-in aggregators, which fold ranges: the same state and rows, with little work.
+//! Final rows of sliding windows with built-in aggregators, which fold ranges: the same state and rows, with little
+//! work.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -18,7 +19,8 @@ use proptest::test_runner::RngSeed;
 
 use crate::support::{Event, Task, keyed, show};
 
-/// A built-in aggregator that counts the records and accumulators of its calls. Without `folds_ranges` it is like a module.
+/// A built-in aggregator that counts the records and accumulators of its calls. Without `folds_ranges` it is like a
+/// module.
 struct Counting {
     inner: Arc<dyn Aggregator>,
     folds_ranges: bool,

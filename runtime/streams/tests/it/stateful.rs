@@ -21,7 +21,8 @@ use proptest::test_runner::RngSeed;
 use crate::random_runs::{Then, evictions, run_schedule, schedule};
 use crate::support::{Task, all, calls, events, keyed, show_outcome};
 
-/// Obeys the letters of each record's value, and emits what it has got as `TIME:STATE:TIMER`. A migration appends its version.
+/// Obeys the letters of each record's value, and emits what it has got as `TIME:STATE:TIMER`. A migration appends its
+/// version.
 ///
 /// | letter | |
 /// |-|-|
@@ -29,7 +30,8 @@ use crate::support::{Task, all, calls, events, keyed, show_outcome};
 /// | `T` and a number, `C` | sets the timer so much after the event's time; cancels it |
 /// | `F` | fails |
 ///
-/// A timer obeys the state's text after its first `/`, and stores only that. `E` and a number stays, and sets the timer.
+/// A timer obeys the state's text after its first `/`, and stores only that. `E` and a number stays, and sets the
+/// timer.
 struct Obedient(u32);
 
 /// What the model knows of a key.
@@ -239,7 +241,8 @@ fn model() -> impl Strategy<Value = Model> {
     })
 }
 
-/// Records, each with whether it is held, and whether it has the offset of the one before it. Only runs without failures have those.
+/// Records, each with whether it is held, and whether it has the offset of the one before it. Only runs without
+/// failures have those.
 fn inputs() -> impl Strategy<Value = Vec<(crate::support::Event, bool, bool)>> {
     let values = [
         "x",

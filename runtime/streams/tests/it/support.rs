@@ -337,8 +337,9 @@ pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
     records.collect()
 }
 
-/// Reads records in the form `ROLE:KEY=VALUE@TIME`. Without `=VALUE` it is a tombstone. `KEY>FOREIGN_KEY` is a referrer. The roles
-/// are `L`, `R`, `l` and `r` (without a key), `C` (copy), `+` (row), `-` (removed) and `~` (replaced).
+/// Reads records in the form `ROLE:KEY=VALUE@TIME`. Without `=VALUE` it is a tombstone. `KEY>FOREIGN_KEY` is a
+/// referrer. The roles are `L`, `R`, `l` and `r` (without a key), `C` (copy), `+` (row), `-` (removed) and `~`
+/// (replaced).
 pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
     let records = (0..).zip(text.split_whitespace()).map(|(offset, record)| {
         let (rest, time) = record[2..].split_once('@').unwrap_or((&record[2..], "0"));

@@ -108,7 +108,8 @@ pub struct GroupDescription {
     #[serde(default)]
     #[schema(required = true)]
     pub catch_up_ms: Option<u64>,
-    /// When retention can first remove records that it has not read, at the present rates; null if never. See `forecast`.
+    /// When retention can first remove records that it has not read, at the present rates; null if never. See
+    /// `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub loss_in_ms: Option<u64>,
@@ -147,8 +148,8 @@ pub struct GroupMember {
     pub revoked: Vec<GroupPartition>,
     /// Its state.
     pub state: MemberState,
-    /// Milliseconds since its last fetch. Before its first fetch, since it joined or the broker started. Null if its fetches do not
-    /// go through the group, as those of Kafka clients.
+    /// Milliseconds since its last fetch. Before its first fetch, since it joined or the broker started. Null if its
+    /// fetches do not go through the group, as those of Kafka clients.
     #[schema(required = true)]
     pub last_fetch_ago_ms: Option<u64>,
     /// The member is removed when `last_fetch_ago_ms` reaches this value.

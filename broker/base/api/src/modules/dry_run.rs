@@ -21,7 +21,8 @@ pub struct DryRunModule {
     #[serde(default, deserialize_with = "version", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub version: Option<u32>,
-    /// The text of a script that runs in place of a version. The module need not exist, but you must be allowed to upload it.
+    /// The text of a script that runs in place of a version. The module need not exist, but you must be allowed to
+    /// upload it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub script: Option<String>,

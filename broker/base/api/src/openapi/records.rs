@@ -295,7 +295,8 @@ impl PartialSchema for Placement {
     }
 }
 
-/// The schema of the placements in a problem. It does not refer to that of a problem, because generators fail on such a cycle.
+/// The schema of the placements in a problem. It does not refer to that of a problem, because generators fail on such a
+/// cycle.
 pub(crate) fn results() -> ArrayBuilder {
     let problem = ObjectBuilder::new().schema_type(Type::Object).description(Some("A `Problem`"));
     let result = placed_schema("The position of a stored record, or why it was not stored")

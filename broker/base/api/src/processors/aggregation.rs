@@ -33,8 +33,8 @@ pub enum KeyWord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JsonKey {
-    /// A JSON pointer: the key is the text of a string, or the JSON text of another value. Or a list of pointers: the key
-    /// is a JSON array. With an empty list, all records have the key `[]`.
+    /// A JSON pointer: the key is the text of a string, or the JSON text of another value. Or a list of pointers: the
+    /// key is a JSON array. With an empty list, all records have the key `[]`.
     #[schema(value_type = Value)]
     pub json: Pointers,
     /// What the pointers point into; `value` if it is absent. Only with `key`, a tombstone gets a key too.
@@ -96,7 +96,8 @@ pub struct TumblingWindow {
     /// How much longer a window accepts records, in stream time; 0 if it is absent.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
-    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone +01:00.
+    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone
+    /// +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset_ms: Option<i64>,
@@ -117,7 +118,8 @@ pub struct HoppingWindow {
     /// How much longer a window accepts records, in stream time; 0 if it is absent.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
-    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone +01:00.
+    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone
+    /// +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset_ms: Option<i64>,

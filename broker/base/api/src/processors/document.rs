@@ -17,7 +17,8 @@ use super::stateful::{ProcessorOutput, ProcessorStateful};
 use crate::strict::{object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
 use crate::time::read_time;
 
-/// A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a topic.
+/// A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a
+/// topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"sources": [{"topic": "orders", "start": "earliest"}],
@@ -40,8 +41,8 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub row: Option<ProcessorRow>,
-    /// Joins two sources, before the steps. A document has at most one of `join`, `table`, `aggregate`, `rank`, `over` and
-    /// `stateful`.
+    /// Joins two sources, before the steps. A document has at most one of `join`, `table`, `aggregate`, `rank`, `over`
+    /// and `stateful`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub join: Option<ProcessorJoin>,
@@ -80,12 +81,13 @@ pub struct ProcessorDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub emit: Option<EmitWord>,
-    /// After this time without records, stream time follows the clock, so that windows close and timers fire. Needs `window`,
-    /// `over`, a join of two streams, or `stateful` with the clock `event`.
+    /// After this time without records, stream time follows the clock, so that windows close and timers fire. Needs
+    /// `window`, `over`, a join of two streams, or `stateful` with the clock `event`.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub idle_ms: Option<u64>,
-    /// Whether all tasks have one stream time, so that the records of any key close the windows of all keys. Needs the same as `idle_ms`.
+    /// Whether all tasks have one stream time, so that the records of any key close the windows of all keys. Needs the
+    /// same as `idle_ms`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_time: bool,
     /// Where late records go. If it is absent, they are only counted. Needs `window`, `over`, or a join of two streams.
@@ -170,7 +172,8 @@ pub enum ProcessorTime {
     /// Its timestamp: the word `record`.
     #[schema(value_type = String)]
     Record(RecordWord),
-    /// The field of its value at this JSON pointer: a date, which is UTC without a zone, or a number that counts from 1970.
+    /// The field of its value at this JSON pointer: a date, which is UTC without a zone, or a number that counts
+    /// from 1970.
     #[schema(title = "JsonTime")]
     Json {
         /// The pointer.
@@ -278,8 +281,8 @@ pub struct TransformStep {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member `rules` of
-    /// its config. The steps of a webhook have no rules.
+    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member
+    /// `rules` of its config. The steps of a webhook have no rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rules_topic: Option<String>,

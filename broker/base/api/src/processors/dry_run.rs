@@ -27,8 +27,9 @@ pub struct DryRunProcessor {
     /// 1970, or a date as text.
     #[schema(nullable = false, value_type = Option<Value>)]
     pub until: Option<Box<RawValue>>,
-    /// Changes of the rules to try, such as `{"fraud.rules":{"limit":500,"old":null}}`: for each `rules_topic`, keys with their
-    /// new values; `null` deletes a rule. The run is compared with one that has today's rules, so this excludes `compare_with`.
+    /// Changes of the rules to try, such as `{"fraud.rules":{"limit":500,"old":null}}`: for each `rules_topic`, keys
+    /// with their new values; `null` deletes a rule. The run is compared with one that has today's rules, so this
+    /// excludes `compare_with`.
     #[schema(nullable = false, value_type = Option<Object>)]
     pub rules: Option<Box<RawValue>>,
     /// The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and
@@ -43,8 +44,8 @@ pub struct DryRunProcessor {
 pub struct ProcessorDryRun {
     /// Number of records that were read.
     pub records_in: u64,
-    /// The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset of the
-    /// record that it was made from. With `compare_with` or `rules`: only those that differ.
+    /// The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset
+    /// of the record that it was made from. With `compare_with` or `rules`: only those that differ.
     #[schema(value_type = Vec<ReadRecord>)]
     pub rows: Vec<Box<RawValue>>,
     /// Records and timers that failed.
@@ -64,14 +65,15 @@ pub struct ProcessorDryRun {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// Only with `compare_with` or `rules`: the rows that differ. Of an aggregate, the last rows of each key and window are compared.
+    /// Only with `compare_with` or `rules`: the rows that differ. Of an aggregate, the last rows of each key and window
+    /// are compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub differences: Option<Vec<RowDifference>>,
     /// True if the dry run ended early at a limit, such as 32 MiB of results or 100000 events of a stateful module.
     pub truncated: bool,
-    /// Only of a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the dry run
-    /// ended early.
+    /// Only of a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the
+    /// dry run ended early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub state: Option<Vec<StateEntry>>,

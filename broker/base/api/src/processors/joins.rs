@@ -8,8 +8,8 @@ use super::relations::ProcessorInput;
 use super::rows::{ProcessorRow, RowKindWord, is_default};
 use crate::strict::{object, objects, whole_if_there};
 
-/// Joins two streams, a stream (left) with a table, or two tables. A joined row has the columns of both sides, whose names must
-/// differ. The steps of the document follow the join.
+/// Joins two streams, a stream (left) with a table, or two tables. A joined row has the columns of both sides, whose
+/// names must differ. The steps of the document follow the join.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorJoin {
@@ -30,8 +30,8 @@ pub struct ProcessorJoin {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub after_ms: Option<u64>,
-    /// For two streams: how much longer a row waits for partners, in stream time; 60000 if it is absent. For a stream and a
-    /// table: how much later the stream is read, by the clock; 0 if it is absent.
+    /// For two streams: how much longer a row waits for partners, in stream time; 60000 if it is absent. For a stream
+    /// and a table: how much later the stream is read, by the clock; 0 if it is absent.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub grace_ms: Option<u64>,
@@ -39,7 +39,8 @@ pub struct ProcessorJoin {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub history_ms: Option<u64>,
-    /// For a join on a foreign key: whether a result has the time of its left row. Otherwise it has the later time of both rows.
+    /// For a join on a foreign key: whether a result has the time of its left row. Otherwise it has the later time of
+    /// both rows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_left_time: bool,
 }
@@ -74,8 +75,8 @@ pub struct JoinSide {
     /// The steps before the join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<ProcessorStep>,
-    /// The join key: expressions of the row after the steps, with commas between them. A table joins on its own key, and has
-    /// none. Only the left one of two tables may have it, as a foreign key.
+    /// The join key: expressions of the row after the steps, with commas between them. A table joins on its own key,
+    /// and has none. Only the left one of two tables may have it, as a foreign key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub on: Option<String>,

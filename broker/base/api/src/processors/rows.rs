@@ -14,8 +14,8 @@ pub struct ProcessorRow {
     /// What the records are; `stream` if it is absent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: RowKindWord,
-    /// The columns, as in `CREATE STREAM`: `id STRING KEY, total DOUBLE`. If it is absent, every name is a field of the type
-    /// `JSON`. A table without key columns has the key `ROWKEY`.
+    /// The columns, as in `CREATE STREAM`: `id STRING KEY, total DOUBLE`. If it is absent, every name is a field of the
+    /// type `JSON`. A table without key columns has the key `ROWKEY`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub columns: Option<String>,
@@ -33,12 +33,14 @@ pub struct ProcessorRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp_format: Option<String>,
-    /// Whether the column `payload` is read with the `schema` beside it, as Kafka Connect and Debezium write their messages. Its
-    /// decimals are then numbers, and its times have their units. A statement of SQL sets it if its source has that column.
+    /// Whether the column `payload` is read with the `schema` beside it, as Kafka Connect and Debezium write their
+    /// messages. Its decimals are then numbers, and its times have their units. A statement of SQL sets it if its
+    /// source has that column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_payload: bool,
-    /// Whether declared columns get the logical types of Kafka Connect that a registered schema names. A decimal is then a number,
-    /// and a time has its unit. A statement of SQL sets it if its source has a schema, or a format with schemas.
+    /// Whether declared columns get the logical types of Kafka Connect that a registered schema names. A decimal is
+    /// then a number, and a time has its unit. A statement of SQL sets it if its source has a schema, or a format with
+    /// schemas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_connect_types: bool,
 }
@@ -118,7 +120,8 @@ pub enum ValueFormatWord {
     JsonSr,
 }
 
-/// Keeps the rows that meet a condition, and computes columns. In a table, a row that does not meet it becomes a tombstone.
+/// Keeps the rows that meet a condition, and computes columns. In a table, a row that does not meet it becomes a
+/// tombstone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"where": "status = 'APPROVED'", "columns": "customer_id, total * 100 AS cents"}))]
@@ -191,10 +194,12 @@ pub struct SqlAggregate {
     /// More calls of that module.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     pub further_calls: Vec<FurtherCall>,
-    /// Whether the source has the old and new rows of a `table`. An old row is subtracted, and an empty group is deleted.
+    /// Whether the source has the old and new rows of a `table`. An old row is subtracted, and an empty group is
+    /// deleted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subtract: bool,
-    /// The condition for a group to have a row. It can use the key columns, the calls' names, `WINDOWSTART` and `WINDOWEND`.
+    /// The condition for a group to have a row. It can use the key columns, the calls' names, `WINDOWSTART` and
+    /// `WINDOWEND`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub having: Option<String>,
@@ -217,15 +222,15 @@ pub struct ProcessorTable {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SinkRow {
-    /// The names of the key columns. In a stream, they become the key. In a table, they must be the columns of the key that
-    /// the rows have. If there are none, the key does not change.
+    /// The names of the key columns. In a stream, they become the key. In a table, they must be the columns of the key
+    /// that the rows have. If there are none, the key does not change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub key: Vec<String>,
     /// The formats of keys and values.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "is_default")]
     pub format: RowFormat,
-    /// The column with the timestamp of the record. If it is absent, the record has the time of its input. A row whose column has no
-    /// time that the sink accepts is stored too.
+    /// The column with the timestamp of the record. If it is absent, the record has the time of its input. A row whose
+    /// column has no time that the sink accepts is stored too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp: Option<String>,
@@ -254,10 +259,12 @@ pub struct SinkSchema {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub message: Option<String>,
-    /// The names of its fields, where the case of a column's name may differ. A value has a key column only if it is named here.
+    /// The names of its fields, where the case of a column's name may differ. A value has a key column only if it is
+    /// named here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// The fields that take what has the type `JSON` as a string. If the schema has no fields, any name stands for its whole value.
+    /// The fields that take what has the type `JSON` as a string. If the schema has no fields, any name stands for its
+    /// whole value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub as_text: Vec<String>,
 }

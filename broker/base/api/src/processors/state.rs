@@ -45,28 +45,29 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub failure: Option<ProcessorFailure>,
-    /// What needs attention although the processor runs, such as skipped records with their cause, or state near the memory
-    /// limit; absent if nothing does.
+    /// What needs attention although the processor runs, such as skipped records with their cause, or state near the
+    /// memory limit; absent if nothing does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// The part of `warning` that says what a restore has left wrong, and the remedy; absent if the processor fits. Read it before
-    /// you resume the processor.
+    /// The part of `warning` that says what a restore has left wrong, and the remedy; absent if the processor fits.
+    /// Read it before you resume the processor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub restore_warning: Option<String>,
-    /// Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name: few or old ones,
-    /// and those of earlier processors. Absent if there are none.
+    /// Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name:
+    /// few or old ones, and those of earlier processors. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
-    /// One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also one
-    /// for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
+    /// One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also
+    /// one for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
     pub tasks: Vec<ProcessorTask>,
     /// When its lag is gone at the present rates: 0 if it keeps up, null if never. See `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub catch_up_ms: Option<u64>,
-    /// When retention can first remove records that it has not read, at the present rates; null if never. See `forecast`.
+    /// When retention can first remove records that it has not read, at the present rates; null if never. See
+    /// `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub loss_in_ms: Option<u64>,
@@ -136,8 +137,8 @@ pub struct ProcessorTask {
     pub partition: u32,
     /// The offset to process next.
     pub position: u64,
-    /// Number of offsets up to the end, without deleted ones. One more while its stream time is held back, or closed windows
-    /// wait for their rows.
+    /// Number of offsets up to the end, without deleted ones. One more while its stream time is held back, or closed
+    /// windows wait for their rows.
     pub lag: u64,
     /// The highest timestamp of its records so far, in milliseconds since 1970.
     #[schema(required = true)]
@@ -176,11 +177,13 @@ pub struct ProcessorTask {
     #[serde(default)]
     #[schema(required = true)]
     pub file_bytes: u64,
-    /// The bytes of the change log that its last start has read. With a state file or a standby, that is only the end of the log.
+    /// The bytes of the change log that its last start has read. With a state file or a standby, that is only the end
+    /// of the log.
     #[serde(default)]
     #[schema(required = true)]
     pub restored_bytes: u64,
-    /// The other nodes that keep a copy of its state, so that it continues there quickly. A change log of up to 16 MiB needs none.
+    /// The other nodes that keep a copy of its state, so that it continues there quickly. A change log of up to 16 MiB
+    /// needs none.
     #[serde(default)]
     #[schema(required = true)]
     pub standbys: Vec<TaskStandby>,

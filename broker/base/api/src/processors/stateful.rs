@@ -20,8 +20,8 @@ pub struct ProcessorStateful {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member `rules` of
-    /// its config.
+    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member
+    /// `rules` of its config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rules_topic: Option<String>,
@@ -41,7 +41,8 @@ pub struct ProcessorStateful {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 1_048_576)]
     pub state_bytes_max: Option<u64>,
-    /// A key without a timer expires this long after its state was stored or its timer ended. If it is absent, no key expires.
+    /// A key without a timer expires this long after its state was stored or its timer ended. If it is absent, no key
+    /// expires.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub ttl_ms: Option<u64>,

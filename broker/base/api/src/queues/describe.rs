@@ -50,8 +50,8 @@ pub struct QueueList {
 pub struct Queue {
     /// Its name.
     pub name: String,
-    /// The topic of its HTTP workers and its webhook; null if only Kafka clients use the queue, or if the client may not
-    /// see the topic.
+    /// The topic of its HTTP workers and its webhook; null if only Kafka clients use the queue, or if the client may
+    /// not see the topic.
     #[schema(required = true)]
     pub topic: Option<String>,
     /// All topics in which it has partitions.
@@ -59,8 +59,8 @@ pub struct Queue {
     /// All settings with their values.
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
-    /// The principal for which the broker stores its dead letters: the last one that has named their topic. Null without such a
-    /// topic, and if an earlier version has stored that setting.
+    /// The principal for which the broker stores its dead letters: the last one that has named their topic. Null
+    /// without such a topic, and if an earlier version has stored that setting.
     #[serde(default)]
     #[schema(required = true)]
     pub owner: Option<String>,

@@ -31,8 +31,8 @@ pub struct PutWebhook {
     /// The body of each request; `value` if it is absent.
     #[serde(default)]
     pub body: WebhookBodyWord,
-    /// An existing topic that gets a reply for each successful request, in one transaction with the accept. A reply has the key of
-    /// the record, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
+    /// An existing topic that gets a reply for each successful request, in one transaction with the accept. A reply has
+    /// the key of the record, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reply_topic: Option<String>,
@@ -49,8 +49,8 @@ pub struct PutWebhook {
     #[serde(default, deserialize_with = "headers", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub headers: Option<BTreeMap<String, SecretText>>,
-    /// The key of the signatures: `whsec_` and Base64. If it is absent, a new webhook gets a random one, and an existing
-    /// webhook keeps its own.
+    /// The key of the signatures: `whsec_` and Base64. If it is absent, a new webhook gets a random one, and an
+    /// existing webhook keeps its own.
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,

@@ -24,7 +24,8 @@ pub struct Receive {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, maximum = 60_000)]
     pub wait_ms: Option<u64>,
-    /// How long the records are locked, from 100 ms to 12 hours; the queue's `share.record.lock.duration.ms` if it is absent.
+    /// How long the records are locked, from 100 ms to 12 hours; the queue's `share.record.lock.duration.ms` if it is
+    /// absent.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
     pub lock_ms: Option<u64>,

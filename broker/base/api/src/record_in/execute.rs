@@ -12,7 +12,8 @@ use crate::transactions::ExecuteIn;
 const GROUP_OFFSETS: &str = "group_offsets";
 const ACCEPT: &str = "accept";
 
-/// Reads a whole transaction, `{"records":[{"topic":…, …}],"group_offsets":{…},"accept":{…}}`. All fields may be absent.
+/// Reads a whole transaction, `{"records":[{"topic":…, …}],"group_offsets":{…},"accept":{…}}`. All fields may be
+/// absent.
 ///
 /// # Errors
 /// The first error; syntax errors come before all others.

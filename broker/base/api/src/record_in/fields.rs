@@ -1,7 +1,7 @@
 //! The fields of one record object.
 //!
-//! A record as a read returns it can be produced again. Its `offset` shows that `topic` and `partition` say where it was, and not
-//! where it goes. So they are ignored, and a copy works for any number of partitions.
+//! A record as a read returns it can be produced again. Its `offset` shows that `topic` and `partition` say where it
+//! was, and not where it goes. So they are ignored, and a copy works for any number of partitions.
 
 use std::borrow::Cow;
 
@@ -44,8 +44,8 @@ pub(super) fn read_record(
             Field::Key if let Some(Cow::Borrowed(key)) = string(text) => {
                 record.record.key = Some(body.slice_ref(key.as_bytes()))
             }
-            // A null in addition to another form counts as absent, because clients with objects of fixed types send null for each
-            // field that was not set.
+            // A null in addition to another form counts as absent, because clients with objects of fixed types send
+            // null for each field that was not set.
             Field::Key => record.record.key = from_str::<Option<Key>>(text)?.map(|Key(text)| text.share(body)),
             Field::Value => json = (text != "null").then(|| body.slice_ref(text.as_bytes())),
             Field::ValueText => record.record.value = Some(from_str::<Text>(text)?.share(body)),
@@ -107,7 +107,8 @@ fn schema_of(record: &mut RecordIn, part: RecordPart) -> &mut PartSchema {
     &mut record.schemas.get_or_insert_default()[part as usize]
 }
 
-/// Stores the parts that came in base64. Only a decoded record has another form beside it. Returns the field that breaks this rule.
+/// Stores the parts that came in base64. Only a decoded record has another form beside it. Returns the field that
+/// breaks this rule.
 fn take_base64(record: &mut RecordIn, base64: [Option<Bytes>; 2]) -> Option<(Field, &'static str)> {
     for (part, bytes) in RecordPart::BOTH.into_iter().zip(base64) {
         let Some(other) = bytes.and_then(|bytes| record.record.part_mut(part).replace(bytes)) else { continue };
@@ -221,7 +222,8 @@ impl Seen {
         self.0 & field.bit() != 0
     }
 
-    /// A field of records that were read, in a record that was not. Its producer expects an effect that it does not have.
+    /// A field of records that were read, in a record that was not. Its producer expects an effect that it does not
+    /// have.
     fn misplaced(&self) -> Option<(Field, &'static str)> {
         if !self.has(Field::Offset) {
             return self.has(Field::Topic).then_some((Field::Topic, CHOSEN_TOPIC));

@@ -1,11 +1,13 @@
-//! The values of a row as the cells of a table or of CSV, for the broker and the command line. Not here: which columns a result has.
+//! The values of a row as the cells of a table or of CSV, for the broker and the command line. Not here: which columns
+//! a result has.
 
 use levada_model::Timestamp;
 use serde_json::value::RawValue;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The text of a value in a column of this type; none for NULL. Numbers keep their digits, and times are written for people.
+/// The text of a value in a column of this type; none for NULL. Numbers keep their digits, and times are written for
+/// people.
 pub fn cell_text(value: &RawValue, sql_type: &str) -> Option<String> {
     let json = value.get();
     if json == "null" {

@@ -53,7 +53,8 @@ impl SqlChunk {
         self.end_line(line_type);
     }
 
-    /// Adds a row or a deletion of another chunk, with `new_key` of its [key](Self::key_of). A row without a key stays as it is.
+    /// Adds a row or a deletion of another chunk, with `new_key` of its [key](Self::key_of). A row without a key stays
+    /// as it is.
     pub fn push_with_key(&mut self, line_type: SqlLineType, line: &[u8], new_key: impl FnOnce(&[u8]) -> String) {
         let Some(key) = Self::key_of(line) else { return self.push_copy(line_type, line) };
         let start = if line_type == SqlLineType::Delete { DELETE_START } else { KEYED_ROW_START };

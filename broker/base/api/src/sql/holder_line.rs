@@ -7,7 +7,8 @@ use super::{SqlChunk, SqlColumns, SqlLine, SqlLineType, SqlVersion};
 /// The only warning that a holder gets.
 pub const HOLDER_WARNING: &str = "the result may lack records or values; to see why, run the query with a token";
 
-/// A line for the holder of a ticket. It has no place for a count of records, an offset or a free text, which could describe other rows.
+/// A line for the holder of a ticket. It has no place for a count of records, an offset or a free text, which could
+/// describe other rows.
 #[derive(Clone, Copy, Debug)]
 pub enum HolderLine<'a> {
     /// The first line of a result.

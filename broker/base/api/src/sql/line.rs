@@ -176,7 +176,8 @@ pub enum SqlLineType {
     Problem,
 }
 
-/// A line of a response to SQL. Each member names the types of line that have it. A query's last line is `end` or `problem`.
+/// A line of a response to SQL. Each member names the types of line that have it. A query's last line is `end` or
+/// `problem`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = SqlLine)]
 pub struct SqlLineFields {
@@ -210,7 +211,8 @@ pub struct SqlLineFields {
     /// `columns`: whether the query continues at a cursor. If not, drop the rows of an earlier attempt.
     #[schema(nullable = false)]
     resumed: Option<bool>,
-    /// `columns`: true for a live query. Show its rows only at each `caught_up`. A further `columns` line drops all rows.
+    /// `columns`: true for a live query. Show its rows only at each `caught_up`. A further `columns` line drops all
+    /// rows.
     #[schema(nullable = false)]
     live: Option<bool>,
     /// `caught_up` of a live query: the value of `NOW()` in this version, in milliseconds since 1970.
@@ -222,7 +224,8 @@ pub struct SqlLineFields {
     /// `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. It is absent if it has not changed.
     #[schema(nullable = false)]
     order: Option<Vec<String>>,
-    /// `progress` of a live query: for how long the next version has been due; 0 if the rows are what the query gives now.
+    /// `progress` of a live query: for how long the next version has been due; 0 if the rows are what the query gives
+    /// now.
     #[schema(nullable = false)]
     age_ms: Option<u64>,
     /// `row`, `delete`: the key, if the result is a table. A row replaces the one with the same key.

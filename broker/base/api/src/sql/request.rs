@@ -17,8 +17,8 @@ pub struct SqlRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Value>)]
     pub params: Vec<Box<RawValue>>,
-    /// Where a query begins to read streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`. If it is absent, a push
-    /// query whose result is a stream begins at `latest`, and any other at `earliest`.
+    /// Where a query begins to read streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`. If it is absent,
+    /// a push query whose result is a stream begins at `latest`, and any other at `earliest`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,
@@ -26,16 +26,18 @@ pub struct SqlRequest {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub idle_ms: Option<u64>,
-    /// How long a query first waits for the processors that write its sources, so that it sees the effect of all earlier writes;
-    /// 5000 if it is absent, at most 60000. After this time it continues with a warning.
+    /// How long a query first waits for the processors that write its sources, so that it sees the effect of all
+    /// earlier writes; 5000 if it is absent, at most 60000. After this time it continues with a warning.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub wait_ms: Option<u64>,
-    /// A push query sends at most one change for each key in this time, and a live query pauses so long between versions; 0 if it is absent.
+    /// A push query sends at most one change for each key in this time, and a live query pauses so long between
+    /// versions; 0 if it is absent.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub interval_ms: Option<u64>,
-    /// The `cursor` of a `progress` line. It continues a push query that only filters, projects and unites streams, and looks rows up in tables. Not with `from`.
+    /// The `cursor` of a `progress` line. It continues a push query that only filters, projects and unites streams, and
+    /// looks rows up in tables. Not with `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cursor: Option<String>,

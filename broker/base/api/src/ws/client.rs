@@ -1,4 +1,5 @@
-//! Reads the frames of clients: each member of a frame with its own rule. Not here: the pass that finds them (`members`).
+//! Reads the frames of clients: each member of a frame with its own rule. Not here: the pass that finds them
+//! (`members`).
 
 mod frame;
 mod members;

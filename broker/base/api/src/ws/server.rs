@@ -1,4 +1,5 @@
-//! The frames of the server. `records` and `sql` frames are written elsewhere, around records and lines that are text already.
+//! The frames of the server. `records` and `sql` frames are written elsewhere, around records and lines that are text
+//! already.
 
 use serde::Serialize;
 

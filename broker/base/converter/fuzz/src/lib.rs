@@ -1,7 +1,9 @@
-//! The duties that every language of schemas has, for any input. The fuzz target and the ordinary tests share this crate.
+//! The duties that every language of schemas has, for any input. The fuzz target and the ordinary tests share this
+//! crate.
 //!
-//! An input has parts, with a line `---` between them: the language, a schema, and any more. Each further part is tried as JSON, as a
-//! payload and as another version. A part that begins with the line `reference` is the referenced schema `other`.
+//! An input has parts, with a line `---` between them: the language, a schema, and any more. Each further part is tried
+//! as JSON, as a payload and as another version. A part that begins with the line `reference` is the referenced schema
+//! `other`.
 
 use std::borrow::Cow;
 
@@ -50,11 +52,13 @@ pub fn check(bytes: &[u8]) -> Option<Checked> {
     Some(checked)
 }
 
-/// Checks the bytes after an id, and returns their JSON if they have one. That JSON encodes to bytes with the same JSON.
+/// Checks the bytes after an id, and returns their JSON if they have one. That JSON encodes to bytes with the same
+/// JSON.
 pub fn check_payload(schema: &Schema, bytes: &[u8]) -> Option<Vec<u8>> {
     let (message, json) = decode(schema, bytes).inspect_err(check_mismatch).ok()?;
     match encode(schema, message, &json, Input::Plain) {
-        // Decoding skips the rules of a JSON Schema. A value that breaks them can have the other form of a type of Connect.
+        // Decoding skips the rules of a JSON Schema. A value that breaks them can have the other form of a type of
+        // Connect.
         _ if schema.kind() == SchemaType::Json && schema.check(message, bytes, &mut Vec::new()).is_err() => (),
         Ok(again) => {
             let (_, same) = decode(schema, &again).expect("what was encoded decodes");
@@ -80,8 +84,8 @@ fn check_copy(schema: &Schema, mut payload: &[u8], json: &[u8]) {
     assert!(copy == json, "the copy of {} is {}", start_of(json), start_of(&copy));
 }
 
-/// Whether the payload breaks a rule that decoding does not need: the precision of a decimal, the distinct keys of a map,
-/// or the unit of a number for a time.
+/// Whether the payload breaks a rule that decoding does not need: the precision of a decimal, the distinct keys of a
+/// map, or the unit of a number for a time.
 fn is_only_readable(schema: &Schema, error: &Mismatch) -> bool {
     match schema.kind() {
         _ if error.detail().contains("but looks like") => true,

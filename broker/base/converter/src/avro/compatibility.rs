@@ -1,7 +1,8 @@
 //! Whether a reader's schema resolves all values of a writer's schema, by the rules of the specification.
 //!
-//! The names alone choose the branch of a reader's union, so no choice is ever undone. The pairs of types wait in a queue, and each
-//! pair of named types is compared once. So recursive types end, and long chains of types need no stack.
+//! The names alone choose the branch of a reader's union, so no choice is ever undone. The pairs of types wait in a
+//! queue, and each pair of named types is compared once. So recursive types end, and long chains of types need no
+//! stack.
 
 use std::collections::HashSet;
 use std::mem::discriminant;

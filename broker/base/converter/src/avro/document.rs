@@ -1,5 +1,5 @@
-//! The JSON of a schema, as a tree. Unlike the JSON of a record, it may have comments, because Java's parser allows them. It can also
-//! be deeper: a record in a union needs four levels. Not here: what the JSON means (`parser`).
+//! The JSON of a schema, as a tree. Unlike the JSON of a record, it may have comments, because Java's parser allows
+//! them. It can also be deeper: a record in a union needs four levels. Not here: what the JSON means (`parser`).
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -97,7 +97,8 @@ impl From<JsonError> for ReadError {
     }
 }
 
-/// A number that is equal for equal definitions in the normal form. Docs do not count, and an inner definition counts as its name.
+/// A number that is equal for equal definitions in the normal form. Docs do not count, and an inner definition counts
+/// as its name.
 pub(super) fn fingerprint(definition: &Attributes) -> u64 {
     let mut hasher = DefaultHasher::new();
     hash_members(definition, &mut hasher);
@@ -135,7 +136,8 @@ fn serialize_literal<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, 
     }
 }
 
-/// Spaces replace the comments, so that an error has its place in the text. A comment without an end stays, and is an error.
+/// Spaces replace the comments, so that an error has its place in the text. A comment without an end stays, and is an
+/// error.
 fn without_comments(text: &str) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();
     let mut is_in_string = false;

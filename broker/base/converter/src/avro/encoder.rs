@@ -89,7 +89,8 @@ enum Rounding {
     ToFloat,
 }
 
-/// Why a value that fits may be wrong. It does not choose a branch, so it is reported only for the branch that is taken.
+/// Why a value that fits may be wrong. It does not choose a branch, so it is reported only for the branch that is
+/// taken.
 #[derive(Clone, Copy)]
 enum Doubt {
     Unit(Time, TimeDoubt),

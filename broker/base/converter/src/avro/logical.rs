@@ -106,7 +106,8 @@ pub(super) fn connect_type(attributes: &Attributes) -> Option<(ConnectType, Opti
     ))
 }
 
-/// The warning for the first decimal in a default that is written with digits. Avro takes each character for one byte of the number.
+/// The warning for the first decimal in a default that is written with digits. Avro takes each character for one byte
+/// of the number.
 pub(super) fn misread_default(types: &[Type], id: TypeId, default: &str) -> Option<String> {
     let decimal = match &types[id] {
         Type::Bytes(decimal) => *decimal,

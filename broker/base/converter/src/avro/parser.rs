@@ -1,5 +1,5 @@
-//! Compiles the JSON of a schema to its types. On the way it changes the JSON to the normal form: names become full names, and what
-//! has no meaning is removed.
+//! Compiles the JSON of a schema to its types. On the way it changes the JSON to the normal form: names become full
+//! names, and what has no meaning is removed.
 //!
 //! The file is long because it is one recursive parser with a rule for each kind of type.
 
@@ -30,7 +30,8 @@ struct Parser {
     named: HashMap<String, TypeId>,
     /// The fingerprint of each complete definition, by its full name.
     definitions: HashMap<String, u64>,
-    /// The names that are used and not defined yet. Each has a place in the table, and an error in case that it stays undefined.
+    /// The names that are used and not defined yet. Each has a place in the table, and an error in case that it stays
+    /// undefined.
     awaited: HashMap<String, (TypeId, InvalidSchema)>,
     connect_types: HashMap<TypeId, (ConnectType, Option<u32>)>,
     /// The first type of the text that is being read.
@@ -368,7 +369,8 @@ impl Parser {
 
     /// A default is valid if it can be encoded. All defaults share the limits of one value.
     ///
-    /// Java takes any string for an enum, `fixed` and `bytes`, so Confluent's registry holds such defaults. They only get a warning.
+    /// Java takes any string for an enum, `fixed` and `bytes`, so Confluent's registry holds such defaults. They only
+    /// get a warning.
     fn check_defaults(&mut self) -> Parsed<()> {
         let mut bytes = Vec::new();
         let mut encoder = Encoder::new(&self.types, Form::Default, &mut bytes);

@@ -1,5 +1,6 @@
-//! Writes a schema as Java's parser holds it: each named type is defined at its first use, also one of a reference, and a type has
-//! none of the attributes that only other kinds of types know. The input is normal forms, so all names are full names.
+//! Writes a schema as Java's parser holds it: each named type is defined at its first use, also one of a reference, and
+//! a type has none of the attributes that only other kinds of types know. The input is normal forms, so all names are
+//! full names.
 
 use std::collections::HashMap;
 

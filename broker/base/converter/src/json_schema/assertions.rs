@@ -1,4 +1,5 @@
-//! The keywords that restrict one value and need nothing else: limits, constants and formats. Also the words for a value that breaks one.
+//! The keywords that restrict one value and need nothing else: limits, constants and formats. Also the words for a
+//! value that breaks one.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;

@@ -1,10 +1,11 @@
 //! Whether a reader's schema accepts all values of a writer's, by the rules that Confluent documents for JSON Schema.
 //!
-//! The rules compare keyword with keyword, so they can reject a pair that is compatible for another reason. They accept three
-//! changes that a validator can notice: a new required property with a default, another `format`, and a new branch of `oneOf`
-//! that overlaps an old one, unless `overlaps` finds a value.
+//! The rules compare keyword with keyword, so they can reject a pair that is compatible for another reason. They accept
+//! three changes that a validator can notice: a new required property with a default, another `format`, and a new
+//! branch of `oneOf` that overlaps an old one, unless `overlaps` finds a value.
 //!
-//! This file finds the branches and the parts that must fit each other. Not here: the rule for each keyword (`keywords`).
+//! This file finds the branches and the parts that must fit each other. Not here: the rule for each keyword
+//! (`keywords`).
 
 mod keywords;
 
@@ -49,7 +50,8 @@ struct Comparison<'a> {
     known: HashMap<Pair, Conflicts>,
     /// The pairs that count as compatible, oldest first. Each may rely on those before it.
     assumed: Vec<Pair>,
-    /// The branch of each choice that fitted last. Versions keep the order of their branches, so the next search begins there.
+    /// The branch of each choice that fitted last. Versions keep the order of their branches, so the next search begins
+    /// there.
     last_branches: HashMap<NodeId, usize>,
     matchers: HashMap<&'a str, Option<Pattern>>,
     overlaps: Overlaps<'a>,

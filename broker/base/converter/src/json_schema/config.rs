@@ -1,4 +1,5 @@
-//! The schema of a module's config. It differs from the schema of a record only where the contract of modules needs that.
+//! The schema of a module's config. It differs from the schema of a record only where the contract of modules needs
+//! that.
 
 use serde_json::Value;
 

@@ -111,7 +111,8 @@ impl Node {
 }
 
 impl Graph {
-    /// Makes `unevaluatedProperties` and `unevaluatedItems` rules that are not checked. Returns whether a node has changed.
+    /// Makes `unevaluatedProperties` and `unevaluatedItems` rules that are not checked. Returns whether a node has
+    /// changed.
     pub(super) fn ignore_unevaluated(&mut self) -> bool {
         let mut has_changed = false;
         for node in self.nodes.iter_mut().filter(|node| node.unevaluated.is_some()) {

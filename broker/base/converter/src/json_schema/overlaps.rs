@@ -1,6 +1,7 @@
 //! Finds a value that a writer allows and that fits two branches of a reader's `oneOf`, so that the reader rejects it.
 //!
-//! It tries only a few scalars, and the constants of the branches. Open objects nearly always overlap, and Confluent accepts a new one.
+//! It tries only a few scalars, and the constants of the branches. Open objects nearly always overlap, and Confluent
+//! accepts a new one.
 
 use levada_model::limits::SCHEMA_STEPS_MAX;
 use serde_json::Value;

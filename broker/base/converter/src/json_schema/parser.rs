@@ -1,4 +1,5 @@
-//! Checks the text of a schema, and makes its graph. A `$ref` finds only the schema's own parts and the given references.
+//! Checks the text of a schema, and makes its graph. A `$ref` finds only the schema's own parts and the given
+//! references.
 //!
 //! A part of a document is a slice of its text, and the address of that slice identifies it.
 //!
@@ -31,8 +32,8 @@ const ROOT_URI: &str = "json-schema:///";
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Purpose {
     Record(Strictness),
-    /// A node parses the schema of each stored module again, so all that a release has accepted stays valid: any depth that JSON may
-    /// have, and a wrong `$ref` or pattern in a definition without a use.
+    /// A node parses the schema of each stored module again, so all that a release has accepted stays valid: any depth
+    /// that JSON may have, and a wrong `$ref` or pattern in a definition without a use.
     Config,
 }
 
@@ -400,7 +401,8 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Whether a URI names the schema of a draft. The schema of a config may also name a part of it, such as `meta/core`.
+    /// Whether a URI names the schema of a draft. The schema of a config may also name a part of it, such as
+    /// `meta/core`.
     fn is_of_a_draft(&self, uri: &str) -> bool {
         match uri.split_once("/meta/") {
             Some((draft, _)) if self.purpose == Purpose::Config => Draft::named(&format!("{draft}/schema")).is_some(),

@@ -48,7 +48,8 @@ pub(super) enum Uncheckable {
 impl Pattern {
     /// The result needs at most about `bytes_max` of memory.
     pub(super) fn compile(text: &str, bytes_max: usize) -> Result<Self, Uncheckable> {
-        // The library reads some syntax otherwise than JavaScript: to it, `\<` is the start of a word, and `é` is a part of one.
+        // The library reads some syntax otherwise than JavaScript: to it, `\<` is the start of a word, and `é` is a
+        // part of one.
         if is_strict(text) && ![r"\<", r"\>", r"\b", r"\B"].iter().any(|escape| text.contains(escape)) {
             return Self::linear(text, bytes_max).map_or_else(|| Self::backtracking(text, bytes_max), Ok);
         }
@@ -109,8 +110,8 @@ pub(super) fn is_valid(text: &str) -> bool {
     is_strict(text) || !matches!(syntax::parse(text, PROGRAM_BYTES[1]), Err(Uncheckable::Invalid))
 }
 
-/// Whether the library takes it for JavaScript, which is about the syntax of the flag `u`. Flags at its start, such as `(?i)`,
-/// are common in other languages.
+/// Whether the library takes it for JavaScript, which is about the syntax of the flag `u`. Flags at its start, such as
+/// `(?i)`, are common in other languages.
 fn is_strict(text: &str) -> bool {
     let without_flags = text
         .trim_start_matches('^')

@@ -1,8 +1,9 @@
-//! The schemas whose rules nodes below feature level 15 do not apply at all. A version that was registered with such nodes keeps that
-//! behaviour, because its producers may rely on it. So the result must never change.
+//! The schemas whose rules nodes below feature level 15 do not apply at all. A version that was registered with such
+//! nodes keeps that behaviour, because its producers may rely on it. So the result must never change.
 //!
-//! One part of the result is whether the automaton of a pattern fits a size, which only its libraries can say. So `Cargo.toml` names
-//! their exact versions, and a test in `tests/it/patterns.rs` has the largest patterns that the releases accept.
+//! One part of the result is whether the automaton of a pattern fits a size, which only its libraries can say. So
+//! `Cargo.toml` names their exact versions, and a test in `tests/it/patterns.rs` has the largest patterns that the
+//! releases accept.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,5 @@
-//! What the check of a value needs beside the graph: compiled patterns, and indexes for long lists. Not here: the check (`validation`).
+//! What the check of a value needs beside the graph: compiled patterns, and indexes for long lists. Not here: the check
+//! (`validation`).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use super::pattern::{ALL_LINEAR_BYTES_MAX, PROGRAMS_BYTES_MAX, Pattern, Unchecka
 use super::value::weight_of;
 use crate::error::shorten;
 
-/// Longest path through the graph. A level that may be null takes four nodes: a property, its choice, a `$ref` and its target.
+/// Longest path through the graph. A level that may be null takes four nodes: a property, its choice, a `$ref` and its
+/// target.
 pub(super) const PATH_NODES_MAX: usize = 4 * SCHEMA_DEPTH_MAX;
 /// A list of more values than this gets an index.
 const SEARCHED_MAX: usize = 8;

@@ -33,8 +33,9 @@ pub(super) fn shape_of(graph: &Graph) -> Shape {
 
 /// Objects are closed, because only then a later version may add a property.
 ///
-/// Connect reads its notes only beside a single type, so null is a branch of its own. A subject that lists it among the types keeps
-/// that form, because the other one has no NaN, and is not compatible. `previous` is the subject's latest version.
+/// Connect reads its notes only beside a single type, so null is a branch of its own. A subject that lists it among the
+/// types keeps that form, because the other one has no NaN, and is not compatible. `previous` is the subject's latest
+/// version.
 pub(crate) fn text_for(name: &str, shape: &Shape, previous: Option<&str>) -> String {
     let nulls = match previous {
         Some(text) if text.contains(r#""type":["null","#) => Nulls::Listed,
@@ -202,7 +203,8 @@ fn has_bare_json(text: &str) -> bool {
         || [r#""items":{}"#, r#""additionalProperties":{}"#].iter().any(|bare| text.contains(bare))
 }
 
-/// The members of a schema that also takes null, without its braces. They are text, because `Value` would sort the properties.
+/// The members of a schema that also takes null, without its braces. They are text, because `Value` would sort the
+/// properties.
 fn keywords_for(shape: &Shape, nulls: Nulls) -> String {
     match (shape, nulls) {
         (Shape::Json, Nulls::Branch) => r#""anyOf":[{"type":"null"},{}]"#.to_owned(),

@@ -1,7 +1,7 @@
 //! Checks a value against the graph of a schema, with a bound on the work.
 //!
-//! A rule that cannot be checked has the verdict `Unknown`. To take it as true would not be enough: below `not`, `if` or `oneOf`, that
-//! would reject valid values. Only `Breaks` rejects a value, so all other rules still hold.
+//! A rule that cannot be checked has the verdict `Unknown`. To take it as true would not be enough: below `not`, `if`
+//! or `oneOf`, that would reject valid values. Only `Breaks` rejects a value, so all other rules still hold.
 
 mod unevaluated;
 
@@ -316,7 +316,8 @@ impl<'a> Validation<'a> {
         Ok(verdict)
     }
 
-    /// `others` is the schema of a member that has no `own` one, and whose name matches no pattern. None if no schema applies.
+    /// `others` is the schema of a member that has no `own` one, and whose name matches no pattern. None if no schema
+    /// applies.
     fn check_member(
         &mut self,
         own: Option<NodeId>,

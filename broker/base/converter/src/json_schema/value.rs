@@ -21,7 +21,8 @@ pub(super) fn unify_numbers(value: &mut Value) {
     }
 }
 
-/// Appends valid JSON with one spelling of each string and number, and with sorted members. Only `properties` keep their order.
+/// Appends valid JSON with one spelling of each string and number, and with sorted members. Only `properties` keep
+/// their order.
 pub(super) fn write_normal_form(json: &str, is_properties: bool, out: &mut Vec<u8>) {
     if json.starts_with('{') {
         let mut members: Vec<_> = json::members(json).collect();

@@ -1,4 +1,5 @@
-//! The files of Google and Confluent that every schema may import without a reference. Serializers do not register them.
+//! The files of Google and Confluent that every schema may import without a reference. Serializers do not register
+//! them.
 //!
 //! Not here: the texts of `google/protobuf/*`, which the library has.
 

@@ -1,5 +1,6 @@
-//! Whether a reader can read the records of a writer, by the rules that Confluent documents. Fields match by their numbers, and
-//! messages by their full names. Names of fields and values of enums do not matter, because the bytes lack them.
+//! Whether a reader can read the records of a writer, by the rules that Confluent documents. Fields match by their
+//! numbers, and messages by their full names. Names of fields and values of enums do not matter, because the bytes lack
+//! them.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 

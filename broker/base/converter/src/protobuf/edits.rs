@@ -13,7 +13,8 @@ pub(super) const WRAPPED: &str = "_";
 /// The options whose plain values the parser or the tables read.
 const UNWRAPPED: [&str; 4] = ["json_name", "map_entry", "message_set_wire_format", "packed"];
 
-/// How message indexes count the nested messages of Protobuf. A map has a nested type for its entries, which its text hides.
+/// How message indexes count the nested messages of Protobuf. A map has a nested type for its entries, which its text
+/// hides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Numbering {
     /// The type of a map counts where the map stands. Producers count so with their generated classes.
@@ -53,8 +54,8 @@ enum Entry {
 }
 
 impl Numbering {
-    /// The same Protobuf schema, in a text whose descriptor and whose `message` blocks both give these indexes. Most texts stay as
-    /// they are: only a map before a nested message makes a difference.
+    /// The same Protobuf schema, in a text whose descriptor and whose `message` blocks both give these indexes. Most
+    /// texts stay as they are: only a map before a nested message makes a difference.
     pub fn spell(self, text: &str) -> Cow<'_, str> {
         let tokens: Vec<_> = tokens(text).collect();
         let label = if tokens.get(2).is_some_and(|(_, syntax)| syntax.contains("proto3")) { "" } else { "optional " };
@@ -106,8 +107,9 @@ impl Numbering {
     }
 }
 
-/// The text without what only Confluent's parser accepts. An empty `oneof` is removed. The value of each option moves into a message,
-/// where the parser takes any tokens, such as `-inf`, a list, or Java's default of `bytes` without quotes.
+/// The text without what only Confluent's parser accepts. An empty `oneof` is removed. The value of each option moves
+/// into a message, where the parser takes any tokens, such as `-inf`, a list, or Java's default of `bytes` without
+/// quotes.
 pub(super) fn for_parser(text: &str) -> Cow<'_, str> {
     let tokens: Vec<_> = tokens(text).collect();
     let mut edits = Edits::new(text);

@@ -1,5 +1,5 @@
-//! From JSON to the bytes of a message. They are the bytes that Java writes, so that equal keys get the same partition: fields in
-//! the order of their numbers, no defaults, and both parts of a map's entry.
+//! From JSON to the bytes of a message. They are the bytes that Java writes, so that equal keys get the same partition:
+//! fields in the order of their numbers, no defaults, and both parts of a map's entry.
 //!
 //! The depth of the JSON, which the caller has checked, bounds the recursion.
 
@@ -50,7 +50,8 @@ pub(super) fn encode(
     let members = Vec::with_capacity(32);
     let mut encoder = Encoder { types, input, members, out, added_bytes: 0, depth: 0, deepest: 0 };
     encoder.message(message, json, None)?;
-    // A message adds at most two levels: its object, and an array or a map, which readers get even if the input lacks it.
+    // A message adds at most two levels: its object, and an array or a map, which readers get even if the input lacks
+    // it.
     if json.len() + encoder.added_bytes > SURELY_READABLE_BYTES || 2 * encoder.deepest > JSON_DEPTH_MAX {
         decode(types, message, &out[start..], &mut Vec::new())?;
     }

@@ -1,5 +1,6 @@
-//! Reads a text and the files that it imports by the rules of Confluent's registry: the text must parse, and each type must have a
-//! definition. All other rules of `protoc` affect no record. Imports come only from references and built-in files.
+//! Reads a text and the files that it imports by the rules of Confluent's registry: the text must parse, and each type
+//! must have a definition. All other rules of `protoc` affect no record. Imports come only from references and built-in
+//! files.
 //!
 //! Not here: `protoc`'s rules and custom options (`linker`), which the normal form needs.
 
@@ -62,7 +63,8 @@ struct Resolver<'a> {
     visible: &'a BTreeSet<usize>,
 }
 
-/// The imported files, and last the text's own. They name types by their full names, and have the options `map_entry` and `packed`.
+/// The imported files, and last the text's own. They name types by their full names, and have the options `map_entry`
+/// and `packed`.
 pub(super) fn read(text: &str, references: &[Reference]) -> Result<Vec<FileDescriptorProto>, InvalidSchema> {
     // Confluent finds a type of a built-in file or of a reference also without its import.
     let all = built_in::names().chain(references.iter().map(|reference| reference.name.clone()));
@@ -138,7 +140,8 @@ impl Loader<'_> {
         Ok(exported)
     }
 
-    /// What an import makes visible; none if no file has this name. Each file is added once, which bounds the recursion.
+    /// What an import makes visible; none if no file has this name. Each file is added once, which bounds the
+    /// recursion.
     fn import(&mut self, name: &str) -> Result<Option<&BTreeSet<usize>>, InvalidSchema> {
         if !self.exports.contains_key(name) {
             let file = match source::find(name, self.references) {

@@ -1,4 +1,5 @@
-//! The checks that keep the stack, the time and the memory of the libraries bounded. They run before a library sees the input.
+//! The checks that keep the stack, the time and the memory of the libraries bounded. They run before a library sees the
+//! input.
 
 use levada_model::limits::SCHEMA_DEPTH_MAX;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
@@ -12,13 +13,15 @@ pub(super) const NO_EDITIONS: &str = r#"Protobuf editions are not supported: use
 pub(super) const TOO_MANY_LEVELS: &str = "the messages have more than 31 levels: nest fewer messages";
 /// Most declarations, options and elements of lists in a schema and its references together.
 pub(super) const ITEMS_MAX: usize = 100_000;
-/// Longest name of a file, and longest full name of a type or a field. The linker copies them for each use and each error.
+/// Longest name of a file, and longest full name of a type or a field. The linker copies them for each use and each
+/// error.
 pub(super) const NAME_BYTES_MAX: usize = 500;
 /// Most values of one enum. The linker searches them for each default.
 const ENUM_VALUES_MAX: usize = 10_000;
 /// Most ranges of numbers in one message or enum. The linker compares each of them with each field.
 const RANGES_MAX: usize = 1_000;
-/// Most fields of one oneof, and most extensions in a schema and its references. The library visits them for each value in an option.
+/// Most fields of one oneof, and most extensions in a schema and its references. The library visits them for each value
+/// in an option.
 const ALTERNATIVES_MAX: usize = 1_000;
 /// Most ranges in one `extensions` statement with options. The parser copies the options for each range.
 const SHARING_RANGES_MAX: usize = 4;
@@ -85,7 +88,8 @@ pub(super) fn check_file(file: &FileDescriptorProto, Counts { extensions, .. }: 
     Ok(())
 }
 
-/// Whether two ranges of one type share a number. The linker would collect an error for each pair of a field and a range.
+/// Whether two ranges of one type share a number. The linker would collect an error for each pair of a field and a
+/// range.
 pub(super) fn has_overlaps(messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> bool {
     let in_messages = messages.iter().any(|message| {
         let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end() - 1));
@@ -148,7 +152,8 @@ fn overlap(ranges: impl Iterator<Item = (i32, i32)>) -> bool {
     ranges.windows(2).any(|pair| pair[1].0 <= pair[0].1)
 }
 
-/// Java's serializer writes the type of a map's entries as a message with the option `map_entry`. The libraries and the tables trust that option.
+/// Java's serializer writes the type of a map's entries as a message with the option `map_entry`. The libraries and the
+/// tables trust that option.
 fn check_map_entry(name: &str, message: &DescriptorProto) -> Result<(), String> {
     if message.options.as_ref().and_then(|options| flag(&options.uninterpreted_option, "map_entry")) != Some(true) {
         return Ok(());
@@ -165,7 +170,8 @@ fn check_map_entry(name: &str, message: &DescriptorProto) -> Result<(), String> 
     Err(format!("{name} has the option map_entry, but not the fields of an entry: write map<KEY, VALUE> instead"))
 }
 
-/// The words, numbers, strings and signs of a text, with their positions. Where the parser would read other ones, it fails.
+/// The words, numbers, strings and signs of a text, with their positions. Where the parser would read other ones, it
+/// fails.
 pub(super) fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut at = 0;
     std::iter::from_fn(move || {

@@ -16,7 +16,8 @@ use crate::types::Reference;
 struct Linker<'a> {
     references: &'a [Reference],
     pool: DescriptorPool,
-    /// For each file, what an import of it makes visible: itself and its public imports. None while its imports are added.
+    /// For each file, what an import of it makes visible: itself and its public imports. None while its imports are
+    /// added.
     exports: HashMap<String, Option<BTreeSet<String>>>,
     counts: Counts,
 }
@@ -63,7 +64,8 @@ impl Linker<'_> {
         let name = file.name().to_owned();
         // The library would search all positions for each option and for each error.
         file.source_code_info = None;
-        // It also follows public imports wrongly, and can take exponential time for them. So it gets them as direct imports.
+        // It also follows public imports wrongly, and can take exponential time for them. So it gets them as direct
+        // imports.
         let public = std::mem::take(&mut file.public_dependency);
         let mut exported = BTreeSet::from([name.clone()]);
         let mut visible = BTreeSet::new();

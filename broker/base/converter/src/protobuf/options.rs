@@ -1,5 +1,5 @@
-//! The options of a declaration, read without their definitions, as Confluent's registry reads them. All spellings of a value give
-//! one tree: `(a).b = 1` is `(a) = { b: 1 }`, and `b: [1, 2]` is `b: 1 b: 2`.
+//! The options of a declaration, read without their definitions, as Confluent's registry reads them. All spellings of a
+//! value give one tree: `(a).b = 1` is `(a) = { b: 1 }`, and `b: [1, 2]` is `b: 1 b: 2`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;

@@ -1,8 +1,8 @@
-//! A text that is equal for the spellings which Confluent's code gives one schema. Java prints a `oneof` after the other fields, and
-//! nested messages last. It writes a map as a message, and the names of types in full or in short.
+//! A text that is equal for the spellings which Confluent's code gives one schema. Java prints a `oneof` after the
+//! other fields, and nested messages last. It writes a map as a message, and the names of types in full or in short.
 //!
-//! Unlike the normal form, an outline is never stored, so it may change. Not here: where the types of maps stand among the nested
-//! messages, which only message indexes show.
+//! Unlike the normal form, an outline is never stored, so it may change. Not here: where the types of maps stand among
+//! the nested messages, which only message indexes show.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;

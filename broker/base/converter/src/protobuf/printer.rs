@@ -1,7 +1,8 @@
-//! Writes the text of a `FileDescriptorProto`, without its file name, comments and default JSON names. Parsing the text returns the
-//! descriptor, with the same order of nested types: message indexes depend on that order.
+//! Writes the text of a `FileDescriptorProto`, without its file name, comments and default JSON names. Parsing the text
+//! returns the descriptor, with the same order of nested types: message indexes depend on that order.
 //!
-//! The descriptor may be invalid. The printer only ensures that no name can become other syntax; the text is checked like any other.
+//! The descriptor may be invalid. The printer only ensures that no name can become other syntax; the text is checked
+//! like any other.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -53,7 +54,8 @@ pub(super) fn print(descriptor: &DynamicMessage) -> Result<String, InvalidSchema
     Ok(printer.text)
 }
 
-/// How an option in this package names an extension. In `io.confluent.x`, `confluent.field_meta` would be searched in `io`.
+/// How an option in this package names an extension. In `io.confluent.x`, `confluent.field_meta` would be searched in
+/// `io`.
 pub(super) fn option_name(extension: &str, package: &str) -> String {
     let is_shadowed = package.split('.').skip(1).any(|part| extension.split('.').next() == Some(part));
     format!("({}{extension})", if is_shadowed { "." } else { "" })

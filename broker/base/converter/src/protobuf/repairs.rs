@@ -1,5 +1,6 @@
-//! Repairs a text that Confluent's registry stores, although no client can read or write a record with it: a name has a hyphen, a
-//! field has no valid number, or a message has a name or a number twice. The result only serves to compare versions.
+//! Repairs a text that Confluent's registry stores, although no client can read or write a record with it: a name has a
+//! hyphen, a field has no valid number, or a message has a name or a number twice. The result only serves to compare
+//! versions.
 
 use std::borrow::Cow;
 use std::collections::HashSet;

@@ -100,8 +100,8 @@ impl Expansion<'_> {
 }
 
 impl Generator<'_> {
-    /// Fields are numbered in their order. The types of structs come before the fields, so that all serializers agree on their
-    /// message indexes.
+    /// Fields are numbered in their order. The types of structs come before the fields, so that all serializers agree
+    /// on their message indexes.
     fn message(&mut self, name: &str, fields: &[(String, Shape)], indent: &str) -> Result<String, InvalidSchema> {
         let inner = format!("{indent}  ");
         let mut taken: HashSet<_> = fields.iter().map(|(name, _)| name.clone()).collect();

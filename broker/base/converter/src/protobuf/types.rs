@@ -1,4 +1,5 @@
-//! The messages and enums of a schema, as tables. Types name each other by index, so nothing here follows a chain of types.
+//! The messages and enums of a schema, as tables. Types name each other by index, so nothing here follows a chain of
+//! types.
 
 use std::collections::{HashMap, HashSet};
 
@@ -50,7 +51,8 @@ pub(super) struct MessageType {
     pub(super) expected: Vec<usize>,
     pub(super) required: Vec<usize>,
     pub(super) oneofs: Vec<String>,
-    /// The names that its JSON can have even if the input lacks them: those of its fields, and the defaults of their enums.
+    /// The names that its JSON can have even if the input lacks them: those of its fields, and the defaults of their
+    /// enums.
     pub(super) name_bytes: usize,
 }
 
@@ -123,7 +125,8 @@ struct Declared<'a> {
 }
 
 impl Types {
-    /// The tables for the result of [`files::read`](super::files::read). Records have the messages of `own`, which is one of `files`.
+    /// The tables for the result of [`files::read`](super::files::read). Records have the messages of `own`, which is
+    /// one of `files`.
     pub(super) fn new(files: &[FileDescriptorProto], own: &FileDescriptorProto) -> Self {
         let mut all = Declarations::default();
         for file in files {

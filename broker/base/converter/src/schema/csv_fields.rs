@@ -1,4 +1,5 @@
-//! What a schema says about the cells of a table whose rows it encodes. Not here: reading the table (`levada_input_formats`).
+//! What a schema says about the cells of a table whose rows it encodes. Not here: reading the table
+//! (`levada_input_formats`).
 
 use std::collections::HashMap;
 
@@ -11,8 +12,8 @@ use crate::shape::Shape;
 use crate::types::Message;
 
 impl Schema {
-    /// What it says about the columns of a table. In a topic with the legacy format, a row that is stored without this knowledge keeps
-    /// its names and the text of its key.
+    /// What it says about the columns of a table. In a topic with the legacy format, a row that is stored without this
+    /// knowledge keeps its names and the text of its key.
     pub fn csv_schema(&self, message: Message, wire: WireFormat) -> CsvSchema {
         let is_legacy = wire == WireFormat::Legacy;
         let mut schema = CsvSchema::default();

@@ -14,8 +14,8 @@ use crate::types::{Input, Message, Origin};
 /// The result of an encoding that has succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encoded {
-    /// Why a part is probably not what was meant. Only REST Proxy's input gets this, because its producers cannot be expected to
-    /// change. For other input, it is an error.
+    /// Why a part is probably not what was meant. Only REST Proxy's input gets this, because its producers cannot be
+    /// expected to change. For other input, it is an error.
     pub doubt: Option<Mismatch>,
 }
 
@@ -108,8 +108,8 @@ impl Schema {
         if json::check(text).is_ok() { as_string.or(as_json) } else { as_string }
     }
 
-    /// The payload in Avro's own form, if it is of the schema `bytes`. Confluent's serializers write such a payload without its
-    /// length. None for all other schemas.
+    /// The payload in Avro's own form, if it is of the schema `bytes`. Confluent's serializers write such a payload
+    /// without its length. None for all other schemas.
     pub fn with_length(&self, bare: &[u8]) -> Option<Vec<u8>> {
         self.is_avro_bytes().then(|| {
             let mut payload = Vec::new();

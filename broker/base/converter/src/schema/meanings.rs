@@ -1,4 +1,5 @@
-//! The logical types of Kafka Connect in a schema. Connect writes only the first message of Protobuf, so only that has them.
+//! The logical types of Kafka Connect in a schema. Connect writes only the first message of Protobuf, so only that has
+//! them.
 
 use levada_model::ConnectPlaces;
 

@@ -90,8 +90,8 @@ impl Schema {
         self.protobuf().is_none_or(Protobuf::has_maps_last)
     }
 
-    /// A better text for clients, if the stored text was printed from a descriptor, and hides a map that the indexes count. Releases
-    /// below feature level 15 stored such texts.
+    /// A better text for clients, if the stored text was printed from a descriptor, and hides a map that the indexes
+    /// count. Releases below feature level 15 stored such texts.
     pub fn corrected_text(&self) -> Option<String> {
         let is_printed = self.protobuf()?.normal_form == self.text.as_bytes();
         let spelled = Numbering::Descriptor.spell(&self.text);

@@ -1,5 +1,6 @@
-//! The duties of all three languages, which the fuzz crate states: for its corpus, for mangled inputs, and for inputs that ask for much
-//! work. `LEVADA_SOAK` multiplies the mangled inputs, and makes the others large enough to reach the limits.
+//! The duties of all three languages, which the fuzz crate states: for its corpus, for mangled inputs, and for inputs
+//! that ask for much work. `LEVADA_SOAK` multiplies the mangled inputs, and makes the others large enough to reach the
+//! limits.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -124,7 +125,8 @@ fn json_chain(count: usize, body: &str, last: &str) -> String {
     format!("{{'$ref':'#/$defs/0','$defs':{{{links}'{count}':{last}}}}}")
 }
 
-/// Checks inputs with `'` for `"`, and returns the names of the rejected schemas. The other version of each schema has `string` for `boolean`.
+/// Checks inputs with `'` for `"`, and returns the names of the rejected schemas. The other version of each schema has
+/// `string` for `boolean`.
 fn check_costly<'a>(kind: &str, inputs: &[(&'a str, String, Vec<Vec<u8>>)]) -> Vec<&'a str> {
     let mut rejected = Vec::new();
     let mut failed = Vec::new();

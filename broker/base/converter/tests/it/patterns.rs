@@ -48,8 +48,8 @@ fn an_older_version_keeps_the_meaning_that_its_release_gave_a_pattern() {
     assert_eq!(check(&parse(r"^\<a\>$").expect("valid").with_released_rules(), "a"), Ok(()));
 }
 
-/// The counts are from the program of release b1eb6096. A version of a library that changes them turns the rules of stored schemas
-/// on or off, so never adjust them.
+/// The counts are from the program of release b1eb6096. A version of a library that changes them turns the rules of
+/// stored schemas on or off, so never adjust them.
 #[test]
 fn an_older_version_has_its_rules_up_to_exactly_the_released_size_of_a_pattern() {
     for (atom, count_max) in [(r"\p{L}", 24), (".", 782), (r"\w", 10_920), ("(ab|c)", 4_227)] {

@@ -1,5 +1,5 @@
-//! Decodes any bytes as each kind of module result, and checks what was accepted. The fuzz target uses it, and an ordinary
-//! test that runs every file of the corpus.
+//! Decodes any bytes as each kind of module result, and checks what was accepted. The fuzz target uses it, and an
+//! ordinary test that runs every file of the corpus.
 
 use bytes::Bytes;
 use levada_extension::{

@@ -1,4 +1,5 @@
-//! Calls that borrow their keys, accumulators and records. An aggregator inside the broker needs none of the copies that a module gets.
+//! Calls that borrow their keys, accumulators and records. An aggregator inside the broker needs none of the copies
+//! that a module gets.
 
 use bytes::Bytes;
 use levada_model::Offset;
@@ -6,8 +7,8 @@ use levada_model::Offset;
 use super::GroupWindow;
 use crate::{ModuleCallError, Moment};
 
-/// An aggregator with small accumulators, which reads only the offsets and values of records. Its answers have exactly the bytes
-/// of [`fold`](super::Aggregator::fold) and [`result`](super::Aggregator::result).
+/// An aggregator with small accumulators, which reads only the offsets and values of records. Its answers have exactly
+/// the bytes of [`fold`](super::Aggregator::fold) and [`result`](super::Aggregator::result).
 pub trait BorrowedCalls {
     /// One accumulator for each [`FoldStep::Answer`].
     ///

@@ -1,4 +1,5 @@
-//! Aggregators that keep the values of a large group outside its accumulator, so that a record's cost does not grow with its group.
+//! Aggregators that keep the values of a large group outside its accumulator, so that a record's cost does not grow
+//! with its group.
 //!
 //! Not here: how entries are stored, logged and undone (`levada_streams`).
 
@@ -33,15 +34,16 @@ pub trait Entries {
     /// Removes an entry, if it exists.
     fn delete(&mut self, set: EntrySet, key: &[u8]);
 
-    /// Visits the entries from a key on, in order. It may have to pass keys that were deleted lately, so begin as late as possible.
+    /// Visits the entries from a key on, in order. It may have to pass keys that were deleted lately, so begin as late
+    /// as possible.
     fn scan(&self, set: EntrySet, from: &[u8], visit: VisitEntry<'_>);
 }
 
 /// The calls of an [`Aggregator`](crate::Aggregator), with [`Entries`].
 ///
-/// An accumulator has at most one set. It still has all that its result needs, so `result` and `migrate` get no entries. The caller
-/// gives an accumulator to only one of these calls, and undoes the changes of a call that fails. The calls without entries must fail
-/// for an accumulator that has a set.
+/// An accumulator has at most one set. It still has all that its result needs, so `result` and `migrate` get no
+/// entries. The caller gives an accumulator to only one of these calls, and undoes the changes of a call that fails.
+/// The calls without entries must fail for an accumulator that has a set.
 pub trait EntryAggregator {
     /// The set of an accumulator.
     fn set_of(&self, accumulator: &[u8]) -> Option<EntrySet>;
@@ -69,8 +71,9 @@ pub trait EntryAggregator {
         entries: &mut dyn Entries,
     ) -> Result<Vec<Bytes>, ModuleCallError>;
 
-    /// [`merge`](crate::Aggregator::merge). Each result has the largest set of its group's accumulators. It lacks the entries of the
-    /// other sets, which this call must not change. The caller [adds](Self::add_entries) them, before or after later folds.
+    /// [`merge`](crate::Aggregator::merge). Each result has the largest set of its group's accumulators. It lacks the
+    /// entries of the other sets, which this call must not change. The caller [adds](Self::add_entries) them, before or
+    /// after later folds.
     ///
     /// # Errors
     /// If the call has no result.

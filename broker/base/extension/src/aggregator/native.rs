@@ -18,8 +18,8 @@ const STATE_VERSION: u32 = 1;
 /// The size of a sum's accumulator, without what an exact sum adds.
 const SUM_BYTES: usize = 40;
 
-/// A built-in aggregator. Except for `Count`, they use the number at a pointer in the record's value, also one in quotes,
-/// and ignore records without one.
+/// A built-in aggregator. Except for `Count`, they use the number at a pointer in the record's value, also one in
+/// quotes, and ignore records without one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NativeAggregator {
     /// The number of records, including tombstones.
@@ -45,8 +45,8 @@ impl NativeAggregator {
         }
     }
 
-    /// The same, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far fewer of them.
-    /// Both forms read each other's accumulators.
+    /// The same, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far
+    /// fewer of them. Both forms read each other's accumulators.
     pub fn build_exact(self) -> Arc<dyn Aggregator> {
         match self {
             Self::Sum(pointer) => Arc::new(Native(ExactSum(Sum { pointer, worth: Worth::Total }))),

@@ -1,4 +1,5 @@
-//! Functions of the ordered rows of a group: the ranks and `OVER` of SQL. They stand in the place of a processor's aggregator.
+//! Functions of the ordered rows of a group: the ranks and `OVER` of SQL. They stand in the place of a processor's
+//! aggregator.
 //!
 //! Not here: when a group gets its rows, and how its state is stored (`levada_streams`).
 

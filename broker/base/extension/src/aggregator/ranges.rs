@@ -1,4 +1,5 @@
-//! Adds each record to a range of accumulators, as sliding windows need it, without one step for each record and accumulator.
+//! Adds each record to a range of accumulators, as sliding windows need it, without one step for each record and
+//! accumulator.
 
 use std::ops::Range;
 
@@ -8,8 +9,9 @@ use crate::{CallBatch, ModuleCallError};
 
 /// An aggregator that adds a record to consecutive accumulators at once.
 pub trait RangeFold {
-    /// The accumulators after the records of `batch`; none is a new accumulator. `ranges` has the accumulators of each record.
-    /// The result has exactly the bytes that [`fold`](crate::Aggregator::fold) returns for the same records in the same order.
+    /// The accumulators after the records of `batch`; none is a new accumulator. `ranges` has the accumulators of each
+    /// record. The result has exactly the bytes that [`fold`](crate::Aggregator::fold) returns for the same records in
+    /// the same order.
     ///
     /// # Errors
     /// If the call has no result.
@@ -21,8 +23,9 @@ pub trait RangeFold {
     ) -> Result<Vec<Bytes>, ModuleCallError>;
 }
 
-/// Merges each value into all items of its range. An item gets its values in their order, so `merge` must be associative, but
-/// not commutative. The merges for one value grow with the logarithm of the number of items, not with its range.
+/// Merges each value into all items of its range. An item gets its values in their order, so `merge` must be
+/// associative, but not commutative. The merges for one value grow with the logarithm of the number of items, not with
+/// its range.
 pub fn merge_into_ranges<T: Clone>(
     items: &mut [T],
     values: impl IntoIterator<Item = (Range<usize>, T)>,
@@ -39,7 +42,8 @@ pub fn merge_into_ranges<T: Clone>(
 /// A segment tree with lazy propagation. A node is a span of items, and its children are the halves of the span.
 struct SpanTree<'a, T, F> {
     items: &'a mut [T],
-    /// What all items of a span still have to get, at the index of its middle. It is newer than the values of its children.
+    /// What all items of a span still have to get, at the index of its middle. It is newer than the values of its
+    /// children.
     delayed: Vec<Option<T>>,
     merge: F,
 }

@@ -80,8 +80,8 @@ pub fn read_assignment(
     Ok(assignment)
 }
 
-/// Checks that an assignment contains every subscribed partition exactly once, each for a member that subscribes to its topic,
-/// and nothing else.
+/// Checks that an assignment contains every subscribed partition exactly once, each for a member that subscribes to its
+/// topic, and nothing else.
 ///
 /// # Errors
 /// The first error, in the order of the assignment; missing partitions come last.

@@ -11,24 +11,25 @@ mod unequal;
 pub(super) const STICKY_NAME: &str = "sticky";
 pub(super) const COOPERATIVE_STICKY_NAME: &str = "cooperative-sticky";
 
-/// Distributes partitions as evenly as the subscriptions allow, and moves few of them (Kafka's `StickyAssignor`, KIP-54).
+/// Distributes partitions as evenly as the subscriptions allow, and moves few of them (Kafka's `StickyAssignor`,
+/// KIP-54).
 ///
-/// Even means: no partition, and no chain of partitions between members, can move from a member to another one that has at
-/// least two less. If all members have the same subscriptions, the numbers differ by at most one.
+/// Even means: no partition, and no chain of partitions between members, can move from a member to another one that has
+/// at least two less. If all members have the same subscriptions, the numbers differ by at most one.
 ///
-/// Sticky means: if all members have the same subscriptions, as many partitions as possible stay with their owners. When a
-/// member leaves, only its partitions move; when one joins, only those that it gets. With different subscriptions, each step
-/// moves as few owned partitions as possible, and partitions return to their owners if no other owner loses any. This is close
-/// to the minimum, but not always the minimum.
+/// Sticky means: if all members have the same subscriptions, as many partitions as possible stay with their owners.
+/// When a member leaves, only its partitions move; when one joins, only those that it gets. With different
+/// subscriptions, each step moves as few owned partitions as possible, and partitions return to their owners if no
+/// other owner loses any. This is close to the minimum, but not always the minimum.
 ///
 /// If two members claim the same partition, neither claim counts. Claims to unknown partitions, or to topics without a
 /// subscription, are ignored.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StickyAssignor;
 
-/// The same distribution as [`StickyAssignor`]. As in Kafka, the names differ in how a classic group changes its assignment.
-/// With `sticky`, all members stop and start again. With `cooperative-sticky`, they continue to read what they keep and release
-/// the rest first (KIP-429). This is the coordinator's part, which does it for both names.
+/// The same distribution as [`StickyAssignor`]. As in Kafka, the names differ in how a classic group changes its
+/// assignment. With `sticky`, all members stop and start again. With `cooperative-sticky`, they continue to read what
+/// they keep and release the rest first (KIP-429). This is the coordinator's part, which does it for both names.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CooperativeStickyAssignor;
 
@@ -112,8 +113,8 @@ fn share_equal(board: &Board, members: &[Member], claims: &[Option<Member>]) -> 
     owners
 }
 
-/// The number of partitions for each member. All numbers are equal; a remainder goes first to members that already own more,
-/// then to the first members.
+/// The number of partitions for each member. All numbers are equal; a remainder goes first to members that already own
+/// more, then to the first members.
 fn quotas(board: &Board, members: &[Member], claims: &[Option<Member>], partitions: usize) -> Vec<usize> {
     let mut owned = vec![0_usize; board.members()];
     claims.iter().flatten().for_each(|member| owned[*member] += 1);

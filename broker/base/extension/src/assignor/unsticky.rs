@@ -5,9 +5,10 @@ use super::{Assignment, Assignor, AssignorError, AssignorInput};
 
 pub(super) const RANGE_NAME: &str = "range";
 
-/// Kafka's `RangeAssignor`: each subscriber gets a consecutive range of each topic's partitions, in the order of the members.
-/// If the numbers are not equal, the first ranges have one partition more. Topics with the same subscribers and the same number
-/// of partitions have the same ranges. So a member owns the same partition numbers of each, as joins by key need.
+/// Kafka's `RangeAssignor`: each subscriber gets a consecutive range of each topic's partitions, in the order of the
+/// members. If the numbers are not equal, the first ranges have one partition more. Topics with the same subscribers
+/// and the same number of partitions have the same ranges. So a member owns the same partition numbers of each, as
+/// joins by key need.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RangeAssignor;
 

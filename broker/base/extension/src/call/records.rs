@@ -75,8 +75,8 @@ impl<'a> CallRecord<'a> {
         found
     }
 
-    /// Appends the record with another key and value, and without the headers of these names. The section must have the base offset
-    /// and timestamp of the record's own.
+    /// Appends the record with another key and value, and without the headers of these names. The section must have the
+    /// base offset and timestamp of the record's own.
     pub fn write_with(&self, [key, value]: [Option<&[u8]>; 2], removed: &[&str], records: &mut Vec<u8>) {
         let mut rewritten = Vec::new();
         if !removed.is_empty()

@@ -11,8 +11,9 @@ const SECTION_HEAD_BYTES: usize = 40;
 const PARTS: [Fields; 3] = [Fields::KEY, Fields::VALUE, Fields::HEADERS];
 
 impl CallBatch {
-    /// Encodes the batch for a module that reads `fields`. Usually the record sections are copied unchanged. If the module does
-    /// not read values, which are mostly the largest part, all records are encoded again with only the requested parts.
+    /// Encodes the batch for a module that reads `fields`. Usually the record sections are copied unchanged. If the
+    /// module does not read values, which are mostly the largest part, all records are encoded again with only the
+    /// requested parts.
     ///
     /// # Errors
     /// If the records must be encoded again and one is malformed.

@@ -172,8 +172,8 @@ pub struct ModuleResultLimits {
     pub emitted_records_max: usize,
     /// Records that replace others, in the whole result.
     pub emitted_in_all_max: usize,
-    /// Bytes of the new parts of one record, and of one value of an aggregator. The target topic has its own limit for the
-    /// whole record.
+    /// Bytes of the new parts of one record, and of one value of an aggregator. The target topic has its own limit for
+    /// the whole record.
     pub record_bytes_max: usize,
     pub reason_bytes_max: usize,
     /// Bytes of an accumulator. Each use has its own lower limit.

@@ -37,8 +37,8 @@ struct ObjectVisitor<T>(PhantomData<T>);
 /// Encodes events for a module that reads `fields` of their records.
 ///
 /// # Errors
-/// The first record without a JSON form. A value must be JSON even if the module does not read it, so that a processor treats
-/// its input alike with every version of its module.
+/// The first record without a JSON form. A value must be JSON even if the module does not read it, so that a processor
+/// treats its input alike with every version of its module.
 pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, JsonFormError> {
     let mut text = Vec::with_capacity(256 * events.events.len());
     text.push(b'[');
@@ -115,7 +115,8 @@ pub fn encode_states(states: &[&[u8]]) -> String {
     format!("[{}]", String::from_utf8_lossy(&states.join(&b',')))
 }
 
-/// Reads and checks the result of `migrate` for `count` states. The [processor](crate::StatefulAggregator) checks their sizes.
+/// Reads and checks the result of `migrate` for `count` states. The [processor](crate::StatefulAggregator) checks their
+/// sizes.
 ///
 /// # Errors
 /// The first error in the result. Null is one: a function that forgets to return a value must not delete all states.

@@ -19,8 +19,8 @@ use crate::{CallBatch, CallHeader, EmittedRecord, Fields, MalformedRecord, Part,
 /// Why a batch has no JSON form.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum JsonFormError {
-    /// A requested part of a record cannot be JSON. The caller must handle this record separately; the others can be sent
-    /// again.
+    /// A requested part of a record cannot be JSON. The caller must handle this record separately; the others can be
+    /// sent again.
     #[error("the {part} of record {place} in the call is not valid {wanted}")]
     Record {
         /// The index of the record.
@@ -92,12 +92,12 @@ pub(super) struct Written<'a> {
     timestamp: Option<i64>,
 }
 
-/// An array that stops reading after `MAX` items and one more, which shows that there are too many. An item may need a few
-/// bytes in the result, but a hundred in memory.
+/// An array that stops reading after `MAX` items and one more, which shows that there are too many. An item may need a
+/// few bytes in the result, but a hundred in memory.
 pub(super) struct Few<T, const MAX: usize>(pub(super) Vec<T>);
 
-/// Encodes the batch as JSON for a module that reads `fields`. Values are inserted unchanged. They are checked first, so that
-/// no value can end its own field and add others.
+/// Encodes the batch as JSON for a module that reads `fields`. Values are inserted unchanged. They are checked first,
+/// so that no value can end its own field and add others.
 ///
 /// # Errors
 /// The first record without a JSON form.
@@ -178,7 +178,8 @@ fn utf8<'a>(place: usize, part: &'static str, bytes: &'a [u8]) -> Result<&'a str
     std::str::from_utf8(bytes).map_err(|_| JsonFormError::Record { place, part, wanted: "UTF-8" })
 }
 
-/// Stops reading after `records` verdicts and one more, which shows that there are too many, and after `emitted_max` records.
+/// Stops reading after `records` verdicts and one more, which shows that there are too many, and after `emitted_max`
+/// records.
 struct AtMost {
     records: usize,
     emitted_max: usize,

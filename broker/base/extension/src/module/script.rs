@@ -7,7 +7,8 @@ const HEAD_START: &str = "// ";
 
 /// A text in JavaScript, and the module that runs it.
 ///
-/// Its bytes begin with a comment that names the interpreter. So a digest stands for one behaviour, as that of a built module does.
+/// Its bytes begin with a comment that names the interpreter. So a digest stands for one behaviour, as that of a built
+/// module does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Script {
     /// The digest of the interpreter.

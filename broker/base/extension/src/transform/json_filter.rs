@@ -45,8 +45,8 @@ impl JsonFilter {
         !self.tests.contains(&JsonTest::Exists(false))
     }
 
-    /// Whether this JSON text at the path is of a kind that can meet the conditions. If no record has one, the filter is
-    /// probably mistyped.
+    /// Whether this JSON text at the path is of a kind that can meet the conditions. If no record has one, the filter
+    /// is probably mistyped.
     pub fn can_compare(&self, found: Option<&str>) -> bool {
         let is_text = found.is_some_and(|found| found.starts_with('"'));
         self.tests.iter().all(|test| match test {

@@ -1,5 +1,5 @@
-//! The built-in step that picks and sets fields of JSON values. It parses only the objects that it changes, so all other
-//! values keep their text.
+//! The built-in step that picks and sets fields of JSON values. It parses only the objects that it changes, so all
+//! other values keep their text.
 
 use levada_model::json;
 use thiserror::Error;
@@ -43,8 +43,8 @@ enum Node<'a> {
 }
 
 impl JsonMap {
-    /// A map that keeps the fields of `pick` (none: all fields), and then sets those of `set` in order. Missing objects on
-    /// the path to a field are created. The caller limits the depth of the pointers.
+    /// A map that keeps the fields of `pick` (none: all fields), and then sets those of `set` in order. Missing objects
+    /// on the path to a field are created. The caller limits the depth of the pointers.
     pub fn new(pick: Option<Vec<JsonPointer>>, set: Vec<(JsonPointer, MappedValue)>) -> Self {
         let keeps_all = pick.is_none();
         let picked = pick.into_iter().flatten().map(|pointer| (pointer.clone(), MappedValue::Input(pointer)));

@@ -1,5 +1,5 @@
-//! Limits the records that one call may emit. A module can refer to an input record with one byte, and the broker must then
-//! store the whole record. So the broker counts the size before it creates the records.
+//! Limits the records that one call may emit. A module can refer to an input record with one byte, and the broker must
+//! then store the whole record. So the broker counts the size before it creates the records.
 
 use bytes::Bytes;
 use levada_model::{Header, Record, Timestamp, limits};
@@ -23,7 +23,8 @@ impl OutputRoom {
     /// Reserves space for the verdict on `input`, which has index `item` in the call. Reserves nothing if it fails.
     ///
     /// # Errors
-    /// [`ModuleResultError::TooMany`] if the space is not enough, [`ModuleResultError::Timestamp`] if a timestamp is out of range.
+    /// [`ModuleResultError::TooMany`] if the space is not enough, [`ModuleResultError::Timestamp`] if a timestamp is
+    /// out of range.
     pub fn take(&mut self, item: usize, input: &Record, verdict: &Verdict) -> Result<(), ModuleResultError> {
         if let Verdict::Emit(emitted) = verdict {
             emitted.iter().try_for_each(|emitted| check_timestamp(item, emitted))?;

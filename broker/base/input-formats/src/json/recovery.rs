@@ -1,5 +1,5 @@
-//! Finds where an invalid value ends. An invalid line of NDJSON must cost only that line. But the lines of an invalid indented
-//! value must not be read as values, although some of them are valid JSON.
+//! Finds where an invalid value ends. An invalid line of NDJSON must cost only that line. But the lines of an invalid
+//! indented value must not be read as values, although some of them are valid JSON.
 
 use super::fault::Fault;
 use super::nesting::Nesting;
@@ -9,8 +9,8 @@ use crate::source::Source;
 /// Cut lines of NDJSON and the line after them can look like the start of one value, for at most this many lines.
 const CUT_LINES_MAX: usize = 3;
 
-/// Moves the source to after the invalid value that begins in `lines`, which were read last. Returns the value's last line and
-/// its bytes, up to about `bytes_max`. None if it has only one line.
+/// Moves the source to after the invalid value that begins in `lines`, which were read last. Returns the value's last
+/// line and its bytes, up to about `bytes_max`. None if it has only one line.
 pub(super) fn skip_value(
     source: &mut Source<'_>,
     lines: &[u8],

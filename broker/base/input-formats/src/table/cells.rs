@@ -1,5 +1,5 @@
-//! Decides whether a cell is a number, a boolean or text. A number keeps its digits. The field of a schema decides. Without one,
-//! what a reader of JSON would change stays text: `007`, `+49`, and integers that a double cannot hold.
+//! Decides whether a cell is a number, a boolean or text. A number keeps its digits. The field of a schema decides.
+//! Without one, what a reader of JSON would change stays text: `007`, `+49`, and integers that a double cannot hold.
 
 use std::collections::HashSet;
 use std::net::Ipv4Addr;
@@ -26,8 +26,8 @@ pub(super) struct Numbers {
 }
 
 impl Numbers {
-    /// Unless the mark is stated, the cells show it that are a number with only one of the marks. Each cell comes after the
-    /// name of its column.
+    /// Unless the mark is stated, the cells show it that are a number with only one of the marks. Each cell comes after
+    /// the name of its column.
     pub(super) fn detect<'a>(
         stated: Option<DecimalMark>,
         delimiter: u8,

@@ -43,7 +43,8 @@ pub(super) fn of_header(names: &[String], options: &CsvOptions) -> Result<Vec<Co
     Ok(columns)
 }
 
-/// The exact name counts first. Otherwise `Zip Code` and `zipCode` fill the field `zip_code`, if no other column or field could be meant.
+/// The exact name counts first. Otherwise `Zip Code` and `zipCode` fill the field `zip_code`, if no other column or
+/// field could be meant.
 fn match_fields(columns: &mut [Column], schema: &CsvSchema) {
     let fields = &schema.fields;
     let exact: HashMap<_, _> = fields.iter().map(|field| (field.name.as_str(), field)).collect();

@@ -90,8 +90,8 @@ fn declared_delimiter(sample: &[u8]) -> Option<u8> {
     }
 }
 
-/// The rows from a line on that are not empty, without Excel's `sep=` and PowerShell's `#TYPE` before them. Also the error of
-/// the first row that cannot be read.
+/// The rows from a line on that are not empty, without Excel's `sep=` and PowerShell's `#TYPE` before them. Also the
+/// error of the first row that cannot be read.
 fn read_rows(sample: &[u8], delimiter: u8, quoting: Quoting, from_line: u64) -> (Vec<Row>, Option<InputError>) {
     let mut reader = Rows::new(Source::new(sample), delimiter, quoting, usize::MAX);
     let mut rows = Vec::new();

@@ -11,7 +11,8 @@ use crate::error::quoted;
 
 /// Most columns that get a note.
 const NOTES_MAX: usize = 10;
-/// What programs write for a missing value. Unlike `NULL` and `\N`, these are often meant as text: `NA` is also Namibia.
+/// What programs write for a missing value. Unlike `NULL` and `\N`, these are often meant as text: `NA` is also
+/// Namibia.
 const MISSING: [&str; 9] = ["NA", "N/A", "#N/A", "NaN", "None", "nil", "null", "(null)", "-"];
 
 /// Gives the first note of each column.
@@ -95,8 +96,8 @@ impl Notes {
     }
 }
 
-/// Two stray quotes in one column, such as an opening quote and an inch sign, make one valid cell of the rows between them. That
-/// cell has exactly the delimiters of these rows. Prose has commas and semicolons by chance.
+/// Two stray quotes in one column, such as an opening quote and an inch sign, make one valid cell of the rows between
+/// them. That cell has exactly the delimiters of these rows. Prose has commas and semicolons by chance.
 fn joins_rows(text: &str, delimiter: u8, width: usize) -> bool {
     let line_breaks = text.lines().count().saturating_sub(1);
     let delimiters = text.matches(char::from(delimiter));

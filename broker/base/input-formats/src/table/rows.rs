@@ -68,7 +68,8 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// Adds the next line with its CR or LF to the row that begins in `row_line`. Returns false at the end of the input.
+    /// Adds the next line with its CR or LF to the row that begins in `row_line`. Returns false at the end of the
+    /// input.
     fn read_line(&mut self, row: &mut Vec<u8>, row_line: u64) -> Result<bool, InputError> {
         let start = row.len();
         loop {

@@ -14,8 +14,8 @@ fn options(format: Format) -> Options {
     Options { format, ..Options::default() }
 }
 
-/// Each value as text. An error begins with `!`, or with `!!` if it ends the input. The result must not depend on how the input
-/// is cut into reads.
+/// Each value as text. An error begins with `!`, or with `!!` if it ends the input. The result must not depend on how
+/// the input is cut into reads.
 fn read_with(input: impl AsRef<[u8]>, options: &Options) -> Vec<String> {
     let whole = read_from(input.as_ref(), options);
     assert_eq!(read_from(ByteByByte(input.as_ref()), options), whole);

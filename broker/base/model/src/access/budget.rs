@@ -1,7 +1,7 @@
 //! A budget of bytes that many holders share: all requests of a server, all logs, or all tail caches.
 //!
-//! It counts, and the holders decide who gives bytes back. Logs and tail caches drop their oldest entries. A request gets less or
-//! is rejected: it never waits, and small amounts always pass, so that one client cannot block others.
+//! It counts, and the holders decide who gives bytes back. Logs and tail caches drop their oldest entries. A request
+//! gets less or is rejected: it never waits, and small amounts always pass, so that one client cannot block others.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,7 +27,8 @@ pub struct ByteBudget {
 #[derive(Debug, Default)]
 struct Total {
     used: AtomicUsize,
-    /// What principals have beyond the largest share, through small amounts or one huge amount. It takes nothing from the reserve.
+    /// What principals have beyond the largest share, through small amounts or one huge amount. It takes nothing from
+    /// the reserve.
     beyond_shares: AtomicUsize,
     bytes_max: usize,
     free_bytes: usize,
@@ -83,8 +84,8 @@ impl ByteBudget {
         HeldBytes { budget: self.clone(), bytes: 0 }
     }
 
-    /// A new user with up to `wanted` bytes. It gets `usual` bytes while they are free. It gets more only from the first half
-    /// of the limit: half of what is left there. So large requests leave memory for small ones.
+    /// A new user with up to `wanted` bytes. It gets `usual` bytes while they are free. It gets more only from the
+    /// first half of the limit: half of what is left there. So large requests leave memory for small ones.
     pub fn share(&self, wanted: usize, usual: usize) -> HeldBytes {
         let Total { used, bytes_max, free_bytes, .. } = &*self.total;
         let mut bytes = 0;
@@ -98,8 +99,8 @@ impl ByteBudget {
         HeldBytes { budget: self.clone(), bytes }
     }
 
-    /// Whether all users together exceed the limit, or those of the principal its share. Caches that free their own oldest
-    /// entries use this after they have grown.
+    /// Whether all users together exceed the limit, or those of the principal its share. Caches that free their own
+    /// oldest entries use this after they have grown.
     pub fn is_exceeded(&self) -> bool {
         let (own, allowed) = self.own_and_allowed(self.used_bytes());
         own > allowed
@@ -176,9 +177,9 @@ impl HeldBytes {
         self.budget.join()
     }
 
-    /// Sets the size. Returns false if it grows, is not small, and the others have reached the limit. The size counts in any
-    /// case, until the caller gives it back. One user may exceed the limit, so that a request larger than the limit is
-    /// possible.
+    /// Sets the size. Returns false if it grows, is not small, and the others have reached the limit. The size counts
+    /// in any case, until the caller gives it back. One user may exceed the limit, so that a request larger than the
+    /// limit is possible.
     #[must_use = "the caller must give back what does not fit"]
     pub fn set(&mut self, bytes: usize) -> bool {
         let Total { bytes_max, free_bytes, .. } = *self.budget.total;

@@ -1,6 +1,8 @@
-//! How a process divides its memory: the size of each budget. Not here: what counts in a budget (`budget`, and each user).
+//! How a process divides its memory: the size of each budget. Not here: what counts in a budget (`budget`, and each
+//! user).
 //!
-//! Like its cores, the memory belongs to the process and not to one of its parts. So the size is set once, for all of them.
+//! Like its cores, the memory belongs to the process and not to one of its parts. So the size is set once, for all of
+//! them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

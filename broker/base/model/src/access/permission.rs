@@ -72,8 +72,9 @@ pub enum DenialCause {
     GroupsExpired,
     /// The same if the broker has the groups of this owner's last login.
     GroupsOfLastLogin,
-    /// No grant allows a processor to write the default topic of dead letters. Such a grant would also let its owner write to the
-    /// source, through the next redrive, so the message does not recommend it. Only the node that checks a document has this cause.
+    /// No grant allows a processor to write the default topic of dead letters. Such a grant would also let its owner
+    /// write to the source, through the next redrive, so the message does not recommend it. Only the node that checks a
+    /// document has this cause.
     DeadLettersOfProcessor,
     /// The same for a persistent query.
     DeadLettersOfQuery,

@@ -41,7 +41,8 @@ pub struct Login {
     pub expires: Option<Timestamp>,
     /// The groups that a JWT names, each as `group:NAME`.
     pub groups: Vec<String>,
-    /// The topics of a ticket. It may read them, and every other check denies it. Each ticket has this list, even if it is empty.
+    /// The topics of a ticket. It may read them, and every other check denies it. Each ticket has this list, even if it
+    /// is empty.
     pub ticket_topics: Option<Vec<TopicName>>,
     /// The name of a ticket's subject. Each ticket with rights has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -136,8 +137,8 @@ impl Principal {
         self.subject().map_or(self.as_str(), TicketSubject::account)
     }
 
-    /// Whether it is a ticket's maker, from [`ticket_query`](Self::ticket_query) or [`ticket_write`](Self::ticket_write). What it
-    /// reads is more than its client may see.
+    /// Whether it is a ticket's maker, from [`ticket_query`](Self::ticket_query) or
+    /// [`ticket_write`](Self::ticket_write). What it reads is more than its client may see.
     pub fn acts_for_ticket(&self) -> bool {
         self.0.subject.is_some() && self.0.maker.is_none()
     }

@@ -1,7 +1,9 @@
-//! The one rule by which a limit that principals share keeps a reserve: a principal may use three quarters of what the others leave.
+//! The one rule by which a limit that principals share keeps a reserve: a principal may use three quarters of what the
+//! others leave.
 //!
-//! So of 1,000 queries a first principal gets 750, a second 187 of the other 250, and a third 47. The subjects of a principal's
-//! tickets divide its share by the same rule. Not here: the counting (`budget`, and `PermitPool` of the engine).
+//! So of 1,000 queries a first principal gets 750, a second 187 of the other 250, and a third 47. The subjects of a
+//! principal's tickets divide its share by the same rule. Not here: the counting (`budget`, and `PermitPool` of the
+//! engine).
 
 use thiserror::Error;
 
@@ -30,13 +32,14 @@ pub fn share_of(left: usize) -> usize {
     (left - left.div_ceil(4)).max(left.min(1))
 }
 
-/// The most that one subject of tickets may use. Its principal may use `allowed`, and has `of_principal`, of which `own` are the subject's.
+/// The most that one subject of tickets may use. Its principal may use `allowed`, and has `of_principal`, of which
+/// `own` are the subject's.
 pub fn share_of_subject(allowed: usize, of_principal: usize, own: usize) -> usize {
     share_of(allowed.saturating_sub(of_principal.saturating_sub(own)))
 }
 
-/// Checks that a principal may add `new` things to its `own`, while all principals together have `all`. The caller checks the limit
-/// itself.
+/// Checks that a principal may add `new` things to its `own`, while all principals together have `all`. The caller
+/// checks the limit itself.
 ///
 /// # Errors
 /// If that would use the reserve.

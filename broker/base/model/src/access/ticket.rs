@@ -1,4 +1,5 @@
-//! What a ticket names besides topics: its subject, its queries and its writes. Not here: its signature (`levada_access`).
+//! What a ticket names besides topics: its subject, its queries and its writes. Not here: its signature
+//! (`levada_access`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +12,8 @@ use crate::TopicName;
 /// Begins the subject that the broker gives to a ticket without one.
 const OWN_PREFIX: char = '#';
 
-/// The user of a web page, for whom a ticket was made. Subjects of different principals differ, even if their names are equal.
+/// The user of a web page, for whom a ticket was made. Subjects of different principals differ, even if their names are
+/// equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TicketSubject(Arc<str>);
 

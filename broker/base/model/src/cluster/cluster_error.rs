@@ -1,5 +1,5 @@
-//! Why the cluster cannot serve a request now. Partitions, coordinators and the metadata all report this one error, so that
-//! each protocol translates it once.
+//! Why the cluster cannot serve a request now. Partitions, coordinators and the metadata all report this one error, so
+//! that each protocol translates it once.
 
 use std::fmt::Display;
 use std::sync::Arc;

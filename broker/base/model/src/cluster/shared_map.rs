@@ -1,7 +1,8 @@
-//! A sorted map whose clones share what they have in common. So a new version of a large map is cheap, and so is the list of what
-//! differs between two versions.
+//! A sorted map whose clones share what they have in common. So a new version of a large map is cheap, and so is the
+//! list of what differs between two versions.
 //!
-//! The entries are in sorted chunks. A change copies one chunk and the list of chunks: about 300 pointers for 10,000 entries.
+//! The entries are in sorted chunks. A change copies one chunk and the list of chunks: about 300 pointers for 10,000
+//! entries.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -19,7 +20,8 @@ const CHUNK_ENTRIES_MAX: usize = 128;
 /// Sorted, and never empty.
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// A sorted map. Its methods and its serialized form are those of a `BTreeMap`. Keys and values should be cheap to clone.
+/// A sorted map. Its methods and its serialized form are those of a `BTreeMap`. Keys and values should be cheap to
+/// clone.
 pub struct SharedMap<K, V> {
     chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
@@ -126,8 +128,8 @@ impl<K: Ord, V> SharedMap<K, V> {
 }
 
 impl<K: Ord, V> SharedMap<K, Arc<V>> {
-    /// The keys that were inserted, replaced or removed since `old`, in order, each with its old and its new value. Values are
-    /// compared by their pointers. It is cheap if one map comes from a clone of the other.
+    /// The keys that were inserted, replaced or removed since `old`, in order, each with its old and its new value.
+    /// Values are compared by their pointers. It is cheap if one map comes from a clone of the other.
     pub fn changes<'a>(
         &'a self,
         old: &'a Self,

@@ -1,4 +1,5 @@
-//! Numbers of variable length, as in record batches, Kafka's protocol, Avro and Protocol Buffers: seven bits a byte, the lowest first.
+//! Numbers of variable length, as in record batches, Kafka's protocol, Avro and Protocol Buffers: seven bits a byte,
+//! the lowest first.
 //!
 //! Signed numbers are zig-zag encoded, so that small negative numbers are short too.
 

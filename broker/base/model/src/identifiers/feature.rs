@@ -1,8 +1,9 @@
 //! The features that a cluster uses only when all its nodes know them. Not here: the levels of a cluster's nodes
 //! (`levada_replication::Nodes`).
 //!
-//! A feature is something that older nodes cannot read, or would compute in another way: a command, a stored field, a peer call or a
-//! form of records. It has the level of the release that added it. The numbers between these levels were never released.
+//! A feature is something that older nodes cannot read, or would compute in another way: a command, a stored field, a
+//! peer call or a form of records. It has the level of the release that added it. The numbers between these levels were
+//! never released.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -166,7 +167,8 @@ features! {
 #[serde(transparent)]
 pub struct FeatureLevel(u32);
 
-/// What a compiled text needs. It keeps only the feature with the highest level, because a node with that one has the others too.
+/// What a compiled text needs. It keeps only the feature with the highest level, because a node with that one has the
+/// others too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Needs(Option<Feature>);
 

@@ -43,7 +43,8 @@ number! {
     ProducerEpoch(i16)
 }
 number! {
-    /// The number of a batch's first record among those of its producer in one partition. It continues with 0 after `i32::MAX`.
+    /// The number of a batch's first record among those of its producer in one partition. It continues with 0 after
+    /// `i32::MAX`.
     Sequence(i32)
 }
 number! {
@@ -67,7 +68,8 @@ number! {
     SchemaId(u32)
 }
 number! {
-    /// The holder of locks in a queue: one receive, one subscription or one share session. The holder's node draws it at random.
+    /// The holder of locks in a queue: one receive, one subscription or one share session. The holder's node draws it
+    /// at random.
     LockId(u64)
 }
 number! {

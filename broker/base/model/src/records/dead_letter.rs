@@ -36,8 +36,8 @@ pub const ORIGINAL_REQUEST: &str = "original_request";
 pub const ORIGINAL_ID: &str = "original_id";
 /// Header: [`InletOrigin::part`].
 pub const ORIGINAL_PART: &str = "original_part";
-/// Header: how often the record was redriven. It is one of the record's own headers, so it is still there if the record fails
-/// again.
+/// Header: how often the record was redriven. It is one of the record's own headers, so it is still there if the record
+/// fails again.
 pub const REDRIVE_COUNT: &str = "redrive_count";
 
 /// The headers that the broker adds to a dead letter, after the record's own headers.
@@ -217,8 +217,8 @@ pub fn topic_of(source: &TopicName) -> Result<TopicName, NameError> {
 
 /// How many of the last headers the broker has added; 0 if the broker did not create this dead letter.
 ///
-/// The broker's headers are the last ones, each once. [`ERROR`] is the first of them, and [`ORIGINAL_TOPIC`] is always there.
-/// The record's own headers may have the same names.
+/// The broker's headers are the last ones, each once. [`ERROR`] is the first of them, and [`ORIGINAL_TOPIC`] is always
+/// there. The record's own headers may have the same names.
 pub fn added_count<'a>(names: impl DoubleEndedIterator<Item = &'a str>) -> usize {
     let mut run: Vec<&str> = Vec::with_capacity(ADDED.len());
     for name in names.rev() {
@@ -237,8 +237,9 @@ fn last_added(headers: &[Header]) -> &[Header] {
     &headers[headers.len() - added_count(headers.iter().map(|header| header.name.as_str()))..]
 }
 
-/// The indexes of the headers that were added to the original record, which may have headers with the same names. In a dead letter
-/// that another program wrote, these are the last headers with their names, without `group`, because that name is too common.
+/// The indexes of the headers that were added to the original record, which may have headers with the same names. In a
+/// dead letter that another program wrote, these are the last headers with their names, without `group`, because that
+/// name is too common.
 fn added_indexes(headers: &[Header]) -> Vec<usize> {
     let count = added_count(headers.iter().map(|header| header.name.as_str()));
     if count > 0 {

@@ -36,7 +36,8 @@ pub struct QueueReceipt {
 pub struct ReceiptError;
 
 impl QueueReceipt {
-    /// Appends the receipt's text, which is ASCII. A response can have thousands of receipts, and `write!` takes several times as long.
+    /// Appends the receipt's text, which is ASCII. A response can have thousands of receipts, and `write!` takes
+    /// several times as long.
     pub fn write_text(&self, out: &mut Vec<u8>) {
         write_number::<10>(out, self.partition.0.into());
         write_number::<10>(out, self.offset.0);

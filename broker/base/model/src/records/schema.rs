@@ -129,7 +129,8 @@ named! {
 }
 
 named! {
-    /// The setting `wire.format`: the bytes that a topic has where releases below feature level 15 differ from Confluent's code.
+    /// The setting `wire.format`: the bytes that a topic has where releases below feature level 15 differ from
+    /// Confluent's code.
     WireFormat {
         /// Those of Confluent's code.
         #[default]
@@ -233,7 +234,8 @@ impl Subject {
         if self.as_str().ends_with("-key") { RecordPart::Key } else { RecordPart::Value }
     }
 
-    /// The topic whose permissions the subject has: its name without `-key` or `-value`, with `_` for forbidden characters.
+    /// The topic whose permissions the subject has: its name without `-key` or `-value`, with `_` for forbidden
+    /// characters.
     pub fn topic(&self) -> TopicName {
         let name = self.as_str();
         let name = name.strip_suffix("-key").or_else(|| name.strip_suffix("-value")).unwrap_or(name);

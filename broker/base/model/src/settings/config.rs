@@ -1,9 +1,9 @@
-//! The configuration of a topic. One table has the rule, the default and the effect of each setting. The names are Kafka's
-//! where Kafka has the setting.
+//! The configuration of a topic. One table has the rule, the default and the effect of each setting. The names are
+//! Kafka's where Kafka has the setting.
 //!
-//! The settings are stored as they were sent; the values in use are computed from them and the defaults. Every setting has an
-//! effect. Not here: the settings that only Kafka has (`kafka_settings`), the rules of tiers and tables (`stored`), and the
-//! settings of queues (`queue`).
+//! The settings are stored as they were sent; the values in use are computed from them and the defaults. Every setting
+//! has an effect. Not here: the settings that only Kafka has (`kafka_settings`), the rules of tiers and tables
+//! (`stored`), and the settings of queues (`queue`).
 //!
 //! The file is long because the table, its checks and the values in use change together.
 

@@ -1,5 +1,5 @@
-//! Topic settings of Kafka that change nothing here. MirrorMaker and deployment tools copy them from topic to topic, so the
-//! broker stores and returns them, as texts. Not here: the settings with an effect (`config`).
+//! Topic settings of Kafka that change nothing here. MirrorMaker and deployment tools copy them from topic to topic, so
+//! the broker stores and returns them, as texts. Not here: the settings with an effect (`config`).
 
 use serde_json::Value;
 
@@ -12,8 +12,8 @@ const NO_LIMIT: &str = "9223372036854775807";
 /// A topic setting that only Kafka has.
 pub struct KafkaSetting {
     pub name: &'static str,
-    /// For a setting that promises a behaviour: the value that describes this broker. None for a setting that only tunes
-    /// Kafka, which may have any value.
+    /// For a setting that promises a behaviour: the value that describes this broker. None for a setting that only
+    /// tunes Kafka, which may have any value.
     pub only_value: Option<&'static str>,
 }
 

@@ -94,7 +94,8 @@ impl TableSchema {
         Self::new(columns.map(|(name, kind)| TableColumn { name: name.to_owned(), kind }).collect())
     }
 
-    /// The columns of a schema that a topic has. An earlier release may have accepted it without following its references.
+    /// The columns of a schema that a topic has. An earlier release may have accepted it without following its
+    /// references.
     ///
     /// # Errors
     /// As for [`parse`](Self::parse).
@@ -102,8 +103,8 @@ impl TableSchema {
         Self::parse(schema).or_else(|error| Self::parse_plain(schema).ok_or(error))
     }
 
-    /// The columns that nodes below feature level 14 find: only the schema's own properties, with their own types. None if it has
-    /// no such properties, or they reject it.
+    /// The columns that nodes below feature level 14 find: only the schema's own properties, with their own types. None
+    /// if it has no such properties, or they reject it.
     pub fn parse_plain(schema: &Value) -> Option<Self> {
         let properties = schema["properties"].as_object()?;
         if schema.to_string().len() > TABLE_SCHEMA_BYTES_MAX {

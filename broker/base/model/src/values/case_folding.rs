@@ -1,5 +1,5 @@
-//! The work to compile a regular expression that ignores case. The compiler visits each character of a class, and cannot be
-//! interrupted: `(?i)[\s\S]` takes about 50 ms. So this estimates the work from the syntax, before it begins.
+//! The work to compile a regular expression that ignores case. The compiler visits each character of a class, and
+//! cannot be interrupted: `(?i)[\s\S]` takes about 50 ms. So this estimates the work from the syntax, before it begins.
 
 use std::convert::Infallible;
 

@@ -1,5 +1,6 @@
-//! The logical types of Kafka Connect and Debezium: their names, and what their values mean. It works on decoded JSON, so it is the
-//! same for Avro, Protobuf, JSON Schema and JSON with a `payload`. Not here: where each of these formats has the name of a type.
+//! The logical types of Kafka Connect and Debezium: their names, and what their values mean. It works on decoded JSON,
+//! so it is the same for Avro, Protobuf, JSON Schema and JSON with a `payload`. Not here: where each of these formats
+//! has the name of a type.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +66,8 @@ impl ConnectType {
         })
     }
 
-    /// The type for which the converter of Protobuf writes the message with this full name. It drops the names of other types.
+    /// The type for which the converter of Protobuf writes the message with this full name. It drops the names of other
+    /// types.
     pub fn of_message(name: &str) -> Option<Self> {
         match name {
             "google.type.Date" => Some(Self::DateFields),
@@ -75,7 +77,8 @@ impl ConnectType {
         }
     }
 
-    /// The time that a value means. A time of day is on the first day of 1970. None for a decimal, and for JSON that does not fit.
+    /// The time that a value means. A time of day is on the first day of 1970. None for a decimal, and for JSON that
+    /// does not fit.
     pub fn time(self, json: &str) -> Option<ExactTime> {
         let (number, counting) = match self {
             Self::Decimal(_) | Self::VariableDecimal => return None,
@@ -87,7 +90,8 @@ impl ConnectType {
         TimeReading::of_integer(number, counting).ok()?.certain().ok()
     }
 
-    /// Writes the JSON number that a value means. None for a time, and for JSON that does not fit; then `out` can have a part.
+    /// Writes the JSON number that a value means. None for a time, and for JSON that does not fit; then `out` can have
+    /// a part.
     pub fn write_number(self, json: &str, out: &mut Vec<u8>) -> Option<()> {
         let (string, scale): (_, i32) = match self {
             Self::Decimal(scale) => (json, scale.into()),

@@ -1,6 +1,8 @@
-//! The one reader of a row of CSV (RFC 4180), for files and for SQL's format `DELIMITED`. Not here: headers, and how a cell becomes JSON.
+//! The one reader of a row of CSV (RFC 4180), for files and for SQL's format `DELIMITED`. Not here: headers, and how a
+//! cell becomes JSON.
 //!
-//! The `csv` crate does not serve: it does not report which cells had quotes, and it drops misplaced quotes without an error.
+//! The `csv` crate does not serve: it does not report which cells had quotes, and it drops misplaced quotes without an
+//! error.
 
 use std::borrow::Cow;
 
@@ -50,7 +52,8 @@ pub enum CellKind {
     Boolean,
     /// Arrays or objects, as JSON text.
     Nested,
-    /// A union of strings and other types. A cell is what its text shows if the union has that type, and otherwise a string.
+    /// A union of strings and other types. A cell is what its text shows if the union has that type, and otherwise a
+    /// string.
     TextOr {
         /// Whether it has whole numbers.
         integers: bool,

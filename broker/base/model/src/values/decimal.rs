@@ -1,5 +1,5 @@
-//! Decimals as Avro and Kafka Connect store them: an integer in big-endian two's complement, which is divided by 10 to the power
-//! of a scale. Not here: arithmetic.
+//! Decimals as Avro and Kafka Connect store them: an integer in big-endian two's complement, which is divided by 10 to
+//! the power of a scale. Not here: arithmetic.
 
 use std::iter::repeat_n;
 

@@ -1,5 +1,6 @@
-//! The one reader of JSON in records. It reads in place and without recursion: one pass checks a value and finds its members.
-//! Produces, reads, filters, aggregates, SQL and tables all use it. UTF-8 and strings are checked with vector instructions.
+//! The one reader of JSON in records. It reads in place and without recursion: one pass checks a value and finds its
+//! members. Produces, reads, filters, aggregates, SQL and tables all use it. UTF-8 and strings are checked with vector
+//! instructions.
 //!
 //! The file is long because it has the whole grammar of JSON, with the searches that make the reader fast.
 
@@ -126,7 +127,8 @@ pub fn string(json: &str) -> Option<Cow<'_, str>> {
     Some(if plain_length(raw.as_bytes()) < raw.len() { unescape(raw) } else { raw.into() })
 }
 
-/// What a valid value is as a key or a time: the text of a string, and the unchanged JSON of another value. None for null.
+/// What a valid value is as a key or a time: the text of a string, and the unchanged JSON of another value. None for
+/// null.
 pub fn text(json: &str) -> Option<Cow<'_, str>> {
     (json != "null").then(|| string(json).unwrap_or(json.into()))
 }
@@ -181,7 +183,8 @@ impl<'a> Cursor<'a> {
         self.value(JSON_DEPTH_MAX)
     }
 
-    /// Takes the next value if it is an object, and returns whether it is one. `read` gets each name, and must take its value.
+    /// Takes the next value if it is an object, and returns whether it is one. `read` gets each name, and must take its
+    /// value.
     ///
     /// # Errors
     /// The first one of the text or of `read`.
@@ -404,7 +407,8 @@ impl<'a> Cursor<'a> {
         if self.at > start { Ok(()) } else { Err(self.error("expected a digit")) }
     }
 
-    /// A position up to which `mark` marks no byte. It is that of the next marked byte, unless that is far or the text is short.
+    /// A position up to which `mark` marks no byte. It is that of the next marked byte, unless that is far or the text
+    /// is short.
     #[inline(always)]
     fn skip_unmarked(&self, mark: impl Fn([u8; 16]) -> u8x16) -> usize {
         let bytes = self.text.as_bytes();
@@ -419,7 +423,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The position after the value at `at`. It has a cursor of its own, so that neither this one nor the caller's must be in memory.
+/// The position after the value at `at`. It has a cursor of its own, so that neither this one nor the caller's must be
+/// in memory.
 #[inline(never)]
 fn value_end(text: &str, at: usize, depth_max: usize) -> Result<usize, JsonError> {
     let mut cursor = Cursor { text, at };
@@ -504,7 +509,8 @@ fn mark_non_digits(bytes: [u8; 16]) -> u8x16 {
     digits.max(u8x16::splat(10)).simd_eq(digits)
 }
 
-/// The text between the quotes of a valid string. Half of a surrogate pair, as a cut JavaScript string has it, gives U+FFFD.
+/// The text between the quotes of a valid string. Half of a surrogate pair, as a cut JavaScript string has it, gives
+/// U+FFFD.
 fn unescape(mut raw: &str) -> Cow<'static, str> {
     let mut text = String::with_capacity(raw.len());
     let mut units = Vec::new();

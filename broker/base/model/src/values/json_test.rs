@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A condition for a JSON value. Numbers are compared by value (1 equals 1.0, and 64-bit integers are exact), texts by their
-/// UTF-8 bytes. Only `Less` and `Greater` read a number in quotes.
+/// A condition for a JSON value. Numbers are compared by value (1 equals 1.0, and 64-bit integers are exact), texts by
+/// their UTF-8 bytes. Only `Less` and `Greater` read a number in quotes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JsonTest {

@@ -1,5 +1,5 @@
-//! The one reader of numbers, booleans and bytes in records: in JSON, in a JSON string, in a key or in a cell of CSV. Not here:
-//! the decimal commas of spreadsheets, which `levada_input_formats` turns into JSON first.
+//! The one reader of numbers, booleans and bytes in records: in JSON, in a JSON string, in a key or in a cell of CSV.
+//! Not here: the decimal commas of spreadsheets, which `levada_input_formats` turns into JSON first.
 
 use std::cmp::Ordering;
 

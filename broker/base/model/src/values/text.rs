@@ -21,8 +21,8 @@ impl Unmarked for [u8] {
     }
 }
 
-/// Whether a character is white space, a byte order mark, or a space without width. A copy from a web page often has these
-/// around a value.
+/// Whether a character is white space, a byte order mark, or a space without width. A copy from a web page often has
+/// these around a value.
 pub fn is_blank(char: char) -> bool {
     char.is_whitespace() || matches!(char, '\u{feff}' | '\u{200b}' | '\u{2060}')
 }

@@ -1,6 +1,7 @@
 //! The one reader of times as people and programs write them: numbers in a unit, and dates. Not here: the clock.
 //!
-//! jiff's own timestamps end on 9999-12-30, and databases write 9999-12-31 for "no end". So this file uses only its civil times.
+//! jiff's own timestamps end on 9999-12-30, and databases write 9999-12-31 for "no end". So this file uses only its
+//! civil times.
 
 mod reading;
 
@@ -99,8 +100,8 @@ impl TimeError {
 impl TimeUnit {
     const ALL: [Self; 4] = [Self::Seconds, Self::Milliseconds, Self::Microseconds, Self::Nanoseconds];
 
-    /// The time of a decimal number, which may have a fraction and an exponent. It is exact, and rounded down to a millisecond.
-    /// None if the text is no number, or the time has more than 64 bits.
+    /// The time of a decimal number, which may have a fraction and an exponent. It is exact, and rounded down to a
+    /// millisecond. None if the text is no number, or the time has more than 64 bits.
     fn parse_number(self, text: &str) -> Option<Timestamp> {
         if self == Self::Milliseconds
             && let Ok(ms) = text.parse()
@@ -175,8 +176,8 @@ impl Timestamp {
     }
 }
 
-/// The time of a date: ISO 8601, and what mail, web servers, databases, spreadsheets and the usual languages write. Without a zone
-/// it is UTC, and without a time of day it is midnight.
+/// The time of a date: ISO 8601, and what mail, web servers, databases, spreadsheets and the usual languages write.
+/// Without a zone it is UTC, and without a time of day it is midnight.
 ///
 /// # Errors
 /// If the text is no date, or could mean several.
@@ -184,7 +185,8 @@ pub fn parse_date(text: &str) -> Result<Timestamp, TimeError> {
     parse_date_ns(text).map(|ns| Timestamp(ns.div_euclid(NS_PER_MS) as i64))
 }
 
-/// A span of time for a message, such as `840 ms`, `1.5 s` or `10 h 23 min`. From a minute on it has two units, and is rounded up.
+/// A span of time for a message, such as `840 ms`, `1.5 s` or `10 h 23 min`. From a minute on it has two units, and is
+/// rounded up.
 pub fn span_text(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
     for pair in UNITS.windows(2) {

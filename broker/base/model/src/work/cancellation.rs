@@ -1,7 +1,7 @@
 //! Long computing that lets other threads pass, and that can be cancelled.
 //!
-//! The work only marks its steps, with [`cancellation_point`]. The code that runs it decides what happens there. A cancellation unwinds the
-//! stack, so loops such as a sort need no result type for it.
+//! The work only marks its steps, with [`cancellation_point`]. The code that runs it decides what happens there. A
+//! cancellation unwinds the stack, so loops such as a sort need no result type for it.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -32,8 +32,8 @@ struct Cancellation(usize);
 
 /// Runs work that offers its core to waiting threads. It must hold no lock that requests need.
 ///
-/// A thread that wakes on a busy core may wait for the system's next tick, which is up to 4 ms, and a request wakes several threads.
-/// A low priority does not end that wait, and would stop the work for as long as the machine is busy.
+/// A thread that wakes on a busy core may wait for the system's next tick, which is up to 4 ms, and a request wakes
+/// several threads. A low priority does not end that wait, and would stop the work for as long as the machine is busy.
 pub fn in_background<T>(work: impl FnOnce() -> T) -> T {
     let mut began = Instant::now();
     let offer_core = move || {
@@ -46,8 +46,8 @@ pub fn in_background<T>(work: impl FnOnce() -> T) -> T {
     run_while(offer_core, work).expect("the check never cancels")
 }
 
-/// Runs work, and calls `check` between its steps. The check may block. If it returns false, the work ends there without a result,
-/// and the caller must discard what the work has changed.
+/// Runs work, and calls `check` between its steps. The check may block. If it returns false, the work ends there
+/// without a result, and the caller must discard what the work has changed.
 pub fn run_while<T>(check: impl FnMut() -> bool + 'static, work: impl FnOnce() -> T) -> Option<T> {
     let own = Cancellation(CHECKS.with_borrow(Vec::len));
     CHECKS.with_borrow_mut(|checks| checks.push(Box::new(check)));
@@ -68,8 +68,8 @@ pub fn run_briefly<T>(time_max: Duration, work: impl FnOnce() -> T) -> Option<T>
     run_while(move || !IS_STEP_LONG.get() && Instant::now() < end, work)
 }
 
-/// Marks a short step of a long loop, such as one record. The work may pause here, so it must hold no lock that other such work
-/// needs. If the work is cancelled, this call does not return: it unwinds the stack to [`run_while`].
+/// Marks a short step of a long loop, such as one record. The work may pause here, so it must hold no lock that other
+/// such work needs. If the work is cancelled, this call does not return: it unwinds the stack to [`run_while`].
 #[inline]
 pub fn cancellation_point() {
     let count = STEP_COUNT.get().wrapping_add(1);

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Tick, Timestamp, Vital};
 
-/// The time of day is for what is stored or shown. Sessions and other leases count ticks, so that a change of the time of day
-/// does not end them. The runtime measures the waits of single requests.
+/// The time of day is for what is stored or shown. Sessions and other leases count ticks, so that a change of the time
+/// of day does not end them. The runtime measures the waits of single requests.
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since 1970 (UTC).
     fn now(&self) -> Timestamp;
-    /// Monotonic milliseconds. They nearly stop while the process is stopped (by a signal, or with its machine), so that no client
-    /// misses a deadline because the broker was stopped.
+    /// Monotonic milliseconds. They nearly stop while the process is stopped (by a signal, or with its machine), so
+    /// that no client misses a deadline because the broker was stopped.
     fn tick(&self) -> Tick;
     /// Monotonic milliseconds that continue while the process is stopped, as the time of day does.
     fn uptime_ms(&self) -> u64 {
@@ -23,10 +23,11 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
-/// The time of day, if the clock may be wrong: it is between these two values. They are equal while the clock is trusted.
+/// The time of day, if the clock may be wrong: it is between these two values. They are equal while the clock is
+/// trusted.
 ///
-/// New data is stored with the latest time, and ages count up to the earliest. So a wrong clock never makes data older than it
-/// is.
+/// New data is stored with the latest time, and ages count up to the earliest. So a wrong clock never makes data older
+/// than it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRange {
     pub earliest: Timestamp,

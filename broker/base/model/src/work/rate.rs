@@ -1,11 +1,13 @@
-//! How fast an offset moves: the end of a log, or the position of a reader. A meter has no timer, so an idle one costs nothing.
+//! How fast an offset moves: the end of a log, or the position of a reader. A meter has no timer, so an idle one costs
+//! nothing.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{RATE_PAUSE_MS_MAX, RATE_STEP_MS, RATE_WINDOW_MS};
 use crate::{Offset, Timestamp};
 
-/// Some recent moves of an offset. It measures from one move to another, so the rhythm of batches and commits does not show.
+/// Some recent moves of an offset. It measures from one move to another, so the rhythm of batches and commits does not
+/// show.
 #[derive(Clone, Debug, Default)]
 pub struct RateMeter {
     /// At least a step apart: those of the last window, and at least the last two.

@@ -1,7 +1,7 @@
 //! Marks the tasks and threads that a node cannot work without, so that a panic in one of them stops the process.
 //!
-//! The runtime catches the panic of a task, and the node would look healthy without it. Not marked: work whose panic has its own
-//! result, such as a request, a processor or a pass of compaction. So no input of a client stops a node.
+//! The runtime catches the panic of a task, and the node would look healthy without it. Not marked: work whose panic
+//! has its own result, such as a request, a processor or a pass of compaction. So no input of a client stops a node.
 
 use std::sync::OnceLock;
 use std::thread;

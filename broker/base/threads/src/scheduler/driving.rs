@@ -1,4 +1,5 @@
-//! A future whose many small jobs share time slices. A switch of threads for each of them would cost more than their work.
+//! A future whose many small jobs share time slices. A switch of threads for each of them would cost more than their
+//! work.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -20,8 +21,8 @@ tokio::task_local! {
 struct Woken(Notify);
 
 impl Scheduler {
-    /// Polls a future in jobs of a principal. What the future gives to [`run`](Self::run) is a part of these jobs. It has no permit
-    /// while it waits.
+    /// Polls a future in jobs of a principal. What the future gives to [`run`](Self::run) is a part of these jobs. It
+    /// has no permit while it waits.
     pub async fn drive<T: Send + 'static>(&self, who: &Principal, work: impl Future<Output = T> + Send + 'static) -> T {
         let mut work = Box::pin(work);
         let woken = Arc::new(Woken::default());

@@ -168,7 +168,8 @@ impl Membership {
         ))
     }
 
-    /// Registers the sender's last incarnation with another id, as the copy would have. So its replicas leave all lists.
+    /// Registers the sender's last incarnation with another id, as the copy would have. So its replicas leave all
+    /// lists.
     async fn expel(&self, request: PeerRequest<ReportOldCopy>) -> ((), Vec<Bytes>) {
         let image = self.metadata.image();
         if let Some((node, known)) = request.sender.and_then(|node| Some((node, image.nodes.get(node)?))) {

@@ -1,8 +1,9 @@
 //! How empty nodes with the same `--join` found exactly one cluster. Why it is safe:
 //! `broker/docs/internals/design/cluster.md#founding`.
 //!
-//! Each empty node of the list asks all others, in rounds. When all are empty, the first one stores metadata that have all of them
-//! as members. The others copy these metadata from any node that has them. Not here: how any other node joins (`membership`).
+//! Each empty node of the list asks all others, in rounds. When all are empty, the first one stores metadata that have
+//! all of them as members. The others copy these metadata from any node that has them. Not here: how any other node
+//! joins (`membership`).
 
 use std::sync::atomic::Ordering;
 
@@ -49,8 +50,8 @@ impl PeerCall for ReadFoundingState {
 }
 
 impl Membership {
-    /// One round of an empty node that is in its own list. The caller must store the identity. The error has a reason for each address
-    /// that the node waits for.
+    /// One round of an empty node that is in its own list. The caller must store the identity. The error has a reason
+    /// for each address that the node waits for.
     pub(super) async fn found_or_join(&self) -> Result<(ClusterId, NodeId), Vec<String>> {
         let host = &self.metadata.host;
         let options = &host.options;
@@ -146,7 +147,8 @@ impl Membership {
         (state, Vec::new())
     }
 
-    /// In a new cluster, waits until a node has registered at each listed address. A node stores the cluster's id before that.
+    /// In a new cluster, waits until a node has registered at each listed address. A node stores the cluster's id
+    /// before that.
     pub(super) async fn complete_founding(&self) {
         let identity = &self.metadata.host.identity;
         if !identity.lock().is_founding {

@@ -1,7 +1,8 @@
-//! How nodes come to know each other's keys: all at once when a cluster is secured, and a new node through an invitation or the join secret.
+//! How nodes come to know each other's keys: all at once when a cluster is secured, and a new node through an
+//! invitation or the join secret.
 //!
-//! A node that was down may not know the key of the controller, which then cannot send it the metadata. So a node without a
-//! controller asks the nodes that it knows for their list. Not here: TLS itself (the transport).
+//! A node that was down may not know the key of the controller, which then cannot send it the metadata. So a node
+//! without a controller asks the nodes that it knows for their list. Not here: TLS itself (the transport).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,7 +88,8 @@ impl Membership {
         self.metadata.host.peers.tls().is_some()
     }
 
-    /// Stores the keys of all nodes, and checks that each node reaches all others with them. Calls without TLS still work.
+    /// Stores the keys of all nodes, and checks that each node reaches all others with them. Calls without TLS still
+    /// work.
     ///
     /// # Errors
     /// When a node does not answer, or cannot be called over TLS.
@@ -162,8 +164,8 @@ impl Membership {
         }
     }
 
-    /// The next key to remove, and the wait before that. An invited node gets some time to join. A removed node keeps its key until it
-    /// has left the quorum, since it may have to hand over its vote.
+    /// The next key to remove, and the wait before that. An invited node gets some time to join. A removed node keeps
+    /// its key until it has left the quorum, since it may have to hand over its vote.
     fn spare_key(&self) -> Option<(Duration, DirectoryId)> {
         let metadata = &self.metadata;
         let image = self.metadata.image();

@@ -11,8 +11,8 @@ use levada_model::NodeId;
 use levada_partition::LogDirectory;
 use levada_replication::RowChange;
 
-/// The resignation of the node's replicas that count as complete and have no directory. The last complete replica of a partition
-/// stays: its node may have stopped before it created the directory. Blocks.
+/// The resignation of the node's replicas that count as complete and have no directory. The last complete replica of a
+/// partition stays: its node may have stopped before it created the directory. Blocks.
 pub fn resignation_of_lost(directory: &LogDirectory, image: &Image, node: NodeId) -> Option<Command> {
     let mut lost = Vec::new();
     for (name, topic) in &image.topics {

@@ -1,5 +1,5 @@
-//! Principals, credentials, the keys of nodes and waiting audit entries as tables of redb. Files of earlier versions do not
-//! have these tables.
+//! Principals, credentials, the keys of nodes and waiting audit entries as tables of redb. Files of earlier versions do
+//! not have these tables.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

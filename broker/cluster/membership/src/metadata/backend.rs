@@ -21,7 +21,8 @@ impl fmt::Debug for FileBackend {
 
 impl StorageBackend for FileBackend {
     fn len(&self) -> io::Result<u64> {
-        // A power cut during a resize can leave a part of a page, which no commit uses. redb would reject the whole file.
+        // A power cut during a resize can leave a part of a page, which no commit uses. redb would reject the whole
+        // file.
         let len = self.0.len()?;
         Ok(if len > PAGE_BYTES { len - len % PAGE_BYTES } else { len })
     }

@@ -1,5 +1,5 @@
-//! The metadata with which a cluster begins: its nodes, their keys, and its first administrators. Not here: when several nodes may
-//! found a cluster (`membership`).
+//! The metadata with which a cluster begins: its nodes, their keys, and its first administrators. Not here: when
+//! several nodes may found a cluster (`membership`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub(crate) struct FirstNode {
 }
 
 impl ReplicatedMetadata {
-    /// This node as a part of a new cluster. It blocks if it has to create the key; a node with a join secret has one already.
+    /// This node as a part of a new cluster. It blocks if it has to create the key; a node with a join secret has one
+    /// already.
     pub(crate) fn as_first_node(&self) -> Result<FirstNode, String> {
         let options = &self.host.options;
         // The calls of a node need no login, so a cluster with a principal must be secured.
@@ -36,7 +37,8 @@ impl ReplicatedMetadata {
         Ok(FirstNode { directory: self.host.identity.lock().directory, details: options.details(), key })
     }
 
-    /// Begins the metadata of a new cluster in memory. `voters` gets the number of nodes, and says how many of them vote.
+    /// Begins the metadata of a new cluster in memory. `voters` gets the number of nodes, and says how many of them
+    /// vote.
     pub(crate) fn found_with(&self, nodes: &[FirstNode], voters: impl Fn(usize) -> usize) -> Result<(), String> {
         let mut image = Image::clone(&self.image());
         self.fill_first_image(&mut image, ClusterId(random_id()), nodes).map_err(|refusal| refusal.to_string())?;

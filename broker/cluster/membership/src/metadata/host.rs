@@ -1,7 +1,7 @@
 //! What the quorum gets from the node: the image as its state, `metadata.redb` as its disk, a peer call as its network.
 //!
-//! An old copy of a directory has forgotten votes and entries, so Raft must never meet it. Therefore each call carries what is
-//! needed to recognise one at either end. Not here: the receiver's check (`membership`).
+//! An old copy of a directory has forgotten votes and entries, so Raft must never meet it. Therefore each call carries
+//! what is needed to recognise one at either end. Not here: the receiver's check (`membership`).
 
 use std::any::Any;
 use std::sync::Arc;

@@ -29,8 +29,8 @@ pub(crate) struct Identity {
     pub(crate) seen: BTreeMap<NodeId, WriteId>,
 }
 
-/// How many durable writes of the metadata each of the last incarnations has made. A copy of the directory that lacks a vote
-/// or an entry has a lower count than the nodes have seen that got the vote or the acknowledgement.
+/// How many durable writes of the metadata each of the last incarnations has made. A copy of the directory that lacks a
+/// vote or an entry has a lower count than the nodes have seen that got the vote or the acknowledgement.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WriteCounts(BTreeMap<Incarnation, u64>);
 

@@ -24,8 +24,8 @@ pub struct RecoveredCluster {
 pub struct RecoveryLosses {
     /// By committed metadata.
     pub incomplete: Vec<(TopicName, PartitionIndex)>,
-    /// Only by the last entries of its log, which it does not know as committed. A controller that has lost its quorum still
-    /// writes such entries.
+    /// Only by the last entries of its log, which it does not know as committed. A controller that has lost its quorum
+    /// still writes such entries.
     pub uncertain: Vec<(TopicName, PartitionIndex)>,
 }
 

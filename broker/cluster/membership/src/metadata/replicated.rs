@@ -30,20 +30,22 @@ pub struct ReplicatedMetadata {
     pub(crate) host: Arc<QuorumHost>,
     pub(crate) quorum: Arc<Quorum>,
     node: AtomicU32,
-    /// Locked from the check of a condition until its command is applied, so that this node's own do not make each other fail.
+    /// Locked from the check of a condition until its command is applied, so that this node's own do not make each
+    /// other fail.
     conditions: tokio::sync::Mutex<()>,
     /// Whether the node has ended its last incarnation. Locked while it registers again.
     has_left: tokio::sync::Mutex<bool>,
 }
 
 impl ReplicatedMetadata {
-    /// Writes the metadata of a directory that has none. If the image has no nodes, the directory starts as the first node of its
-    /// cluster. Blocks.
+    /// Writes the metadata of a directory that has none. If the image has no nodes, the directory starts as the first
+    /// node of its cluster. Blocks.
     pub fn create(storage: &dyn Storage, data_dir: &Path, image: &Image) -> Result<(), OpenError> {
         store::create(storage, data_dir, image)
     }
 
-    /// Reads the metadata in `data_dir`, or creates empty ones if there are none and `may_be_new`. Nothing runs yet. Blocks.
+    /// Reads the metadata in `data_dir`, or creates empty ones if there are none and `may_be_new`. Nothing runs yet.
+    /// Blocks.
     pub fn load(
         storage: &dyn Storage,
         data_dir: &Path,
@@ -76,8 +78,8 @@ impl ReplicatedMetadata {
         Ok(Self { host, quorum: Arc::new(quorum), node: 0.into(), conditions: ().into(), has_left: false.into() })
     }
 
-    /// Registers and starts a node that needs no other one, with one durable write: the only voter, a directory from before
-    /// there were clusters, or an empty one that founds a cluster. Returns false for any other node. Blocks.
+    /// Registers and starts a node that needs no other one, with one durable write: the only voter, a directory from
+    /// before there were clusters, or an empty one that founds a cluster. Returns false for any other node. Blocks.
     ///
     /// `next_command` gets the image with the registration. Its command is part of the same write.
     pub fn start_alone(
@@ -236,7 +238,8 @@ impl ReplicatedMetadata {
 
 #[cfg(feature = "sim")]
 impl ReplicatedMetadata {
-    /// Stores a state that no command can create, as an earlier version may have stored it. For a single node that is not started.
+    /// Stores a state that no command can create, as an earlier version may have stored it. For a single node that is
+    /// not started.
     pub fn put_unchecked(&self, change: impl Fn(&mut Image)) {
         let changed = self.lead_alone(FIRST_NODE, |image| {
             change(image);

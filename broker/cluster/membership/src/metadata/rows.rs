@@ -24,19 +24,23 @@ const TOPIC_FORMAT: u32 = 2;
 const CONFLUENT_TOPIC_FORMAT: u32 = 3;
 /// The format of topics that pages have written.
 const PAGES_TOPIC_FORMAT: u32 = 4;
-/// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the log.
+/// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the
+/// log.
 const CLUSTER_FORMAT: u32 = 2;
-/// The format of that row in a file with principals. Earlier versions reject it, so they never serve the data without a login.
+/// The format of that row in a file with principals. Earlier versions reject it, so they never serve the data without a
+/// login.
 const SECURED_CLUSTER_FORMAT: u32 = 3;
 /// The format of that row in a file with declarations of SQL. Earlier versions reject it: their image would lack them.
 const SQL_CLUSTER_FORMAT: u32 = 4;
-/// The format of that row in a file with rows of an object store. Earlier versions reject it: they would not find the cold records.
+/// The format of that row in a file with rows of an object store. Earlier versions reject it: they would not find the
+/// cold records.
 const STORE_CLUSTER_FORMAT: u32 = 5;
 /// The format of that row if a node has a listener with a name. Earlier versions do not know the field.
 const LISTENERS_CLUSTER_FORMAT: u32 = 6;
 /// The format of that row in a file with the health of an object store. Earlier versions do not know the field.
 const HEALTH_CLUSTER_FORMAT: u32 = 7;
-/// The format of that row in a file that has used the schema registry. Earlier versions reject it: their image would lack the schemas.
+/// The format of that row in a file that has used the schema registry. Earlier versions reject it: their image would
+/// lack the schemas.
 const REGISTRY_CLUSTER_FORMAT: u32 = 8;
 /// The format of that row in a file with webhooks. Earlier versions reject it: their image would lack them.
 const WEBHOOKS_CLUSTER_FORMAT: u32 = 9;
@@ -46,7 +50,8 @@ const INLETS_CLUSTER_FORMAT: u32 = 10;
 const PROJECTS_CLUSTER_FORMAT: u32 = 11;
 /// The same for a file with mirrors.
 const MIRRORS_CLUSTER_FORMAT: u32 = 12;
-/// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the journal.
+/// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the
+/// journal.
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
 const PARTITION_FORMAT: u32 = 2;
@@ -200,8 +205,8 @@ pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, Topic
     Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, has_page_writes, partitions }))
 }
 
-/// The key of a partition: its topic's id and its number (32 bits, big-endian), so that the partitions of a topic are next to
-/// each other and in order.
+/// The key of a partition: its topic's id and its number (32 bits, big-endian), so that the partitions of a topic are
+/// next to each other and in order.
 pub(crate) fn partition_key(topic: TopicId, index: PartitionIndex) -> Vec<u8> {
     [topic.0.as_bytes().as_slice(), &index.0.to_be_bytes()].concat()
 }
@@ -284,8 +289,8 @@ pub(crate) fn decode_module(key: &[u8], value: &[u8]) -> Result<(ModuleName, Mod
     ))
 }
 
-/// The key of a module's version: the name, a zero byte and the number (32 bits, big-endian), so that the versions of a module
-/// are next to each other and in order.
+/// The key of a module's version: the name, a zero byte and the number (32 bits, big-endian), so that the versions of a
+/// module are next to each other and in order.
 pub(crate) fn module_version_key(name: &ModuleName, number: u32) -> Vec<u8> {
     [name.as_str().as_bytes(), &[0], &number.to_be_bytes()].concat()
 }

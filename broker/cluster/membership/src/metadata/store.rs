@@ -1,4 +1,5 @@
-//! The file `metadata.redb`: the node's identity, the quorum's vote and log, and the image. Each write is one durable commit.
+//! The file `metadata.redb`: the node's identity, the quorum's vote and log, and the image. Each write is one durable
+//! commit.
 //!
 //! A file that cannot be read stops the start; it is never replaced by an empty one, because that would turn every
 //! topic into an orphan. After a write that found no space the file is opened again, as after a restart.
@@ -120,8 +121,8 @@ impl Store {
         self.has_journal
     }
 
-    /// Gives the file the format of a directory with a journal, or without. Returns false if it has no identity yet, whose row
-    /// has that format.
+    /// Gives the file the format of a directory with a journal, or without. Returns false if it has no identity yet,
+    /// whose row has that format.
     pub(super) fn set_has_journal(&mut self, has_journal: bool) -> Result<bool, WriteError> {
         if has_journal == self.has_journal {
             return Ok(true);
@@ -220,7 +221,8 @@ fn unreadable(data_dir: &Path, detail: &str) -> OpenError {
     )
 }
 
-/// Lets only its owner read the file, which has keys and the secrets of webhooks. A file system without modes stays usable.
+/// Lets only its owner read the file, which has keys and the secrets of webhooks. A file system without modes stays
+/// usable.
 fn make_private(file: &dyn File, path: &Path) {
     let Some(descriptor) = file.descriptor() else { return };
     let file = descriptor.try_clone_to_owned().map(fs::File::from);

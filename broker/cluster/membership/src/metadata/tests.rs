@@ -1,5 +1,5 @@
-//! The store against the state machine: after any commands, also over power cuts, the file has the same image. And the file of
-//! an earlier version is rewritten wherever the power fails.
+//! The store against the state machine: after any commands, also over power cuts, the file has the same image. And the
+//! file of an earlier version is rewritten wherever the power fails.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

@@ -9,7 +9,8 @@ use uuid::Uuid;
 use super::Kind;
 use crate::Image;
 
-/// Draws a variant of an enum. Each row is `WEIGHT => VARIANT` with the fields, and only the fields of the drawn row are evaluated.
+/// Draws a variant of an enum. Each row is `WEIGHT => VARIANT` with the fields, and only the fields of the drawn row
+/// are evaluated.
 macro_rules! one_of {
     ($draw:expr, $of:ident {
         $($weight:expr => $variant:ident $({ $($field:tt)* })? $(($($part:tt)*))?,)+

@@ -1,5 +1,5 @@
-//! The state machine against a naive model: after any commands, both say the same. Each command and each result goes through
-//! its serialized form. Each module below has the model of one subject.
+//! The state machine against a naive model: after any commands, both say the same. Each command and each result goes
+//! through its serialized form. Each module below has the model of one subject.
 
 mod access;
 mod mirrors;
@@ -66,7 +66,8 @@ struct Naive {
     mirror: Option<NaiveMirror>,
 }
 
-/// What the image made of a command. The model reads from it what it does not predict: leaders, replicas and versions of rows.
+/// What the image made of a command. The model reads from it what it does not predict: leaders, replicas and versions
+/// of rows.
 struct Outcome<'a> {
     before: &'a Image,
     after: &'a Image,

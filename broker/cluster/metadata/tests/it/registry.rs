@@ -1,4 +1,5 @@
-//! The limits of the schema registry, its ids after a recovery, and the bytes of its commands. The naive model has its other rules.
+//! The limits of the schema registry, its ids after a recovery, and the bytes of its commands. The naive model has its
+//! other rules.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! How far a partition is committed: the marks that readers do not pass, and the results of appends that wait for them.
 //!
-//! The owner reports how far the partition's own log is safe. What that means for the high watermark is decided elsewhere, by
-//! the leader of the partition. Not here: the readers that wait (`waiters`).
+//! The owner reports how far the partition's own log is safe. What that means for the high watermark is decided
+//! elsewhere, by the leader of the partition. Not here: the readers that wait (`waiters`).
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -44,7 +44,8 @@ impl Committing {
         self.safe_stable.fetch_max(safe_stable.0, Ordering::AcqRel);
     }
 
-    /// Moves the marks down to where a follower's log is cut. The caller holds the log, and reports its safe end after the cut.
+    /// Moves the marks down to where a follower's log is cut. The caller holds the log, and reports its safe end after
+    /// the cut.
     pub(super) fn lower_to(&self, end: Offset, log: &LogReader) {
         if end < self.high_watermark() {
             // The cut may remove markers.
@@ -69,8 +70,8 @@ impl Committing {
             .map(|(mark, offset)| (offset, mark.fetch_max(offset.0, Ordering::AcqRel) < offset.0))
     }
 
-    /// The last stable offset for a high watermark: a marker above it ends no transaction, because a failover can take the
-    /// marker back.
+    /// The last stable offset for a high watermark: a marker above it ends no transaction, because a failover can take
+    /// the marker back.
     fn last_stable_at(&self, high_watermark: Offset, log: &LogReader) -> Offset {
         // Read first, so that it belongs to this end or an earlier one.
         let safe_stable = Offset(self.safe_stable.load(Ordering::Acquire));
@@ -148,8 +149,8 @@ fn is_rejection(result: &Result<AppendResult, PartitionError>) -> bool {
     matches!(result, Err(PartitionError::Rejected(_)))
 }
 
-/// All batches are committed when the high watermark has reached this offset. It never lies within a batch, so it has passed
-/// a batch if it has passed the first record.
+/// All batches are committed when the high watermark has reached this offset. It never lies within a batch, so it has
+/// passed a batch if it has passed the first record.
 fn end_of(results: &AppendResults) -> Offset {
     results.iter().flatten().map(|stored| stored.base_offset.advance(1)).max().unwrap_or_default()
 }
@@ -165,8 +166,9 @@ impl Partition {
         self.committing.last_stable()
     }
 
-    /// Moves the high watermark up to an offset that is known to be committed; a leader, also as far as its followers allow. It
-    /// never passes what is safe in the own log. Readers, clients and followers that wait for it are notified.
+    /// Moves the high watermark up to an offset that is known to be committed; a leader, also as far as its followers
+    /// allow. It never passes what is safe in the own log. Readers, clients and followers that wait for it are
+    /// notified.
     pub(super) fn advance_high_watermark(&self, mut replica: MutexGuard<'_, Replica>, mut committed: Offset) {
         if let Role::Leading(leader) = &mut replica.role {
             committed = committed.max(leader.advance(self.committing.safe_end()));

@@ -1,7 +1,8 @@
 //! One partition's compaction: passes over its log, the failure of the last one, and their end when the log is closed.
 //!
-//! Only the engine's cleaner starts passes, one at a time. A pass holds the log while it is planned and while its segments
-//! replace the old ones, and not while it reads and writes. An error there fails the pass, and not the log or its directory.
+//! Only the engine's cleaner starts passes, one at a time. A pass holds the log while it is planned and while its
+//! segments replace the old ones, and not while it reads and writes. An error there fails the pass, and not the log or
+//! its directory.
 //!
 //! Not here: which partition is next, and when.
 
@@ -87,9 +88,9 @@ pub enum CompactError {
 }
 
 impl Partition {
-    /// Compacts the log if that is due, in as many passes as the memory for keys requires. With `forced` the active segment is
-    /// rolled, and clean segments are compacted again. Returns none if no pass was needed, or compaction is paused.
-    /// Tombstones from `kept_from` on stay, also when their time is over. Blocks for the whole time.
+    /// Compacts the log if that is due, in as many passes as the memory for keys requires. With `forced` the active
+    /// segment is rolled, and clean segments are compacted again. Returns none if no pass was needed, or compaction is
+    /// paused. Tombstones from `kept_from` on stay, also when their time is over. Blocks for the whole time.
     pub fn compact(&self, forced: bool, kept_from: Offset) -> Result<Option<CompactionPass>, CompactError> {
         self.check_available().map_err(CompactError::Unavailable)?;
         let Some(_running) = self.compaction.begin(forced)? else { return Ok(None) };
@@ -174,7 +175,8 @@ impl Partition {
         self.compaction.stopped.store(true, Ordering::Release);
     }
 
-    /// Ends the running pass and waits for it. No other pass starts. Must be called before the log is closed or abandoned. Blocks.
+    /// Ends the running pass and waits for it. No other pass starts. Must be called before the log is closed or
+    /// abandoned. Blocks.
     pub fn stop_compaction(&self) {
         self.cancel_compaction();
         let mut passes = self.compaction.passes.lock();
@@ -237,7 +239,8 @@ impl Partition {
             while self.holding(|log| log.install_next(&mut compacted))? {}
             let installed = self.holding(|log| {
                 let installed = log.install_compacted(compacted)?;
-                // Else readers would get removed records from the tail cache. A pass that failed may have replaced some segments.
+                // Else readers would get removed records from the tail cache. A pass that failed may have replaced some
+                // segments.
                 self.tail.drop_below(installed.as_ref().map_or(bound, |pass| pass.next_dirty));
                 Ok(installed)
             })?;
@@ -251,8 +254,8 @@ impl Partition {
         }
     }
 
-    /// Keeps new followers below `end` waiting while tombstones and markers are removed there. None if a follower that needs them
-    /// has begun to fetch during the pass.
+    /// Keeps new followers below `end` waiting while tombstones and markers are removed there. None if a follower that
+    /// needs them has begun to fetch during the pass.
     fn begin_dropping(&self, end: Offset) -> Option<Dropping<'_>> {
         let mut replica = self.replica.lock();
         if replica.leader().and_then(Leader::compaction_bound).is_some_and(|from| from < end) {
@@ -313,7 +316,8 @@ impl Compaction {
 }
 
 impl CompactionPause {
-    /// Whether no pass has begun since the pause did. Else what was read may mix records from before and after that pass.
+    /// Whether no pass has begun since the pause did. Else what was read may mix records from before and after that
+    /// pass.
     pub fn is_intact(&self) -> bool {
         self.partition.compaction.passes.lock().count == self.passes
     }

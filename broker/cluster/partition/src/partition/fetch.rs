@@ -68,7 +68,8 @@ impl LeaderMarks {
     }
 }
 
-/// The partitions that have changed while a follower waits. With it, the cost of a fetch does not depend on the idle partitions.
+/// The partitions that have changed while a follower waits. With it, the cost of a fetch does not depend on the idle
+/// partitions.
 #[derive(Debug, Default)]
 pub struct ChangedPartitions {
     keys: Mutex<BTreeSet<PartitionKey>>,

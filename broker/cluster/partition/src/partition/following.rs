@@ -1,6 +1,7 @@
 //! What a follower does with its leader's replies: it stores batches, cuts its log, or begins again from a snapshot.
 //!
-//! The log threads do this, so the partitions of one response are synced at the same time. Not here: when it fetches (the engine).
+//! The log threads do this, so the partitions of one response are synced at the same time. Not here: when it fetches
+//! (the engine).
 
 use std::io;
 use std::sync::Arc;
@@ -54,7 +55,8 @@ struct Copied {
 }
 
 impl ReceivedReply {
-    /// The size of its batches, if it has some and needs nothing else stored: no new log start, and no note of a compaction.
+    /// The size of its batches, if it has some and needs nothing else stored: no new log start, and no note of a
+    /// compaction.
     pub(super) fn plain_bytes(&self) -> Option<usize> {
         let FetchReply::Batches(leader) = &self.reply else { return None };
         let is_plain = leader.first_local() <= self.position.log_start && leader.dropped_end <= self.position.from;
@@ -82,8 +84,8 @@ enum CopyError {
 }
 
 impl Partition {
-    /// The position for a fetch with this serial; replies to earlier fetches do not count any more. None if the replica does not
-    /// follow, or cannot store anything.
+    /// The position for a fetch with this serial; replies to earlier fetches do not count any more. None if the replica
+    /// does not follow, or cannot store anything.
     pub fn begin_fetch(&self, serial: u64) -> Option<FetchPosition> {
         let Role::Following(following) = &mut self.replica.lock().role else { return None };
         if self.directory.fenced().is_some() {
@@ -97,8 +99,8 @@ impl Partition {
         Some(FetchPosition { epoch: following.rules.epoch(), from, last_epoch, high_watermark, log_start, bad_replies })
     }
 
-    /// Gives the reply to a fetch to a log thread, at once. The future ends when it is stored as safely as the topic promises.
-    /// It returns false after a failure: then the next fetch should wait.
+    /// Gives the reply to a fetch to a log thread, at once. The future ends when it is stored as safely as the topic
+    /// promises. It returns false after a failure: then the next fetch should wait.
     pub fn store_reply(
         self: &Arc<Self>,
         serial: u64,
@@ -121,8 +123,8 @@ impl Partition {
         }
     }
 
-    /// Writes the batches of a reply, or cuts the log. Returns none if the directory rejects writes. The caller holds the log until
-    /// it completes the reply.
+    /// Writes the batches of a reply, or cuts the log. Returns none if the directory rejects writes. The caller holds
+    /// the log until it completes the reply.
     pub(super) fn write_reply(
         self: &Arc<Self>,
         log: &mut PartitionLog,
@@ -174,8 +176,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The follower's rules, if the reply counts. While a partition changes lanes, a fetch can begin before the previous reply is
-    /// stored: then its position is out of date.
+    /// The follower's rules, if the reply counts. While a partition changes lanes, a fetch can begin before the
+    /// previous reply is stored: then its position is out of date.
     fn accept_reply(&self, serial: u64, position: &FetchPosition) -> Option<Follower> {
         let Role::Following(following) = &mut self.replica.lock().role else { return None };
         let counts = following.rules.accept(serial, position.epoch);
@@ -219,7 +221,8 @@ impl Partition {
         if let Some(last) = staged.batches.last().map(|batch| *batch.header()) {
             self.sync_as_promised(log, staged.has_transaction)?;
             self.slow_down(log, size_bytes);
-            // Old batches would displace what readers need. Readers get no batches without records, and the tail cache has no gaps.
+            // Old batches would displace what readers need. Readers get no batches without records, and the tail cache
+            // has no gaps.
             if is_recent && staged.batches.iter().all(|batch| batch.header().record_count > 0) {
                 self.tail.push(staged.batches, staged.aborted);
             } else {

@@ -1,6 +1,7 @@
 //! What a leader does for its followers: it notes how far they are, reads what they lack, and proposes the in-sync set.
 //!
-//! None of this waits for the log, which the owner holds during a sync. So the disks of all replicas work at the same time.
+//! None of this waits for the log, which the owner holds during a sync. So the disks of all replicas work at the same
+//! time.
 
 use std::sync::Arc;
 
@@ -17,9 +18,9 @@ use crate::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, 
 const BAD_REPLIES_MAX: u8 = 3;
 
 impl Partition {
-    /// Decides a fetch. If the verdict is to send batches, the follower's progress counts, and `changes` is notified of later
-    /// batches and marks. None if this replica cannot decide it now. It reads a file only for a follower at the log start, or
-    /// with a very old epoch.
+    /// Decides a fetch. If the verdict is to send batches, the follower's progress counts, and `changes` is notified of
+    /// later batches and marks. None if this replica cannot decide it now. It reads a file only for a follower at the
+    /// log start, or with a very old epoch.
     pub fn decide_fetch(
         &self,
         fetcher: Fetcher,
@@ -30,7 +31,8 @@ impl Partition {
         let Fetcher { node, incarnation, serial } = fetcher;
         let mut replica = self.replica.lock();
         let Replica { role: Role::Leading(leader), dropping_end, watchers, .. } = &mut *replica else { return None };
-        // The follower could copy a record now, and miss its tombstone a moment later. A failed log may end in unsynced records.
+        // The follower could copy a record now, and miss its tombstone a moment later. A failed log may end in unsynced
+        // records.
         if from < *dropping_end || self.directory.fenced().is_some() {
             return None;
         }
@@ -50,8 +52,8 @@ impl Partition {
         Some(verdict)
     }
 
-    /// The reply to a fetch with this verdict, and its bytes: at most `max_bytes` of batches, but one at least if there is one.
-    /// None if there is nothing to say, or the leadership has ended.
+    /// The reply to a fetch with this verdict, and its bytes: at most `max_bytes` of batches, but one at least if there
+    /// is one. None if there is nothing to say, or the leadership has ended.
     pub async fn reply_to_fetch(
         self: &Arc<Self>,
         position: &FetchPosition,
@@ -78,7 +80,8 @@ impl Partition {
         (self.leads_in() == Some(position.epoch)).then_some(reply)
     }
 
-    /// The in-sync set to propose, with the version of the row. It is returned again until the row has a higher version.
+    /// The in-sync set to propose, with the version of the row. It is returned again until the row has a higher
+    /// version.
     pub fn isr_proposal(&self) -> Option<(u64, IsrProposal)> {
         let mut replica = self.replica.lock();
         let Role::Leading(leader) = &mut replica.role else { return None };

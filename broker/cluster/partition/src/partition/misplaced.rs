@@ -1,5 +1,5 @@
-//! A partition whose directory has the log of another partition, or a file that cannot be opened. It is not read or written, and
-//! its files are not changed. All other partitions work.
+//! A partition whose directory has the log of another partition, or a file that cannot be opened. It is not read or
+//! written, and its files are not changed. All other partitions work.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ pub(crate) struct MisplacedLog {
 }
 
 impl MisplacedLog {
-    /// Converts an error that concerns only this partition, and returns any other one. Files that contradict each other count if
-    /// there are other replicas: then the node must start, so that it can copy the log again.
+    /// Converts an error that concerns only this partition, and returns any other one. Files that contradict each other
+    /// count if there are other replicas: then the node must start, so that it can copy the log again.
     pub(crate) fn of(partition: PartitionIndex, error: OpenError, has_others: bool) -> Result<Self, OpenError> {
         let (reason, found) = match &error {
             OpenError::Misplaced { found, .. } => {
@@ -70,8 +70,8 @@ impl Partition {
         self.misplaced.as_ref().and_then(|misplaced| misplaced.found)
     }
 
-    /// Stops serving this partition, because its log is in another partition's directory, at `path`. This partition looks new: its
-    /// log is empty. If it is not empty, nothing changes.
+    /// Stops serving this partition, because its log is in another partition's directory, at `path`. This partition
+    /// looks new: its log is empty. If it is not empty, nothing changes.
     pub fn log_found_at(&mut self, path: &Path) {
         let end = self.log_end();
         let stored_end = self.tier().stored_end();

@@ -1,12 +1,12 @@
-//! The owner's work: take all waiting appends as one group, stage it, write it with one call, sync it where the topic promises
-//! that, and report how far the log is safe. The results are sent when the records are committed.
+//! The owner's work: take all waiting appends as one group, stage it, write it with one call, sync it where the topic
+//! promises that, and report how far the log is safe. The results are sent when the records are committed.
 //!
 //! The records and the end of a transaction are synced in every topic.
 //!
-//! In `page-cache` topics the producer that finds the queue idle stores the waiting appends on its own thread, for a few groups
-//! at most and never if that may need a sync. Everywhere else a log thread of the directory does it. While one group is
-//! written, the next one forms. Not here: how small groups of several partitions share a sync (`round`), and the syncs
-//! that no append waits for (`settling`).
+//! In `page-cache` topics the producer that finds the queue idle stores the waiting appends on its own thread, for a
+//! few groups at most and never if that may need a sync. Everywhere else a log thread of the directory does it. While
+//! one group is written, the next one forms. Not here: how small groups of several partitions share a sync (`round`),
+//! and the syncs that no append waits for (`settling`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ use crate::{
 const INLINE_GROUPS_MAX: usize = 3;
 
 impl Partition {
-    /// Gives an append to the owner. From then on it is stored even if the client disconnects. A partition that retires still
-    /// accepts the ends of its transactions.
+    /// Gives an append to the owner. From then on it is stored even if the client disconnects. A partition that retires
+    /// still accepts the ends of its transactions.
     ///
     /// # Errors
     /// When it is not accepted. Then nothing of it is stored.
@@ -109,7 +109,8 @@ impl Partition {
         self.has_more()
     }
 
-    /// Makes the next sync of the segment cheaper, if the last group needed one, and begins what is due after many appends.
+    /// Makes the next sync of the segment cheaper, if the last group needed one, and begins what is due after many
+    /// appends.
     pub(super) fn prepare_next(self: &Arc<Self>, log: &mut PartitionLog) {
         if !self.page_cache.load(Ordering::Acquire) && log.is_synced() {
             log.prepare_ahead();
@@ -184,7 +185,8 @@ impl Partition {
         }
     }
 
-    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it completes the group.
+    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it
+    /// completes the group.
     pub(super) fn write_group(
         self: &Arc<Self>,
         log: Option<&mut PartitionLog>,
@@ -242,7 +244,8 @@ impl Partition {
         }
     }
 
-    /// Opens all files that the group may need, so that nothing of it is staged if the process has no file descriptor left.
+    /// Opens all files that the group may need, so that nothing of it is staged if the process has no file descriptor
+    /// left.
     fn open_files_for(
         self: &Arc<Self>,
         log: &mut PartitionLog,
@@ -287,8 +290,8 @@ impl Partition {
         {
             expected_offset = None;
         }
-        // The request was checked against the settings of that time. The present ones are known here alone: they change only
-        // while the log is held.
+        // The request was checked against the settings of that time. The present ones are known here alone: they change
+        // only while the log is held.
         let is_keyless = keyless && self.keyed_only.load(Ordering::Acquire);
         let mut rejection = is_keyless.then_some(PartitionError::Keyless(self.index));
         let mut results = Vec::with_capacity(batches.len());
@@ -379,7 +382,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The error of an append in a directory that rejects writes. If another replica can lead, a retry succeeds there soon.
+    /// The error of an append in a directory that rejects writes. If another replica can lead, a retry succeeds there
+    /// soon.
     fn fenced_error(&self, reason: Arc<str>, possible: bool) -> PartitionError {
         if !self.replica.lock().can_resign {
             return PartitionError::Fenced(FenceError { reason, possible });
@@ -391,14 +395,16 @@ impl Partition {
         ClusterError::new(ClusterCause::LeaderMoved, message).or_possible(possible).into()
     }
 
-    /// Syncs what was written and is not in the journal, if the topic promises that, it belongs to a transaction, or it is too much.
+    /// Syncs what was written and is not in the journal, if the topic promises that, it belongs to a transaction, or it
+    /// is too much.
     pub(super) fn sync_as_promised(
         &self,
         log: &mut PartitionLog,
         has_transaction: bool,
     ) -> Result<(), Arc<StorageError>> {
-        // A commit may be decided as soon as the records are acknowledged, so their loss would leave a part of the transaction.
-        // The coordinator forgets a transaction when its marker is stored, so a lost marker would leave it open for ever.
+        // A commit may be decided as soon as the records are acknowledged, so their loss would leave a part of the
+        // transaction. The coordinator forgets a transaction when its marker is stored, so a lost marker would leave it
+        // open for ever.
         let needs_sync =
             has_transaction || !self.is_safe_unsynced() || log.unsynced_bytes() >= self.directory.unsynced_bytes_max();
         if needs_sync && !log.is_durable() {
@@ -469,7 +475,8 @@ fn reject(group: VecDeque<Pending>, error: &PartitionError) {
     group.into_iter().for_each(|pending| pending.reject(error));
 }
 
-/// Sends an error to all waiting clients if the thread that holds the log panics, which is a bug. Else they would wait for ever.
+/// Sends an error to all waiting clients if the thread that holds the log panics, which is a bug. Else they would wait
+/// for ever.
 pub(crate) struct PanicGuard<'a>(pub(crate) &'a Partition);
 
 impl Drop for PanicGuard<'_> {

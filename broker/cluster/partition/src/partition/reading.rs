@@ -11,8 +11,8 @@ use levada_threads::{run_blocking, run_to_completion};
 use crate::{Isolation, Partition};
 
 impl Partition {
-    /// Reads from the tail cache, else from the files. All reads of records use this, or [`map`](Self::map). `from` must be
-    /// below `bound`, and `bound` at most what [`bound`](Self::bound) returns for the isolation. With
+    /// Reads from the tail cache, else from the files. All reads of records use this, or [`map`](Self::map). `from`
+    /// must be below `bound`, and `bound` at most what [`bound`](Self::bound) returns for the isolation. With
     /// [`Isolation::ReadCommitted`] the chunk names the aborted transactions, whose records the caller skips.
     ///
     /// # Errors
@@ -47,8 +47,8 @@ impl Partition {
         Ok(chunk)
     }
 
-    /// As [`LogReader::read_cached_headers`](levada_log::LogReader::read_cached_headers). Empty if the tail cache has the batches,
-    /// because [`read`](Self::read) then costs less.
+    /// As [`LogReader::read_cached_headers`](levada_log::LogReader::read_cached_headers). Empty if the tail cache has
+    /// the batches, because [`read`](Self::read) then costs less.
     pub fn read_headers(&self, from: Offset, max_bytes: usize, bound: Offset) -> Vec<BatchHeader> {
         if from < self.local_start() || self.tail.read(from, 0, bound).is_some() {
             return Vec::new();
@@ -56,8 +56,8 @@ impl Partition {
         self.reader.read_cached_headers(from, max_bytes, bound)
     }
 
-    /// Reads on this thread if the page cache has the bytes, so that the core that sends them has them in its cache. Else it reads on
-    /// a thread that may block.
+    /// Reads on this thread if the page cache has the bytes, so that the core that sends them has them in its cache.
+    /// Else it reads on a thread that may block.
     async fn read_files(
         self: &Arc<Self>,
         from: Offset,
@@ -65,7 +65,8 @@ impl Partition {
         bound: Offset,
         isolation: Isolation,
     ) -> Result<ReadChunk, ReadError> {
-        // Otherwise a reader of a long log would keep its thread. After the read, other tasks would displace its bytes from the cache.
+        // Otherwise a reader of a long log would keep its thread. After the read, other tasks would displace its bytes
+        // from the cache.
         tokio::task::yield_now().await;
         if let Some(chunk) = self.reader.read_cached(from, max_bytes, bound) {
             self.directory.open_files().note_use(self);

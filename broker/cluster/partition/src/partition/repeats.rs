@@ -26,15 +26,17 @@ impl Partition {
         Err(ClusterError::new(ClusterCause::LeaderMoved, message))
     }
 
-    /// The result of the first append with these numbers, if it is committed, even if a new append would be rejected now.
+    /// The result of the first append with these numbers, if it is committed, even if a new append would be rejected
+    /// now.
     pub async fn find_repeat(self: &Arc<Self>, numbers: AppendNumbers) -> Repeat {
         let stored = self.find_stored(numbers).await?;
         // The log also remembers appends that are not committed, or that the disk failed to store.
         Ok(stored.filter(|first| first.base_offset < self.high_watermark()))
     }
 
-    /// As [`find_repeat`](Self::find_repeat) for each append. It also finds uncommitted appends, and waits for their commit.
-    /// An append that it does not find cannot be committed from an earlier epoch. It waits for a second at most.
+    /// As [`find_repeat`](Self::find_repeat) for each append. It also finds uncommitted appends, and waits for their
+    /// commit. An append that it does not find cannot be committed from an earlier epoch. It waits for a second at
+    /// most.
     ///
     /// # Errors
     /// When this replica does not lead, or needs replicas or a controller that do not answer in time.

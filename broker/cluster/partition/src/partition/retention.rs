@@ -1,6 +1,7 @@
 //! Removing the oldest records of a partition: by retention, or on request. Not here: compaction.
 //!
-//! With a tier, only a command raises the log start. The log follows it, and local retention removes what the caller has found in the store.
+//! With a tier, only a command raises the log start. The log follows it, and local retention removes what the caller
+//! has found in the store.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +13,8 @@ use levada_replication::PlantedFault;
 use super::Partition;
 
 impl Partition {
-    /// Maintenance of the log: rolls by age, retention, the recovery point. Retention keeps the records from `kept_from` on. Blocks.
+    /// Maintenance of the log: rolls by age, retention, the recovery point. Retention keeps the records from
+    /// `kept_from` on. Blocks.
     pub fn maintain(&self, now: TimeRange, kept_from: Offset) -> Result<Retained, Arc<StorageError>> {
         self.sync_beside()?;
         self.settle_beside(|log| log.begin_maintenance(now))?;
@@ -30,7 +32,8 @@ impl Partition {
         self.tail.maintain();
     }
 
-    /// Returns true if [`retain`](Self::retain) is enough for this maintenance. The journal may then have entries of the log. Blocks.
+    /// Returns true if [`retain`](Self::retain) is enough for this maintenance. The journal may then have entries of
+    /// the log. Blocks.
     pub fn postpone_maintenance(&self, now: TimeRange) -> bool {
         !self.directory.open_files().is_full()
             && self.log.lock().as_mut().is_some_and(|log| log.postpone_maintenance(now))
@@ -44,7 +47,8 @@ impl Partition {
         self.finish_retention(log, now, retained).map(drop)
     }
 
-    /// Removes the segments that local retention allows, as far as the caller has found their objects in the store. Blocks.
+    /// Removes the segments that local retention allows, as far as the caller has found their objects in the store.
+    /// Blocks.
     pub fn retain_locally(&self, now: TimeRange, found_end: Offset) -> Result<(), Arc<StorageError>> {
         let mut held = self.log.lock();
         let (Some(log), Some(limits), tier) = (&mut *held, self.tier.limits(), self.tier()) else { return Ok(()) };
@@ -62,8 +66,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Removes the records below an offset; with a tier, only those that the store has or that are below its start. Returns the new
-    /// log start. Blocks.
+    /// Removes the records below an offset; with a tier, only those that the store has or that are below its start.
+    /// Returns the new log start. Blocks.
     pub fn truncate_front(&self, before: Offset) -> Result<Offset, Arc<StorageError>> {
         let mut held = self.log.lock();
         let Some(log) = &mut *held else { return Ok(self.log_start()) };
@@ -80,15 +84,16 @@ impl Partition {
         self.reader.append_meter()
     }
 
-    /// As [`LogReader::extents`](levada_log::LogReader::extents). It is no use of the log that keeps its files open. Blocks.
+    /// As [`LogReader::extents`](levada_log::LogReader::extents). It is no use of the log that keeps its files open.
+    /// Blocks.
     pub fn extents(&self, from: Offset, now: Timestamp) -> Result<(Vec<SegmentExtent>, Timestamp), ReadError> {
         let extents = self.reader.extents(from, now);
         self.close_files_at_limit();
         extents
     }
 
-    /// The end of what the log's own retention may remove. Records at or above the last stable offset stay, however old they are:
-    /// not every reader could read them yet. A follower removes only what its leader has removed.
+    /// The end of what the log's own retention may remove. Records at or above the last stable offset stay, however old
+    /// they are: not every reader could read them yet. A follower removes only what its leader has removed.
     fn expirable_end(&self, kept_from: Offset) -> Offset {
         let decides = self.leads_in().is_some() && !self.tier().is_tiered;
         if decides { self.last_stable_offset().min(kept_from) } else { Offset(0) }

@@ -1,6 +1,7 @@
 //! Whether a replica leads or follows, as the metadata say, and when it gives up its copy.
 //!
-//! A role begins only while the log is held, so no append or copy is under way then. The log is locked before the replica's state.
+//! A role begins only while the log is held, so no append or copy is under way then. The log is locked before the
+//! replica's state.
 //! Not here: the rules (`levada_replication`), and what leaders and followers do (`leading`, `following`).
 
 use std::sync::atomic::Ordering;
@@ -79,8 +80,8 @@ impl Replica {
 }
 
 impl Partition {
-    /// Takes the role that a newer image gives it. Results that wait for the high watermark become errors if it does not lead any
-    /// more, or has too few in-sync replicas. Blocks.
+    /// Takes the role that a newer image gives it. Results that wait for the high watermark become errors if it does
+    /// not lead any more, or has too few in-sync replicas. Blocks.
     ///
     /// # Errors
     /// When the log cannot be read or synced. A leadership has ended all the same.
@@ -152,8 +153,8 @@ impl Partition {
         timeout(SETTLE_WAIT, settled).await.unwrap_or_else(|_| Err(ClusterError::leader_settling(self.index)))
     }
 
-    /// As [`wait_until_settled`](Self::wait_until_settled), and until all accepted appends are committed. That includes those whose
-    /// results were sent earlier: with `acks=leader`, or as an error with a possible effect.
+    /// As [`wait_until_settled`](Self::wait_until_settled), and until all accepted appends are committed. That includes
+    /// those whose results were sent earlier: with `acks=leader`, or as an error with a possible effect.
     ///
     /// # Errors
     /// Also when too few replicas are in sync to commit them.
@@ -176,8 +177,9 @@ impl Partition {
         }
     }
 
-    /// Whether the copy must be given up, because it is damaged or old and another replica has all that is committed. From then on it
-    /// neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found damage.
+    /// Whether the copy must be given up, because it is damaged or old and another replica has all that is committed.
+    /// From then on it neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found
+    /// damage.
     pub fn resign_if_damaged(&self) -> bool {
         if self.must_resign() || self.replica.lock().leader().is_some_and(Leader::lacks_committed) {
             let _log = self.log.lock();
@@ -186,7 +188,8 @@ impl Partition {
         matches!(self.replica.lock().role, Role::Resigning(_))
     }
 
-    /// Whether it is damaged and another replica has all that is committed. Then readers must not accept a gap from this one.
+    /// Whether it is damaged and another replica has all that is committed. Then readers must not accept a gap from
+    /// this one.
     pub fn must_resign(&self) -> bool {
         self.is_damaged() && self.replica.lock().can_resign
     }
@@ -206,7 +209,8 @@ impl Partition {
         }
     }
 
-    /// Ends the role of a replica that drops its log. Results that wait must fail before the high watermark passes their offsets.
+    /// Ends the role of a replica that drops its log. Results that wait must fail before the high watermark passes
+    /// their offsets.
     pub(super) fn give_up_log(&self, assignment: &Assignment<'_>) {
         let mut replica = self.replica.lock();
         replica.trust = match replica.trust.follow(assignment.node, assignment.view.row, replica.leader()) {

@@ -1,7 +1,8 @@
-//! A round: one log thread writes the small appends of many partitions, and makes them durable with one sync of the journal.
+//! A round: one log thread writes the small appends of many partitions, and makes them durable with one sync of the
+//! journal.
 //!
-//! It holds all their logs from the write to the results, as an owner holds one. It never waits for a log, and leaves to other
-//! threads whatever may need a sync of its own. Not here: when a round begins (`log_threads`).
+//! It holds all their logs from the write to the results, as an owner holds one. It never waits for a log, and leaves
+//! to other threads whatever may need a sync of its own. Not here: when a round begins (`log_threads`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

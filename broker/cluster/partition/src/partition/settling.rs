@@ -1,5 +1,5 @@
-//! Syncs that no append waits for: the log is held only between them. And what keeps the unsynced bytes few: an early write-back, and
-//! pauses for a writer that is faster than the disk.
+//! Syncs that no append waits for: the log is held only between them. And what keeps the unsynced bytes few: an early
+//! write-back, and pauses for a writer that is faster than the disk.
 //!
 //! Not here: the syncs that a topic promises (`owner`, `round`).
 
@@ -116,7 +116,8 @@ impl Partition {
     }
 }
 
-/// The pause after a write. There is none up to half of the limit. From there on the rate falls steadily, to zero at the limit.
+/// The pause after a write. There is none up to half of the limit. From there on the rate falls steadily, to zero at
+/// the limit.
 fn pause(written_bytes: u64, unsynced_bytes: u64, unsynced_bytes_max: u64) -> Duration {
     let excess = unsynced_bytes.saturating_sub(unsynced_bytes_max / 2);
     let room = unsynced_bytes_max.saturating_sub(unsynced_bytes).max(1);

@@ -1,10 +1,10 @@
-//! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one budget.
-//! When it is exceeded, the oldest group of any partition is dropped. Besides its newest groups, a partition keeps only those
-//! from the start of a recent read on. So it leaves the budget to others, and its appends reuse memory instead of mapping new pages.
-//! The newest groups go too, when they have been unread from one maintenance to the next.
+//! The tail cache: recent batches in memory, so that readers at the end of a log read no file. All partitions share one
+//! budget. When it is exceeded, the oldest group of any partition is dropped. Besides its newest groups, a partition
+//! keeps only those from the start of a recent read on. So it leaves the budget to others, and its appends reuse memory
+//! instead of mapping new pages. The newest groups go too, when they have been unread from one maintenance to the next.
 //!
-//! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one request
-//! body, and a single slice would keep the whole body in memory.
+//! A group has the batches of one write. It is kept and dropped as a whole, because its batches may be slices of one
+//! request body, and a single slice would keep the whole body in memory.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -13,8 +13,8 @@ use levada_log::{AbortedTransaction, Batch, ReadChunk};
 use levada_model::{ByteBudget, HeldBytes, Offset};
 use parking_lot::Mutex;
 
-/// The memory that a batch needs besides its bytes: its decoded header, the counter of its shared bytes, what the allocator adds to
-/// both, and a little unused capacity.
+/// The memory that a batch needs besides its bytes: its decoded header, the counter of its shared bytes, what the
+/// allocator adds to both, and a little unused capacity.
 const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + 96;
 /// The same for a group: its entries in two lists, which may be half empty.
 const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<TailCache>, u64)>());
@@ -120,8 +120,8 @@ impl Kept {
         within
     }
 
-    /// After groups were dropped: forgets the transactions that ended before the first batch, and shrinks the lists. Otherwise each
-    /// partition that once had the whole budget would keep lists for it.
+    /// After groups were dropped: forgets the transactions that ended before the first batch, and shrinks the lists.
+    /// Otherwise each partition that once had the whole budget would keep lists for it.
     fn shrink(&mut self) {
         let Some(first) = self.groups.front() else { return self.clear() };
         let from = first.batches[0].header().base_offset;
@@ -185,8 +185,8 @@ impl TailCache {
         self.budget.add(self, id);
     }
 
-    /// The batches from the one that has `from`, up to `bound` and `max_bytes`, but at least one, with the aborted transactions
-    /// among them. None if `from` is not in the cache.
+    /// The batches from the one that has `from`, up to `bound` and `max_bytes`, but at least one, with the aborted
+    /// transactions among them. None if `from` is not in the cache.
     pub(crate) fn read(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
         let mut kept = self.kept.lock();
         kept.lowest_reads[0] = Some(kept.lowest_reads[0].map_or(from, |lowest| lowest.min(from)));
@@ -221,7 +221,8 @@ impl TailCache {
         kept.shrink();
     }
 
-    /// Drops the unread groups that the last call has seen. Otherwise partitions with few appends would fill the budget over days.
+    /// Drops the unread groups that the last call has seen. Otherwise partitions with few appends would fill the budget
+    /// over days.
     pub(crate) fn maintain(&self) {
         let mut kept = self.kept.lock();
         let newer_bytes = kept.added_bytes - kept.maintained_bytes;

@@ -1,6 +1,7 @@
 //! The two starts of a partition whose old records are in the object store, and what its leader may upload.
 //!
-//! The log's own start is the local start. Not here: the rules (`levada_replication`), what is removed (`retention`), and the store.
+//! The log's own start is the local start. Not here: the rules (`levada_replication`), what is removed (`retention`),
+//! and the store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -56,8 +57,8 @@ impl Tier {
 }
 
 impl Partition {
-    /// The first offset that clients can read. A higher start of the stored range counts when the log has followed it, so this is
-    /// never above the [local start](Self::local_start) or another mark.
+    /// The first offset that clients can read. A higher start of the stored range counts when the log has followed it,
+    /// so this is never above the [local start](Self::local_start) or another mark.
     pub fn log_start(&self) -> Offset {
         // In this order: the local start passes the stored one only after that was set.
         let local_start = self.local_start();
@@ -88,7 +89,8 @@ impl Partition {
         }
     }
 
-    /// The offset below which local retention removes segments as soon as the store has them, as of the last maintenance.
+    /// The offset below which local retention removes segments as soon as the store has them, as of the last
+    /// maintenance.
     pub fn wanted_end(&self) -> Offset {
         Offset(self.tier.wanted_end.load(Ordering::Acquire))
     }
@@ -98,8 +100,9 @@ impl Partition {
         Offset(self.tier.uploaded_end.load(Ordering::Acquire))
     }
 
-    /// Syncs the log, and returns what may be uploaded for the row that has these facts. From now on the log start moves only with
-    /// that row, unless the topic is compacted. None if the facts are old, or this replica is not their settled leader. Blocks.
+    /// Syncs the log, and returns what may be uploaded for the row that has these facts. From now on the log start
+    /// moves only with that row, unless the topic is compacted. None if the facts are old, or this replica is not their
+    /// settled leader. Blocks.
     ///
     /// # Errors
     /// When the log cannot be synced. The directory is fenced then.
@@ -147,7 +150,8 @@ impl Partition {
             self.begin_again(log, &LogSnapshot::empty(stored.end))?;
         }
         log.raise_high_watermark(stored.end);
-        // The former leader may have stopped between the command and the removal. After a failure, maintenance tries again.
+        // The former leader may have stopped between the command and the removal. After a failure, maintenance tries
+        // again.
         if stored.start > self.local_start()
             && self.directory.fenced().is_none()
             && let Err(error) = log.truncate_front(stored.start)

@@ -1,5 +1,5 @@
-//! Readers that wait until a partition's mark has passed an offset. No notification is lost: a reader registers first and then
-//! checks the mark, and a mark is moved first and then the readers are notified.
+//! Readers that wait until a partition's mark has passed an offset. No notification is lost: a reader registers first
+//! and then checks the mark, and a mark is moved first and then the readers are notified.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
-//! The last stable offset in all short runs of two replicas: a marker at or above the high watermark ends no transaction.
+//! The last stable offset in all short runs of two replicas: a marker at or above the high watermark ends no
+//! transaction.
 //!
-//! The model of `levada_replication` cannot check this, because it needs real logs. They cannot be cloned, so each run begins again.
+//! The model of `levada_replication` cannot check this, because it needs real logs. They cannot be cloned, so each run
+//! begins again.
 
 use levada_log::CrashPlan;
 use levada_threads::Simulation;

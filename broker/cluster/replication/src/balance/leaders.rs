@@ -1,4 +1,5 @@
-//! Which replicas should lead: equally many of each topic on each node, and then equally many in all. That copies nothing.
+//! Which replicas should lead: equally many of each topic on each node, and then equally many in all. That copies
+//! nothing.
 //!
 //! A node may share no partition with the one that has too few. Then leaderships pass along a chain of nodes.
 

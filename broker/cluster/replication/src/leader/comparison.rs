@@ -1,8 +1,8 @@
 //! A leader whose log may be an old copy compares it with those of its followers, and hands over to a longer one.
 //!
-//! Meanwhile it stores and commits nothing. It hands over only to a log that has all committed records if its own has. So
-//! the comparison is harmless with sound disks, where a longer log only has records that were never acknowledged. But it must
-//! not bring back records that a final leader has reported as missing.
+//! Meanwhile it stores and commits nothing. It hands over only to a log that has all committed records if its own has.
+//! So the comparison is harmless with sound disks, where a longer log only has records that were never acknowledged.
+//! But it must not bring back records that a final leader has reported as missing.
 
 use levada_model::{LeaderEpoch, NodeId, Offset, Tick};
 
@@ -12,7 +12,8 @@ use crate::row::PartitionImage;
 use crate::timing::ClusterTiming;
 use crate::transitions::IsrProposal;
 
-/// What a running replica knows about its own log. The metadata cannot know what happened to a disk while its node was down.
+/// What a running replica knows about its own log. The metadata cannot know what happened to a disk while its node was
+/// down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum LogTrust {
     /// It may lack committed records.
@@ -32,7 +33,8 @@ pub(super) struct Comparison {
     /// None when it no longer waits for live followers that are silent.
     waits_since: Option<Tick>,
     is_log_missing: bool,
-    /// The end of the committed records that the leader lacks, if it knows of any. Then only a new epoch ends the comparison.
+    /// The end of the committed records that the leader lacks, if it knows of any. Then only a new epoch ends the
+    /// comparison.
     lacks_until: Option<Offset>,
 }
 

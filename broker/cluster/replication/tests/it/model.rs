@@ -1,5 +1,5 @@
-//! A model checker runs the real row, leader, follower and controller with late, lost and repeated messages, power cuts and
-//! operators. It must find no [`Violation`] of the guarantees, and one for each planted fault.
+//! A model checker runs the real row, leader, follower and controller with late, lost and repeated messages, power cuts
+//! and operators. It must find no [`Violation`] of the guarantees, and one for each planted fault.
 //!
 //! It searches all short runs, and long runs at random. `LEVADA_SOAK=N` makes about N times as many steps.
 
@@ -78,7 +78,8 @@ const FAULTS: [(PlantedFault, u64); 23] = [
     (PlantedFault::EpochStartIgnored, 25370),
 ];
 
-/// All runs of three nodes with two records and two elections, up to a number of steps. A message that is never delivered is lost.
+/// All runs of three nodes with two records and two elections, up to a number of steps. A message that is never
+/// delivered is lost.
 struct ShortRuns(Option<PlantedFault>);
 
 /// Runs with all kinds of steps and settings.

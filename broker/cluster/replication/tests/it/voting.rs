@@ -1,8 +1,8 @@
-//! A model checker runs the real rule for a vote, with 1, 3 and 5 voters and changes of them. It must find no [`Violation`], and one
-//! for each planted fault.
+//! A model checker runs the real rule for a vote, with 1, 3 and 5 voters and changes of them. It must find no
+//! [`Violation`], and one for each planted fault.
 //!
-//! It searches all runs with a few entries, and long runs at random. `LEVADA_SOAK=N` makes N times as many of these, and adds an entry
-//! to the others for each factor of 100.
+//! It searches all runs with a few entries, and long runs at random. `LEVADA_SOAK=N` makes N times as many of these,
+//! and adds an entry to the others for each factor of 100.
 
 mod world;
 
@@ -24,8 +24,8 @@ const LONG_RUN_ENTRIES: u32 = 12;
 
 /// Most runs in which a planted fault is searched.
 const SEARCH_RUNS: u64 = 20_000;
-/// Each fault, what it breaks, and the seeds of runs that show it with 3 and with 5 first voters. If the model changes, the search
-/// continues with other runs.
+/// Each fault, what it breaks, and the seeds of runs that show it with 3 and with 5 first voters. If the model changes,
+/// the search continues with other runs.
 const FAULTS: [(PlantedFault, Violation, [u64; 2]); 8] = [
     (PlantedFault::NoCredit, Violation::NoLeader, [0, 0]),
     (PlantedFault::BaseWithNewestMembers, Violation::NoLeader, [0, 0]),
@@ -37,7 +37,8 @@ const FAULTS: [(PlantedFault, Violation, [u64; 2]); 8] = [
     (PlantedFault::EarlyChangeOfVoters, Violation::CommittedEntryLost, [244, 236]),
 ];
 
-/// The runs in which leaders write up to a number of entries. Each state also checks all elections that could follow it.
+/// The runs in which leaders write up to a number of entries. Each state also checks all elections that could follow
+/// it.
 struct Runs {
     first: Vec<World>,
     entries: u32,

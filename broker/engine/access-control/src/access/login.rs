@@ -1,4 +1,5 @@
-//! Finds the principal of a credential. No path here waits, or costs more than one signature, so failed logins are cheap.
+//! Finds the principal of a credential. No path here waits, or costs more than one signature, so failed logins are
+//! cheap.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 //! Counts what each principal uses at this node against its quotas. A principal without a quota is not counted.
 //!
-//! A subject of tickets counts for its principal, and also against its own share of the quotas. While busy subjects have put the
-//! principal into debt, the quiet ones may use the reserve of the quota. A subject is *quiet* if its recent use is at most its
-//! [share](share_of) of what the reserve has left. So the emptier the reserve is, the fewer subjects get it, however many there are.
+//! A subject of tickets counts for its principal, and also against its own share of the quotas. While busy subjects
+//! have put the principal into debt, the quiet ones may use the reserve of the quota. A subject is *quiet* if its
+//! recent use is at most its [share](share_of) of what the reserve has left. So the emptier the reserve is, the fewer
+//! subjects get it, however many there are.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -50,7 +51,8 @@ pub(super) struct Usage {
     connections: AtomicUsize,
 }
 
-/// An amount that fades. A balance could not tell busy subjects from quiet ones: among many, each stays far below its limit.
+/// An amount that fades. A balance could not tell busy subjects from quiet ones: among many, each stays far below its
+/// limit.
 #[derive(Clone, Copy, Default)]
 struct RecentUse {
     amount: f64,
@@ -91,7 +93,8 @@ impl Meter {
     /// Checks that a request may pass, and counts it.
     ///
     /// # Errors
-    /// When the balance of requests is used up. The request then does not count, so that its retry passes after the wait.
+    /// When the balance of requests is used up. The request then does not count, so that its retry passes after the
+    /// wait.
     pub fn admit_request(&self) -> Result<(), QuotaExceeded> {
         self.check(Quota::Requests).map(|()| self.charge(Quota::Requests, 1))
     }
@@ -110,15 +113,16 @@ impl Meter {
         self.with_balances(Quota::BytesIn, |balances, limit, now| balances.charge_incoming(limit, bytes, now));
     }
 
-    /// The bytes that one read may return: at most those of one second. A larger debt would stop the principal's other readers.
+    /// The bytes that one read may return: at most those of one second. A larger debt would stop the principal's other
+    /// readers.
     pub fn limit_read(&self, max_bytes: usize) -> usize {
         let limit =
             self.subject.as_ref().or(self.principal.as_ref()).and_then(|account| account.quotas.get(Quota::BytesOut));
         limit.and_then(|limit| usize::try_from(limit.get()).ok()).map_or(max_bytes, |limit| limit.min(max_bytes))
     }
 
-    /// The most bytes of one request of a subject: its share of one second. A larger debt would stop its principal, and the other
-    /// subjects. None for any other client, and without that quota.
+    /// The most bytes of one request of a subject: its share of one second. A larger debt would stop its principal, and
+    /// the other subjects. None for any other client, and without that quota.
     pub fn request_bytes_max(&self) -> Option<u64> {
         self.subject.as_ref()?.quotas.get(Quota::BytesIn).map(NonZeroU64::get)
     }
@@ -163,7 +167,8 @@ impl Meter {
     fn subtract(&self, quota: Quota, amount: f64) {
         let Some(principal) = &self.principal else { return };
         if let Some(subject) = &self.subject {
-            // The reserve pays only for what it has let pass. A busy subject has passed earlier, and its stream continues.
+            // The reserve pays only for what it has let pass. A busy subject has passed earlier, and its stream
+            // continues.
             if principal.check(quota).is_err() && principal.has_reserve_for(subject, quota, 1) {
                 principal.with_reserve(quota, |reserve, limit, now| reserve.charge(quota, limit, amount, now));
             }
@@ -243,8 +248,8 @@ impl Access {
         Meter { principal: Some(self.account(who.as_str(), quotas)), subject }
     }
 
-    /// The owner's quota of incoming bytes, for what the broker writes for the owner. Its balance is a second one, so that a
-    /// processor with a backlog does not stop the owner's producers.
+    /// The owner's quota of incoming bytes, for what the broker writes for the owner. Its balance is a second one, so
+    /// that a processor with a backlog does not stop the owner's producers.
     pub fn write_meter(&self, owner: &Owner) -> Meter {
         let quotas = self.metadata.image().access.quotas_of(owner.principal());
         if quotas.get(Quota::BytesIn).is_none() {

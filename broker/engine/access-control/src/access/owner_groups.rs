@@ -1,7 +1,7 @@
 //! Remembers the groups of company logins for the work that their principals own, and lets them expire.
 //!
-//! Both are changes of the metadata, so all work stops and continues as it does after the change of a grant. Not here: which groups
-//! count in a check (`levada_access`).
+//! Both are changes of the metadata, so all work stops and continues as it does after the change of a grant. Not here:
+//! which groups count in a check (`levada_access`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Access;
 
-/// Unchanged groups are stored again after a tenth of their lifetime, or after this time. Each request with a JWT is a login.
+/// Unchanged groups are stored again after a tenth of their lifetime, or after this time. Each request with a JWT is a
+/// login.
 const RENEWAL_MS_MAX: u64 = 60 * 60 * 1000;
 /// The pause between two commands with logins. Each command repeats all waiting checks.
 const STORE_PAUSE: Duration = Duration::from_millis(250);
@@ -79,7 +80,8 @@ impl Access {
         }
     }
 
-    /// Removes old logins while this node is the controller, until the future is dropped. Without the option, each login is old.
+    /// Removes old logins while this node is the controller, until the future is dropped. Without the option, each
+    /// login is old.
     #[boxed]
     pub async fn expire_logins(self: Arc<Self>) {
         loop {
@@ -102,7 +104,8 @@ impl Access {
         }
     }
 
-    /// Notes the groups that a provider has named. Sessions, links and tickets only repeat these, so they renew nothing.
+    /// Notes the groups that a provider has named. Sessions, links and tickets only repeat these, so they renew
+    /// nothing.
     pub(super) fn remember_groups(&self, identity: &ExternalIdentity) {
         let name = &identity.principal;
         let Some(lifetime_ms) = self.owner_groups_ms else { return };

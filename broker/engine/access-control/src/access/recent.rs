@@ -1,5 +1,5 @@
-//! Remembers the last login of a connection. HTTP repeats the credential with each request, and its check costs a digest or a
-//! signature.
+//! Remembers the last login of a connection. HTTP repeats the credential with each request, and its check costs a
+//! digest or a signature.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};

@@ -1,7 +1,7 @@
 //! What this node has for the audit topic besides commands: logins, rejections, and changes that are no commands.
 //!
-//! Equal events are one entry with a count. The number of entries is limited, so no client decides how much memory they take.
-//! Nothing is noted while no login is needed. Not here: how the entries reach the topic (`levada_engine`).
+//! Equal events are one entry with a count. The number of entries is limited, so no client decides how much memory they
+//! take. Nothing is noted while no login is needed. Not here: how the entries reach the topic (`levada_engine`).
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, RandomState};

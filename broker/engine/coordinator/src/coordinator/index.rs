@@ -1,5 +1,5 @@
-//! Which groups a change of topics, a page or a question about one topic has to visit. Most groups of a large cluster have no
-//! members, and these cost nothing until their topic is meant.
+//! Which groups a change of topics, a page or a question about one topic has to visit. Most groups of a large cluster
+//! have no members, and these cost nothing until their topic is meant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -24,8 +24,8 @@ impl Coordinator {
         self.at_any(now, group, |group, ctx| group.classic_join(ctx, join))
     }
 
-    /// A classic member asks for its assignment; the leader also sends all assignments. The response is in the `responses` of
-    /// this step or of a later one.
+    /// A classic member asks for its assignment; the leader also sends all assignments. The response is in the
+    /// `responses` of this step or of a later one.
     pub fn classic_sync(
         &mut self,
         now: Now,

@@ -34,8 +34,8 @@ impl Coordinator {
         Self { queue_memory: budget, ..self }
     }
 
-    /// Creates a queue for the topic of `start`, or replaces its settings. The result is true if the queue is new. A queue that
-    /// reads the topic already keeps its offsets.
+    /// Creates a queue for the topic of `start`, or replaces its settings. The result is true if the queue is new. A
+    /// queue that reads the topic already keeps its offsets.
     pub fn put_queue(
         &mut self,
         now: Now,
@@ -48,8 +48,8 @@ impl Coordinator {
         self.at_new_queue(now, name, &new, |queue| queue.put(topics, &new, config, start))
     }
 
-    /// Replaces the settings of a name. As in Kafka, they can be set before the queue exists. `principal` makes the request, and
-    /// `owner` is as in [`NewQueue`].
+    /// Replaces the settings of a name. As in Kafka, they can be set before the queue exists. `principal` makes the
+    /// request, and `owner` is as in [`NewQueue`].
     pub fn configure_queue(
         &mut self,
         now: Now,
@@ -90,8 +90,8 @@ impl Coordinator {
         })
     }
 
-    /// Moves the listed partitions to other offsets, drops their open records, and invalidates all receipts. With `new`, a
-    /// missing queue is created, as by Kafka's AlterShareGroupOffsets.
+    /// Moves the listed partitions to other offsets, drops their open records, and invalidates all receipts. With
+    /// `new`, a missing queue is created, as by Kafka's AlterShareGroupOffsets.
     pub fn reset_queue(
         &mut self,
         now: Now,
@@ -129,8 +129,8 @@ impl Coordinator {
         self.at_queue(now, name, |queue| queue.receive(now, request))
     }
 
-    /// About how many records receives could lock, up to `most`. It is 0 exactly if they could lock none. Locks nothing, but
-    /// opens the records of the outlines that must wait.
+    /// About how many records receives could lock, up to `most`. It is 0 exactly if they could lock none. Locks
+    /// nothing, but opens the records of the outlines that must wait.
     pub fn count_ready(&mut self, now: Now, name: &GroupName, scope: &QueueScope, most: u64) -> QueueStep<u64> {
         self.at_queue(now, name, |queue| queue.count_ready(now, scope, most))
     }
@@ -147,8 +147,9 @@ impl Coordinator {
         })
     }
 
-    /// Acknowledges records by their offsets. A partition fails as a whole if `lock` lacks the lock of an open record in its
-    /// ranges. Finished offsets pass, except in a release or an extension. The caller checks [`QueueConfig::allows_renew`].
+    /// Acknowledges records by their offsets. A partition fails as a whole if `lock` lacks the lock of an open record
+    /// in its ranges. Finished offsets pass, except in a release or an extension. The caller checks
+    /// [`QueueConfig::allows_renew`].
     pub fn acknowledge_ranges(
         &mut self,
         now: Now,
@@ -161,8 +162,8 @@ impl Coordinator {
         })
     }
 
-    /// Accepts records when the transaction commits: all or none. Until its marker they cannot change or expire. The same call
-    /// again has no effect. This step cannot be [joined](Step::and) with another one.
+    /// Accepts records when the transaction commits: all or none. Until its marker they cannot change or expire. The
+    /// same call again has no effect. This step cannot be [joined](Step::and) with another one.
     pub fn accept_in_transaction(
         &mut self,
         name: &GroupName,
@@ -211,7 +212,8 @@ impl Coordinator {
 
 /// What the engine reads and writes for queues.
 impl Coordinator {
-    /// One entry for each partition of a scope. A partition wants an outline if its own is short, and it can open records.
+    /// One entry for each partition of a scope. A partition wants an outline if its own is short, and it can open
+    /// records.
     pub fn wanted_outlines(&self, name: &GroupName, scope: &QueueScope) -> Vec<OutlineRequest> {
         self.existing_queue(name).map(|queue| queue.wanted_outlines(scope)).unwrap_or_default()
     }
@@ -221,8 +223,8 @@ impl Coordinator {
         self.at_existing(now, name, |queue| queue.add_outline(now, request, outline))
     }
 
-    /// Finishes open records that do not exist. Locked ones stay, unless `lock` holds them: their workers may have read them.
-    /// Pass `0..log_start` as lost to apply retention to a partition that wants no outline.
+    /// Finishes open records that do not exist. Locked ones stay, unless `lock` holds them: their workers may have read
+    /// them. Pass `0..log_start` as lost to apply retention to a partition that wants no outline.
     pub fn finish_missing(
         &mut self,
         now: Now,
@@ -233,8 +235,9 @@ impl Coordinator {
         self.at_existing(now, name, |queue| missing.iter().for_each(|range| queue.finish_missing(lock, range)))
     }
 
-    /// Only the offsets below `end` have survived an unclean election: the queue drops the others, and reads them again. If it
-    /// had reached them, all receipts become invalid. The call is ignored unless the queue still has the leader epoch `since`, which `leader_epoch` replaces.
+    /// Only the offsets below `end` have survived an unclean election: the queue drops the others, and reads them
+    /// again. If it had reached them, all receipts become invalid. The call is ignored unless the queue still has the
+    /// leader epoch `since`, which `leader_epoch` replaces.
     pub fn truncate_queue(
         &mut self,
         now: Now,
@@ -247,8 +250,8 @@ impl Coordinator {
         self.at_existing(now, name, |queue| queue.truncate(partition, since, end, leader_epoch))
     }
 
-    /// Up to `most` dead records of each partition, so that an unreadable one does not stop the others; none if there are none.
-    /// Store their letters only when the steps so far are durable.
+    /// Up to `most` dead records of each partition, so that an unreadable one does not stop the others; none if there
+    /// are none. Store their letters only when the steps so far are durable.
     pub fn dead_records(&self, name: &GroupName, most: u64) -> Option<DeadRecords> {
         self.dead_records_from(name, &BTreeMap::new(), most)
     }

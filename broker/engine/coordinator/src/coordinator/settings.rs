@@ -13,13 +13,15 @@ use crate::{CoordinatorRecord, Now, Step};
 pub const CONFIGURED_GROUPS_MAX: usize = 1_000;
 
 impl Coordinator {
-    /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848. Each member gets it with
-    /// its next heartbeat. The result is false, and nothing changes, if [`CONFIGURED_GROUPS_MAX`] other groups have one.
+    /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848. Each member gets
+    /// it with its next heartbeat. The result is false, and nothing changes, if [`CONFIGURED_GROUPS_MAX`] other groups
+    /// have one.
     pub fn set_session_timeout(&mut self, group: &GroupName, timeout_ms: Option<u64>) -> Step<bool> {
         self.store_settings(group, SettingsRecord { session_timeout_ms: timeout_ms, assignor: self.assignor(group) })
     }
 
-    /// Sets or (none) resets the assignor that replaces the votes of a group's members, and rebalances the group. The result is as for the time-out.
+    /// Sets or (none) resets the assignor that replaces the votes of a group's members, and rebalances the group. The
+    /// result is as for the time-out.
     pub fn set_assignor(&mut self, now: Now, group: &GroupName, assignor: Option<Arc<str>>) -> Step<bool> {
         let stored =
             self.store_settings(group, SettingsRecord { session_timeout_ms: self.session_timeout(group), assignor });

@@ -1,13 +1,13 @@
-//! Kafka's classic group protocol: members join, one of them (the leader) computes the assignment, and the coordinator sends it
-//! to the others. Rebalances never read the members' metadata and assignments.
+//! Kafka's classic group protocol: members join, one of them (the leader) computes the assignment, and the coordinator
+//! sends it to the others. Rebalances never read the members' metadata and assignments.
 //!
-//! A rebalance waits until all members have joined again, at most for the longest rebalance time-out (in an empty group for the
-//! initial delay). Then the missing members are removed, except static members, whose session must end first (KIP-345). A
-//! generation begins: all joins get a response, the leader's with all members. The leader's sync brings the assignments, and
-//! all syncs get a response. A member does not expire while its request waits.
+//! A rebalance waits until all members have joined again, at most for the longest rebalance time-out (in an empty group
+//! for the initial delay). Then the missing members are removed, except static members, whose session must end first
+//! (KIP-345). A generation begins: all joins get a response, the leader's with all members. The leader's sync brings
+//! the assignments, and all syncs get a response. A member does not expire while its request waits.
 //!
-//! Not here: the request for a member id before the first join (KIP-394). It needs no state, because the caller generates the
-//! ids.
+//! Not here: the request for a member id before the first join (KIP-394). It needs no state, because the caller
+//! generates the ids.
 
 mod consumer_protocol;
 mod rebalance;

@@ -1,8 +1,8 @@
-//! Members with the protocol of KIP-848. They are ordinary members of the group, beside those over HTTP. They differ in how they
-//! learn their partitions and release them: both with heartbeats.
+//! Members with the protocol of KIP-848. They are ordinary members of the group, beside those over HTTP. They differ in
+//! how they learn their partitions and release them: both with heartbeats.
 //!
-//! The member epoch follows the group's generation, but not while the member must release partitions. So a request with the
-//! member's present epoch was not sent before it lost a partition.
+//! The member epoch follows the group's generation, but not while the member must release partitions. So a request with
+//! the member's present epoch was not sent before it lost a partition.
 //!
 //! Not here: matching regular expressions. The caller does this, because it knows which topics the client may read.
 
@@ -98,7 +98,8 @@ impl Group {
         (!is_matched && !consumer.pattern.is_empty()).then_some(&consumer.pattern)
     }
 
-    /// Accepts the member's present epoch, and an earlier one if the member has owned all partitions since then (KIP-1251).
+    /// Accepts the member's present epoch, and an earlier one if the member has owned all partitions since then
+    /// (KIP-1251).
     pub(super) fn check_consumer_commit(
         &self,
         caller: &KafkaCaller,
@@ -139,7 +140,8 @@ impl Group {
             rebalance_timeout_ms: heartbeat.rebalance_timeout_ms.unwrap_or(limits::CONSUMER_SESSION_TIMEOUT_MS),
             // The client checks its own poll interval, so each heartbeat counts as a fetch.
             max_poll_interval_ms: limits::CONSUMER_SESSION_TIMEOUT_MS,
-            // The client applies its own `auto.offset.reset`. This start stores no offsets, and skips no record over HTTP.
+            // The client applies its own `auto.offset.reset`. This start stores no offsets, and skips no record over
+            // HTTP.
             start: Start::Earliest,
         };
         self.join(ctx, topics, member).map_err(|error| match error {

@@ -1,4 +1,5 @@
-//! What Kafka clients do with a group of any protocol: they commit, read and delete offsets, remove members, and describe it.
+//! What Kafka clients do with a group of any protocol: they commit, read and delete offsets, remove members, and
+//! describe it.
 
 use std::sync::Arc;
 

@@ -79,9 +79,9 @@ impl Group {
         self.restore_topics();
     }
 
-    /// Removes contradictions that damage to the log has caused. Of two owners of a partition the later one stays, of two
-    /// owners of the same generation none. A partition can have a next owner only if it has an owner. Returns whether the log
-    /// was consistent.
+    /// Removes contradictions that damage to the log has caused. Of two owners of a partition the later one stays, of
+    /// two owners of the same generation none. A partition can have a next owner only if it has an owner. Returns
+    /// whether the log was consistent.
     fn remove_conflicts(&mut self) -> bool {
         let mut owners: BTreeMap<TopicPartition, (AssignmentEpoch, Option<MemberId>)> = BTreeMap::new();
         let mut next_owners: BTreeMap<TopicPartition, MemberId> = BTreeMap::new();

@@ -95,8 +95,8 @@ impl Group {
         Ok(())
     }
 
-    /// A member replaces the one with the same instance id. It gets the same partitions with their epochs. With the same
-    /// subscription nothing changes for the others (KIP-345).
+    /// A member replaces the one with the same instance id. It gets the same partitions with their epochs. With the
+    /// same subscription nothing changes for the others (KIP-345).
     fn take_over(&mut self, ctx: &mut Context<'_>, before: &MemberId, member: NewMember) {
         let id = member.member_id.clone();
         let activity = self.activities.remove(before).expect("every member has one");
@@ -182,8 +182,8 @@ impl Group {
     }
 }
 
-/// Size of a member's subscription in its record: the assignor, the name of each topic, and name, id and count of each topic
-/// with partitions.
+/// Size of a member's subscription in its record: the assignor, the name of each topic, and name, id and count of each
+/// topic with partitions.
 pub(super) fn subscription_bytes(topics: &[TopicName], assignor: &str) -> usize {
     let topics: usize = topics.iter().map(|topic| 2 * (2 + topic.as_str().len()) + 16 + 4).sum();
     topics + assignor.len()

@@ -1,14 +1,15 @@
 //! The offsets of a group: commits, offsets of open transactions, and expiry.
 //!
-//! An offset in a transaction takes effect at its own position in the log, as if its record were outside of a transaction. So the
-//! committed offset is always the one that compaction would keep. A later record of the same partition wins, whichever transaction
-//! ends first. A record outside of transactions therefore replaces all pending offsets of its partition: a commit, or the tombstone
-//! of a deleted group or topic.
+//! An offset in a transaction takes effect at its own position in the log, as if its record were outside of a
+//! transaction. So the committed offset is always the one that compaction would keep. A later record of the same
+//! partition wins, whichever transaction ends first. A record outside of transactions therefore replaces all pending
+//! offsets of its partition: a commit, or the tombstone of a deleted group or topic.
 //!
-//! Offsets of a group without members expire, except those of processors. The time of `offsets_retention_ms` starts when the last
-//! member leaves, or at the last commit to a group without members. It is measured in ticks; after a restart the part before it
-//! comes from the time of day. Then each offset becomes a note that it has expired: a member that joins later learns why it starts
-//! again. A group that has only such notes is not listed, and is deleted after the same time again.
+//! Offsets of a group without members expire, except those of processors. The time of `offsets_retention_ms` starts
+//! when the last member leaves, or at the last commit to a group without members. It is measured in ticks; after a
+//! restart the part before it comes from the time of day. Then each offset becomes a note that it has expired: a member
+//! that joins later learns why it starts again. A group that has only such notes is not listed, and is deleted after
+//! the same time again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -178,7 +179,8 @@ impl Pending {
         earlier.collect::<Vec<_>>().into_iter().for_each(|position| self.remove(position));
     }
 
-    /// A record outside of transactions was written. Removes all pending offsets of the partition; returns whether it had any.
+    /// A record outside of transactions was written. Removes all pending offsets of the partition; returns whether it
+    /// had any.
     pub(super) fn supersede_all(&mut self, partition: TopicPartition) -> bool {
         let had_some = self.has(partition);
         self.supersede((partition, u64::MAX));
@@ -210,7 +212,8 @@ impl Group {
         self.pending.offsets.len()
     }
 
-    /// Checks whether a member, or (none) a client that is not a member, may add offsets of these partitions to a transaction.
+    /// Checks whether a member, or (none) a client that is not a member, may add offsets of these partitions to a
+    /// transaction.
     pub(crate) fn check_pending(
         &mut self,
         ctx: &Context<'_>,
@@ -231,8 +234,8 @@ impl Group {
         if not_held.is_empty() { Ok(()) } else { Err(AddOffsetsError::NotOwned(not_held)) }
     }
 
-    /// Adds offsets to a transaction. Returns their records. As a commit does, this restarts the retention time of a group
-    /// without members.
+    /// Adds offsets to a transaction. Returns their records. As a commit does, this restarts the retention time of a
+    /// group without members.
     pub(crate) fn add_pending(
         &mut self,
         ctx: &Context<'_>,
@@ -257,8 +260,8 @@ impl Group {
         self.pending.insert(producer, partition, committed);
     }
 
-    /// A producer's transaction has ended; the log has its marker already. Returns the owners of partitions that have no
-    /// pending offsets any more.
+    /// A producer's transaction has ended; the log has its marker already. Returns the owners of partitions that have
+    /// no pending offsets any more.
     pub(crate) fn end_pending(&mut self, producer: ProducerId, outcome: TransactionOutcome) -> BTreeSet<MemberId> {
         let mut owners = BTreeSet::new();
         for (position, committed) in self.pending.take(producer) {

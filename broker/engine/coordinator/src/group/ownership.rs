@@ -1,4 +1,5 @@
-//! The moves of partitions between members. All changes of ownership are here, so that a partition never has two owners.
+//! The moves of partitions between members. All changes of ownership are here, so that a partition never has two
+//! owners.
 
 use levada_extension::TopicPartition;
 use levada_model::{MemberId, Tick, TopicName};

@@ -1,11 +1,10 @@
 //! Rebalances: when they start, what the assignor gets, and how its result is applied.
 //!
-//! A change of the group makes a rebalance due. It starts at the next tick, but at least `rebalance_interval_ms` after the last
-//! one started, and calls the group's assignor, or the one that most members vote for.
-//! The result is applied to those who are still members. If the
-//! group changed while the assignor worked, another rebalance follows. So continuous joins do not delay anyone for ever. A
-//! result that changes nothing starts no new generation. Nothing that follows from a result (a release, a deadline) makes a
-//! rebalance due, so each change of the group causes at most two.
+//! A change of the group makes a rebalance due. It starts at the next tick, but at least `rebalance_interval_ms` after
+//! the last one started, and calls the group's assignor, or the one that most members vote for. The result is applied
+//! to those who are still members. If the group changed while the assignor worked, another rebalance follows. So
+//! continuous joins do not delay anyone for ever. A result that changes nothing starts no new generation. Nothing that
+//! follows from a result (a release, a deadline) makes a rebalance due, so each change of the group causes at most two.
 //!
 //! An assignor that never returns does not block the group: after `ASSIGN_MS_MAX` the built-in one decides.
 
@@ -199,8 +198,8 @@ impl Group {
         AssignorInput::new(members, topics.collect())
     }
 
-    /// The target assignment of a result: without deleted partitions. The partitions of a member that has left stay with their
-    /// owners, or free.
+    /// The target assignment of a result: without deleted partitions. The partitions of a member that has left stay
+    /// with their owners, or free.
     fn target(&self, input: &AssignorInput, assignment: Assignment) -> Target {
         let known: BTreeMap<TopicId, (&TopicName, &TopicInfo)> =
             self.known_topics.iter().map(|(name, info)| (info.id, (name, info))).collect();

@@ -1,11 +1,12 @@
 //! The topics of a group: which ones exist, and where the group starts to read them.
 //!
-//! The start in partitions without a committed offset is fixed once for each topic, when the group starts to read it. So all later
-//! owners of a partition start at the same offset, and no record is skipped.
+//! The start in partitions without a committed offset is fixed once for each topic, when the group starts to read it.
+//! So all later owners of a partition start at the same offset, and no record is skipped.
 //!
-//! A group starts to read a topic when a member joins with it, at the first commit of a classic member, or at the first commit by a
-//! client that is not a member. Partitions that are added later are read from their start. So is a topic that replaces another one
-//! of the same name while members read it. When the group's offsets expire, the group starts again.
+//! A group starts to read a topic when a member joins with it, at the first commit of a classic member, or at the first
+//! commit by a client that is not a member. Partitions that are added later are read from their start. So is a topic
+//! that replaces another one of the same name while members read it. When the group's offsets expire, the group starts
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -28,7 +29,8 @@ impl Group {
         }
     }
 
-    /// Reads the subscribed topics again and takes deleted partitions from their owners. Returns whether anything has changed.
+    /// Reads the subscribed topics again and takes deleted partitions from their owners. Returns whether anything has
+    /// changed.
     pub(super) fn refresh_topics(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) -> bool {
         let seen: BTreeMap<_, _> =
             self.subscribed.keys().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect();
@@ -57,8 +59,8 @@ impl Group {
         true
     }
 
-    /// Derives the known topics after a restart from the partitions that members own or wait for. These are all partitions,
-    /// unless a rebalance is due.
+    /// Derives the known topics after a restart from the partitions that members own or wait for. These are all
+    /// partitions, unless a rebalance is due.
     pub(super) fn restore_topics(&mut self) {
         for (_, member) in self.members.iter() {
             for (partition, entry) in &member.partitions {
@@ -108,7 +110,8 @@ impl Group {
     }
 }
 
-/// The topics of sorted partitions, with one search for each. `first_from` returns the first partition of a topic or a later one.
+/// The topics of sorted partitions, with one search for each. `first_from` returns the first partition of a topic or a
+/// later one.
 fn distinct_topics(first_from: impl Fn(TopicId) -> Option<TopicPartition>) -> impl Iterator<Item = TopicId> {
     let first = first_from(TopicId(Uuid::nil()));
     successors(first, move |at| first_from(TopicId(Uuid::from_u128(at.topic.0.as_u128().checked_add(1)?))))
@@ -134,15 +137,16 @@ impl Group {
         starts
     }
 
-    /// The start in a topic that members subscribe to, but whose start is not fixed: the topic has replaced one of the same
-    /// name, so it is read from its start. If members own partitions of it, they joined before the broker stored starts.
+    /// The start in a topic that members subscribe to, but whose start is not fixed: the topic has replaced one of the
+    /// same name, so it is read from its start. If members own partitions of it, they joined before the broker stored
+    /// starts.
     pub(super) fn start_under_readers(&self, topic: TopicId) -> Start {
         let owner = self.owners_of(topic).next().and_then(|(_, member)| self.members.get(member));
         owner.map_or(Start::Earliest, |member| member.start)
     }
 
-    /// Fixes where the group starts in a topic, if this is not fixed yet. Without a `start` only the ends are stored; the first
-    /// member will set the start.
+    /// Fixes where the group starts in a topic, if this is not fixed yet. Without a `start` only the ends are stored;
+    /// the first member will set the start.
     pub(super) fn fix_start(
         &mut self,
         ctx: &mut Context<'_>,
@@ -173,7 +177,8 @@ impl Group {
         self.starts.get(&at.topic)?.in_partition(at.partition)
     }
 
-    /// The committed offsets by topic and partition. Partitions without a commit have the end at which the group started.
+    /// The committed offsets by topic and partition. Partitions without a commit have the end at which the group
+    /// started.
     pub(crate) fn committed(&self) -> BTreeMap<TopicPartition, Committed> {
         let mut in_force = BTreeMap::new();
         for (topic, record) in self.starts.iter().filter(|(_, record)| record.start == Some(Start::Latest)) {

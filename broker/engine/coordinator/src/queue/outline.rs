@@ -1,6 +1,7 @@
 //! What a queue knows of its partitions: the records from `next` on, and records that are gone.
 //!
-//! An outline is a cache. It is not stored, and the queue can drop it at any time. Not here: opening its records (`receive`).
+//! An outline is a cache. It is not stored, and the queue can drop it at any time. Not here: opening its records
+//! (`receive`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -54,7 +55,8 @@ impl Outlines {
         self.known.get(&partition).map_or(0, |known| known.to.0 - known.spans[0].offsets.start.0)
     }
 
-    /// Removes the offsets below `first`. Returns the partition's new `next`: the first record that is left, or else the end.
+    /// Removes the offsets below `first`. Returns the partition's new `next`: the first record that is left, or else
+    /// the end.
     fn pass(&mut self, partition: TopicPartition, first: Offset) -> Offset {
         let Some(KnownOutline { spans, to }) = self.known.get_mut(&partition) else { return first };
         while spans.pop_front_if(|span| span.offsets.end <= first).is_some() {}

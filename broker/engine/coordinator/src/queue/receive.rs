@@ -1,7 +1,8 @@
-//! Which records a worker gets: first the open ones that are ready, then those of the outline, from the partitions in turn.
+//! Which records a worker gets: first the open ones that are ready, then those of the outline, from the partitions in
+//! turn.
 //!
-//! Records of an outline that must wait are opened without a lock, so that the records after them can be delivered. So are
-//! the records that a probe passes.
+//! Records of an outline that must wait are opened without a lock, so that the records after them can be delivered. So
+//! are the records that a probe passes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -128,8 +129,8 @@ impl Queue {
         Ok(count)
     }
 
-    /// How many more records a partition may open: what the others leave, and at least the rest of its even part. So a partition
-    /// that has taken all stops no other one.
+    /// How many more records a partition may open: what the others leave, and at least the rest of its even part. So a
+    /// partition that has taken all stops no other one.
     pub(super) fn room(&self, partition: TopicPartition) -> Result<u64, QueueLimit> {
         let open = self.runs.counts(partition).open;
         let unused = limits::QUEUE_OPEN_RECORDS_MAX.saturating_sub(self.runs.open_count());
@@ -183,8 +184,8 @@ impl Queue {
         self.outlines.offset_count(partition).min(self.room(partition).unwrap_or(0))
     }
 
-    /// Delivers one record that has never failed. Bad records often follow each other, so it is not the oldest: it is the newest if
-    /// the outline had records, and otherwise the newest or any other, by chance.
+    /// Delivers one record that has never failed. Bad records often follow each other, so it is not the oldest: it is
+    /// the newest if the outline had records, and otherwise the newest or any other, by chance.
     fn deliver_probe(&mut self, now: Now, partition: TopicPartition, filling: &mut Filling) {
         let has_news = self.openable(partition) > 0;
         self.open_records(now, partition, filling);

@@ -1,7 +1,7 @@
 //! The open records of a queue, as runs, with the indexes that let each step find its records without a scan.
 //!
-//! A changed run gives up its slot. At the end of a step it gets the lowest free one. So a queue never has more keys in the log
-//! than it had runs at one time.
+//! A changed run gives up its slot. At the end of a step it gets the lowest free one. So a queue never has more keys in
+//! the log than it had runs at one time.
 //!
 //! Not here: which change is allowed, and what follows from it.
 
@@ -152,7 +152,8 @@ impl Runs {
         self.ready.partitions()
     }
 
-    /// The records that a scope can get, in the order of their delivery, each range with its run. Records with keys come one by one.
+    /// The records that a scope can get, in the order of their delivery, each range with its run. Records with keys
+    /// come one by one.
     pub(super) fn ready(
         &self,
         partition: TopicPartition,

@@ -1,7 +1,8 @@
 //! The topics of a queue, and where it starts in them.
 //!
-//! The caller finds the start in a topic that the queue begins to read. Partitions that are added later are read from their
-//! start. So is a topic that is created, or created again, while it is the queue's own or a member subscribes to it.
+//! The caller finds the start in a topic that the queue begins to read. Partitions that are added later are read from
+//! their start. So is a topic that is created, or created again, while it is the queue's own or a member subscribes to
+//! it.
 
 use std::collections::BTreeSet;
 
@@ -136,7 +137,8 @@ impl Queue {
         all.into_iter().cloned().collect()
     }
 
-    /// A partition that the topic lacks keeps its state: this node may only not have opened it yet, and a topic can grow again.
+    /// A partition that the topic lacks keeps its state: this node may only not have opened it yet, and a topic can
+    /// grow again.
     fn update_partitions(&mut self, topics: &dyn TopicsView, name: &TopicName) {
         let Some(TopicInfo { id, partitions }) = topics.topic(name) else { return };
         if *self.topics.entry(name.clone()).or_insert(id) != id {

@@ -1,8 +1,9 @@
 //! Accepts that count when a transaction commits.
 //!
-//! Each is one transactional record, in a slot of its own. Runs are never written in a transaction, because a later plain record
-//! of the same slot would replace them. A step that is part of a transaction has no plain records, so the next plain step
-//! removes the runs of a committed accept, together with the accept. A load that still finds the accept does the same.
+//! Each is one transactional record, in a slot of its own. Runs are never written in a transaction, because a later
+//! plain record of the same slot would replace them. A step that is part of a transaction has no plain records, so the
+//! next plain step removes the runs of a committed accept, together with the accept. A load that still finds the accept
+//! does the same.
 
 use levada_model::{ProducerId, QueueReceipt, TransactionOutcome};
 

@@ -1,4 +1,5 @@
-//! Requests to queues, and their results. Records are always named as ranges of offsets, so that a batch costs one entry.
+//! Requests to queues, and their results. Records are always named as ranges of offsets, so that a batch costs one
+//! entry.
 //!
 //! Not here: errors (`error`).
 
@@ -21,13 +22,14 @@ pub struct NewQueue {
     pub epoch: QueueEpoch,
     /// The name of the principal of the request. The queue counts towards its share of the limits.
     pub creator: Arc<str>,
-    /// The owner, if the request names the topic for dead letters. None while a node cannot read the record with an owner.
+    /// The owner, if the request names the topic for dead letters. None while a node cannot read the record with an
+    /// owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<QueueOwner>,
 }
 
-/// The principal that has named the topic for a queue's dead letters. The broker stores the letters for it. The names of the fields
-/// are part of the format of backups.
+/// The principal that has named the topic for a queue's dead letters. The broker stores the letters for it. The names
+/// of the fields are part of the format of backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueOwner {
     pub name: Arc<str>,
@@ -50,9 +52,11 @@ pub enum QueueScope {
     Topic,
     /// Those of a share session. Partitions that the queue does not read are ignored.
     Partitions(BTreeSet<TopicPartition>),
-    /// The records of the queue's own topic whose delivery has never failed. This scope and the next two need feature level 15.
+    /// The records of the queue's own topic whose delivery has never failed. This scope and the next two need feature
+    /// level 15.
     Untried,
-    /// One of these records, which is seldom the oldest. It shows whether a worker fails only because of the oldest records.
+    /// One of these records, which is seldom the oldest. It shows whether a worker fails only because of the oldest
+    /// records.
     Probe,
     /// The records of that topic whose delivery has failed. Those with the fewest failures are the first.
     Retries,
@@ -192,7 +196,8 @@ pub struct OutlineSpan {
     pub size_bytes: u64,
     /// Whether they are the last ones of the batch.
     pub ends_batch: bool,
-    /// The hash of their key, if they have one and the form asks for it. It is stored, so the function must never change.
+    /// The hash of their key, if they have one and the form asks for it. It is stored, so the function must never
+    /// change.
     pub key: Option<u64>,
     /// When they can be delivered.
     pub due: Due,
@@ -317,7 +322,8 @@ pub struct QueueView {
     pub first_delay_end: Option<Timestamp>,
 }
 
-/// The records of a queue that were finished without an accept. The names of the fields are part of the format of backups.
+/// The records of a queue that were finished without an accept. The names of the fields are part of the format of
+/// backups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueCounts {
     /// Dead records whose dead letters were stored.

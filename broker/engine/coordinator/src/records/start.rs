@@ -24,8 +24,8 @@ pub(crate) struct StartRecord {
     /// The start that the first member requested; none if the group never had a member.
     pub(crate) start: Option<Start>,
     pub(crate) fixed_at: Timestamp,
-    /// The end of each partition at that time, in order. Partitions that were added later are read from their start. Empty for
-    /// [`Start::Earliest`], which needs no ends.
+    /// The end of each partition at that time, in order. Partitions that were added later are read from their start.
+    /// Empty for [`Start::Earliest`], which needs no ends.
     pub(crate) ends: Vec<(PartitionIndex, Offset)>,
 }
 

@@ -1,4 +1,5 @@
-//! The coordinator of one partition of `__transaction_state`: passes each event to its transactional id and collects the effects.
+//! The coordinator of one partition of `__transaction_state`: passes each event to its transactional id and collects
+//! the effects.
 //!
 //! The file is long because all events share the ids, their producers and their timers.
 
@@ -58,8 +59,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// From now on, a processor's id reserves the participants that it adds, so that its later transactions add them without a
-    /// record. Every node that may load this coordinator must know such records.
+    /// From now on, a processor's id reserves the participants that it adds, so that its later transactions add them
+    /// without a record. Every node that may load this coordinator must know such records.
     pub fn allow_reservations(&mut self) {
         self.allows_reservations = true;
     }
@@ -74,7 +75,8 @@ impl TransactionCoordinator {
         self.elections = Some(view);
     }
 
-    /// Makes the aborts of such transactions pending work, so that they do not block readers until their producers call.
+    /// Makes the aborts of such transactions pending work, so that they do not block readers until their producers
+    /// call.
     pub fn follow_elections(&mut self, now: Now) -> TransactionStep<()> {
         let open = self.entries.iter().filter(|(_, entry)| entry.is_open()).take(self.open);
         let affected = open.filter(|(_, entry)| entry.may_have_lost_records(self.elections.as_deref()));
@@ -99,8 +101,8 @@ impl TransactionCoordinator {
         Ok(())
     }
 
-    /// Ends the replay: sends the markers of ending transactions again, and starts the timers of open ones with their remaining
-    /// time. The step has no records.
+    /// Ends the replay: sends the markers of ending transactions again, and starts the timers of open ones with their
+    /// remaining time. The step has no records.
     pub fn loaded(&mut self, now: Now) -> TransactionStep<()> {
         let mut ids: Vec<_> = self.entries.iter().map(|(id, entry)| (entry.written_at(), id.clone())).collect();
         ids.sort_unstable();
@@ -120,8 +122,8 @@ impl TransactionCoordinator {
         self.due.next()
     }
 
-    /// Does the pending work: aborts transactions after their time-out, sends markers again, and deletes unused ids. If this is
-    /// much, some of it stays pending.
+    /// Does the pending work: aborts transactions after their time-out, sends markers again, and deletes unused ids. If
+    /// this is much, some of it stays pending.
     pub fn tick(&mut self, now: Now) -> TransactionStep<()> {
         let mut all = TransactionStep::empty(());
         let mut size_bytes = 0;
@@ -147,10 +149,12 @@ impl TransactionCoordinator {
         if id.is_internal() { Err(InitError::ReservedId) } else { Ok(()) }
     }
 
-    /// A producer starts. This fences all earlier producers with its transactional id, and first aborts their open transaction.
+    /// A producer starts. This fences all earlier producers with its transactional id, and first aborts their open
+    /// transaction.
     ///
-    /// `spare` is an unused producer id. It is needed only if a call without it returned [`InitError::NeedsProducerId`].
-    /// Requests of users must pass [`check_init`](Self::check_init) first; the ids of processors are reserved.
+    /// `spare` is an unused producer id. It is needed only if a call without it returned
+    /// [`InitError::NeedsProducerId`]. Requests of users must pass [`check_init`](Self::check_init) first; the ids of
+    /// processors are reserved.
     pub fn init(
         &mut self,
         now: Now,
@@ -199,8 +203,8 @@ impl TransactionCoordinator {
         self.at(now, &id, |entry, ctx| entry.begin(ctx, producer, spare))
     }
 
-    /// Adds partitions to a transaction. The records of this step must be durable before the first append to the partitions.
-    /// Known and [reserved](Self::allow_reservations) partitions cause no record.
+    /// Adds partitions to a transaction. The records of this step must be durable before the first append to the
+    /// partitions. Known and [reserved](Self::allow_reservations) partitions cause no record.
     pub fn add_partitions(
         &mut self,
         now: Now,
@@ -220,8 +224,8 @@ impl TransactionCoordinator {
         self.at_transaction(now, transaction, |entry, ctx, producer| entry.add_offsets(ctx, producer, group))
     }
 
-    /// Ends a transaction, for its producer or an operator. If something else has ended it, its producer learns this and can
-    /// continue. A repeated call returns the same, until the next transaction has ended.
+    /// Ends a transaction, for its producer or an operator. If something else has ended it, its producer learns this
+    /// and can continue. A repeated call returns the same, until the next transaction has ended.
     pub fn end(
         &mut self,
         now: Now,
@@ -255,8 +259,8 @@ impl TransactionCoordinator {
         self.at(now, id, |entry, ctx| entry.execute(ctx, timeout_ms, body, spare))
     }
 
-    /// The stored response to the transaction that [`execute`](Self::execute) would begin; none if that transaction was not
-    /// done. Waits for a request that is in progress.
+    /// The stored response to the transaction that [`execute`](Self::execute) would begin; none if that transaction was
+    /// not done. Waits for a request that is in progress.
     ///
     /// # Errors
     /// [`ExecuteError::KeyReused`].
@@ -306,8 +310,8 @@ impl TransactionCoordinator {
         self.at_markers(now, transaction, |entry, ctx, producer| entry.markers_failed(ctx, producer, failed))
     }
 
-    /// The transactional id of this producer, if the producer's previous transaction is still ending. A client may know its
-    /// next producer from a response before a restart; it must wait for that end.
+    /// The transactional id of this producer, if the producer's previous transaction is still ending. A client may know
+    /// its next producer from a response before a restart; it must wait for that end.
     pub fn awaited(&self, producer_id: ProducerId, producer_epoch: ProducerEpoch) -> Option<&TransactionalId> {
         let id = self.producers.get(&producer_id)?;
         self.entries[id].is_ending_before(Producer { id: producer_id, epoch: producer_epoch }).then_some(id)

@@ -1,8 +1,9 @@
-//! One transactional id, from the start of its transactions to their outcome. The meaning of producer epochs is in `epochs`,
-//! the end of a transaction in `ending`, and the steps that a processor's id does not store in `reservations`.
+//! One transactional id, from the start of its transactions to their outcome. The meaning of producer epochs is in
+//! `epochs`, the end of a transaction in `ending`, and the steps that a processor's id does not store in
+//! `reservations`.
 //!
-//! Except for these steps, `record` is exactly what is stored, and survives a restart. Everything else is temporary: whether an
-//! empty transaction has begun, which markers are missing, and the timer.
+//! Except for these steps, `record` is exactly what is stored, and survives a restart. Everything else is temporary:
+//! whether an empty transaction has begun, which markers are missing, and the timer.
 
 mod elections;
 mod ending;
@@ -42,10 +43,11 @@ pub(super) struct Entry {
     missing_markers: Option<Box<MissingMarkers>>,
     /// When the open transaction times out, markers are sent again, or the id is deleted.
     due: Option<Tick>,
-    /// Whether its present epoch may belong to an empty transaction of one request that began before the coordinator was
-    /// loaded.
+    /// Whether its present epoch may belong to an empty transaction of one request that began before the coordinator
+    /// was loaded.
     may_have_begun: bool,
-    /// Whether no outcome was decided since the load. Then the open or next transaction may be older than this coordinator.
+    /// Whether no outcome was decided since the load. Then the open or next transaction may be older than this
+    /// coordinator.
     is_epoch_from_load: bool,
     /// The reserved participants that commits have used since unused ones were last dropped.
     used_reservations: Participants,
@@ -228,8 +230,8 @@ impl Entry {
         Ok(Progress::Done(Executing::Begun(self.handle(ctx))))
     }
 
-    /// The stored response to a transaction of one request; none if it was not done. Waits for a request that is in progress,
-    /// and aborts a transaction that a restart left open.
+    /// The stored response to a transaction of one request; none if it was not done. Waits for a request that is in
+    /// progress, and aborts a transaction that a restart left open.
     pub(super) fn executed(
         &mut self,
         ctx: &mut Context<'_>,
@@ -238,7 +240,8 @@ impl Entry {
         let of = match (&self.record.response, &self.open_transaction) {
             (Some(response), _) => Some(Some(response.body)),
             (None, Some(begun)) if begun.began_here && !self.may_have_begun => Some(begun.body),
-            // The same request gives up a transaction that a restart left open. Another request with the key is rejected.
+            // The same request gives up a transaction that a restart left open. Another request with the key is
+            // rejected.
             (None, Some(begun)) => begun.body.filter(|of| Some(*of) != body).map(Some),
             (None, None) => None,
         };
@@ -424,7 +427,8 @@ impl Entry {
         }
     }
 
-    /// The retention time of an idle id is over. It starts again while the id's processor exists, until the id expires as others do.
+    /// The retention time of an idle id is over. It starts again while the id's processor exists, until the id expires
+    /// as others do.
     fn expire(&mut self, ctx: &Context<'_>) {
         let has_processor = self.id.processor().zip(ctx.processors).is_some_and(|(name, all)| all.exists(name));
         let expires_at = after_stored(ctx.now, self.record.written_at, ctx.options.id_expiration_ms);

@@ -7,8 +7,8 @@ use levada_model::{PartitionIndex, ProducerEpoch, ProducerId};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Identifies a transaction for ever, because each one has its own epoch (KIP-890). The text is opaque to clients, needs no
-/// escaping in a URL, and contains the coordinator's partition.
+/// Identifies a transaction for ever, because each one has its own epoch (KIP-890). The text is opaque to clients,
+/// needs no escaping in a URL, and contains the coordinator's partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TransactionHandle {
     /// The coordinator's partition of `__transaction_state`.

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::TransactionHandle;
 use crate::CoordinatorRecord;
 
-/// The longest time-out of a transaction that an operator can allow: a day. An open one stops all `read_committed` readers.
+/// The longest time-out of a transaction that an operator can allow: a day. An open one stops all `read_committed`
+/// readers.
 pub const TRANSACTION_TIMEOUT_MS_CEILING: u64 = 24 * 60 * 60 * 1000;
 
 /// The epoch that the last unclean election began, for partitions that had one.
@@ -49,9 +50,9 @@ pub struct TransactionOptions {
     pub marker_retry_ms: u64,
 }
 
-/// A result with its effects. The state has changed already. The caller may return the result, and send markers, only when all
-/// `records` of this and all earlier steps are durable, in the order of the steps. If they cannot be stored, the coordinator
-/// must be loaded again.
+/// A result with its effects. The state has changed already. The caller may return the result, and send markers, only
+/// when all `records` of this and all earlier steps are durable, in the order of the steps. If they cannot be stored,
+/// the coordinator must be loaded again.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct TransactionStep<T> {
@@ -85,8 +86,8 @@ pub struct TransactionCounts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress<T> {
     Done(T),
-    /// The markers of a transaction are being written. The caller must call again when the `completed` of a step names this id.
-    /// It must register before the step that returns this.
+    /// The markers of a transaction are being written. The caller must call again when the `completed` of a step names
+    /// this id. It must register before the step that returns this.
     Wait(TransactionalId),
 }
 
@@ -106,8 +107,8 @@ pub struct Participants {
     pub groups: BTreeSet<GroupName>,
 }
 
-/// Markers to write. The coordinator retries, not the caller. A partition whose topic was deleted counts as written. So does
-/// one that has the marker already: one where the producer's epoch is this one or higher.
+/// Markers to write. The coordinator retries, not the caller. A partition whose topic was deleted counts as written. So
+/// does one that has the marker already: one where the producer's epoch is this one or higher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteMarkers {
     /// The ending transaction.

@@ -1,5 +1,5 @@
-//! Requests of Kafka clients to the coordinator of groups, and their results: the classic protocol, the protocol of KIP-848
-//! (Kafka calls it `consumer`), offsets, and descriptions.
+//! Requests of Kafka clients to the coordinator of groups, and their results: the classic protocol, the protocol of
+//! KIP-848 (Kafka calls it `consumer`), offsets, and descriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -181,7 +181,8 @@ pub struct KafkaOffsets {
 pub struct KafkaGroup {
     pub state: GroupState,
     pub generation: Generation,
-    /// Whether the coordinator assigns the partitions of its members, or did so for the last ones: over HTTP, or with KIP-848.
+    /// Whether the coordinator assigns the partitions of its members, or did so for the last ones: over HTTP, or with
+    /// KIP-848.
     pub is_native: bool,
     /// Such as `consumer` or `connect`; empty for a group that only stores offsets.
     pub protocol_type: String,

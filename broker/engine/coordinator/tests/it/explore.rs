@@ -1,5 +1,5 @@
-//! Explores every order of events in small groups, with a model checker: members join, fetch, send heartbeats, commit and
-//! leave, while responses are lost, time passes, assignors are slow, and the coordinator is loaded again.
+//! Explores every order of events in small groups, with a model checker: members join, fetch, send heartbeats, commit
+//! and leave, while responses are lost, time passes, assignors are slow, and the coordinator is loaded again.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! A coordinator with a clock, topics and a log. After each step the compacted log must be exactly the coordinator's state.
+//! A coordinator with a clock, topics and a log. After each step the compacted log must be exactly the coordinator's
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! A simple and slow form of the log of a coordinator of groups: all records that were written, which of them are valid, and
-//! what a compaction leaves.
+//! A simple and slow form of the log of a coordinator of groups: all records that were written, which of them are
+//! valid, and what a compaction leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,8 +105,8 @@ impl Log {
         self.0.iter().any(|entry| matches!(entry, Entry::Record { producer: Some(_), key: of, .. } if of == key))
     }
 
-    /// The log after a compaction: everything from the last stable offset on, and below it the newest valid record of each key,
-    /// with the markers of these records.
+    /// The log after a compaction: everything from the last stable offset on, and below it the newest valid record of
+    /// each key, with the markers of these records.
     pub(crate) fn compacted(&self, how: Compaction) -> Self {
         let last_stable = self.last_stable();
         let mut newest = BTreeMap::new();
@@ -185,8 +185,8 @@ impl Log {
         })
     }
 
-    /// Checks that a coordinator which reads the log, after any compaction, has the state of the one that wrote it, however the
-    /// open transactions end.
+    /// Checks that a coordinator which reads the log, after any compaction, has the state of the one that wrote it,
+    /// however the open transactions end.
     pub(crate) fn check_replays(&self, live: &Coordinator, now: Now, options: &CoordinatorOptions) {
         let logs = COMPACTIONS.iter().map(|how| self.compacted(*how)).chain([self.clone()]);
         for log in logs {
@@ -201,8 +201,8 @@ fn group_names(coordinator: &Coordinator) -> Vec<GroupName> {
     coordinator.groups().into_iter().map(|summary| summary.group).collect()
 }
 
-/// Checks that two coordinators have the same state, also after the open transactions have ended in any order and with any
-/// outcome.
+/// Checks that two coordinators have the same state, also after the open transactions have ended in any order and with
+/// any outcome.
 fn same(one: &Coordinator, other: &Coordinator, now: Now, open: &[Producer]) {
     assert_eq!(one.records(), other.records());
     assert_eq!(group_names(one), group_names(other));

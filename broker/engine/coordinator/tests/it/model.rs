@@ -1,5 +1,5 @@
-//! A simple model of one group: the present and the next owner of each partition, and nothing derived. It is slow, but easy to
-//! check.
+//! A simple model of one group: the present and the next owner of each partition, and nothing derived. It is slow, but
+//! easy to check.
 
 mod offsets;
 

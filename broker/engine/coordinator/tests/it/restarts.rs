@@ -86,7 +86,8 @@ fn the_expiration_of_offsets_includes_the_time_of_a_restart() {
     assert_eq!(world.committed(0), None);
 }
 
-/// The partitions of the members A and B in a coordinator that has read the records, and whether it had to repair the log.
+/// The partitions of the members A and B in a coordinator that has read the records, and whether it had to repair the
+/// log.
 fn repaired(world: &World, records: &[CoordinatorRecord]) -> ([Vec<OwnedPartition>; 2], bool) {
     let mut coordinator = Coordinator::new(OPTIONS);
     for record in records {

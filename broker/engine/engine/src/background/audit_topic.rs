@@ -1,7 +1,7 @@
 //! The topic `__audit`, as `broker/docs/internals/formats/audit-topic.md` describes it.
 //!
-//! Every entry passes through the metadata, where it gets its number: with its command, or from the tally of a node. The controller
-//! copies the entries to the topic, and then lets the metadata forget them.
+//! Every entry passes through the metadata, where it gets its number: with its command, or from the tally of a node.
+//! The controller copies the entries to the topic, and then lets the metadata forget them.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -43,7 +43,8 @@ impl AuditTopic {
         Self { context: topics.context().clone(), topics, proposing: ().into(), copying: ().into() }
     }
 
-    /// Proposes the tally of this node until the future is dropped: changes at once, and sums at the end of their period.
+    /// Proposes the tally of this node until the future is dropped: changes at once, and sums at the end of their
+    /// period.
     pub(crate) async fn run(self: Arc<Self>) {
         let tally = &self.context.access.tally;
         loop {
@@ -123,7 +124,8 @@ impl AuditTopic {
         is_stored
     }
 
-    /// Appends the entries after the last one in the topic. The expected offset rejects a late append of an earlier controller.
+    /// Appends the entries after the last one in the topic. The expected offset rejects a late append of an earlier
+    /// controller.
     async fn copy(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
         let context = &*self.context;
         let topic = self.topics.ensure_topic(&Principal::broker(), new_topic()).await?;

@@ -65,8 +65,8 @@ struct Work {
 }
 
 impl Compaction {
-    /// Starts the task, if there is a runtime. It ends when the compaction is stopped or dropped; during a pass it keeps
-    /// only the partition alive.
+    /// Starts the task, if there is a runtime. It ends when the compaction is stopped or dropped; during a pass it
+    /// keeps only the partition alive.
     pub(crate) fn start(context: &Arc<Context>, interval: Duration) -> Self {
         let cleaner = Arc::new(Cleaner { context: Arc::downgrade(context), ..Cleaner::default() });
         match Handle::try_current() {
@@ -235,7 +235,8 @@ impl Cleaner {
         }
     }
 
-    /// Tombstones wait for the topic's table, as retention does. Otherwise the table would keep the row of a deleted key.
+    /// Tombstones wait for the topic's table, as retention does. Otherwise the table would keep the row of a deleted
+    /// key.
     fn run_pass(&self, partition: &Partition, forced: bool) -> PassResult {
         let _pass = self.pass.lock();
         let (topic, index) = partition.key();

@@ -1,5 +1,6 @@
-//! Maintenance at every interval: segments roll by age, retention removes segments, and segments are synced so that recovery stays
-//! short. The journal is erased, empty retiring partitions are dropped, and copies that were kept aside are removed.
+//! Maintenance at every interval: segments roll by age, retention removes segments, and segments are synced so that
+//! recovery stays short. The journal is erased, empty retiring partitions are dropped, and copies that were kept aside
+//! are removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ const FULL_RUN_PERIOD: u32 = 30;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
     Full,
-    /// Not the durable logs that keep getting a few appends. Their maintenance would need more syncs than these appends.
+    /// Not the durable logs that keep getting a few appends. Their maintenance would need more syncs than these
+    /// appends.
     Light,
 }
 

@@ -1,7 +1,7 @@
 //! Principals, grants and quotas. Not here: tokens, sessions and tickets (`credentials`).
 //!
-//! These calls need a login also on a broker that needs none. Behind a proxy every client looks local, so otherwise a stranger
-//! could store the first principal and lock the operator out.
+//! These calls need a login also on a broker that needs none. Behind a proxy every client looks local, so otherwise a
+//! stranger could store the first principal and lock the operator out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +76,8 @@ impl Engine {
         })
     }
 
-    /// Applies all changes or none, and returns an image that has them. The first principal turns the login on at every node.
+    /// Applies all changes or none, and returns an image that has them. The first principal turns the login on at every
+    /// node.
     ///
     /// # Errors
     /// When the principal may not alter the cluster, a change is not possible, or a node is not ready for logins.

@@ -12,7 +12,8 @@ use crate::engine::Engine;
 
 /// Topics.
 impl Engine {
-    /// Checks an operation with topics that a request names by their ids. The call itself handles those that do not exist.
+    /// Checks an operation with topics that a request names by their ids. The call itself handles those that do not
+    /// exist.
     pub(super) fn authorize_topic_ids(
         &self,
         who: &Principal,
@@ -36,7 +37,8 @@ impl Engine {
 
 /// Groups.
 impl Engine {
-    /// Checks that `who` may read the group, and that no other principal has joined it with this member id or instance id.
+    /// Checks that `who` may read the group, and that no other principal has joined it with this member id or instance
+    /// id.
     pub(super) async fn authorize_member(
         &self,
         who: &Principal,
@@ -65,7 +67,8 @@ impl Engine {
         refuse_internal(group)
     }
 
-    /// As [`authorize_member`](Self::authorize_member). A principal that may also alter the group may remove any member.
+    /// As [`authorize_member`](Self::authorize_member). A principal that may also alter the group may remove any
+    /// member.
     pub(super) async fn authorize_removal(
         &self,
         who: &Principal,
@@ -105,8 +108,8 @@ impl Engine {
         self.authorize_id_of(who, transaction.producer_id, &self.parts.transactions.id_of(transaction).await?)
     }
 
-    /// Checks what is possible before the transactional id is known. Returns whether that is all: without grants a principal may
-    /// use all ids or none, and a coordinator may be too old to name the id.
+    /// Checks what is possible before the transactional id is known. Returns whether that is all: without grants a
+    /// principal may use all ids or none, and a coordinator may be too old to name the id.
     pub(super) fn authorize_without_grants(&self, who: &Principal) -> Result<bool, Denied> {
         self.check_own_login(who, Operation::Write)?;
         if self.parts.context.access.has_principals() {
@@ -115,7 +118,8 @@ impl Engine {
         self.authorize(who, Operation::Write, Resource::Cluster).map(|()| true)
     }
 
-    /// Checks the transactional id that was found for a producer. The rejection names it only to a principal that may describe it.
+    /// Checks the transactional id that was found for a producer. The rejection names it only to a principal that may
+    /// describe it.
     pub(super) fn authorize_id_of(
         &self,
         who: &Principal,

@@ -1,5 +1,5 @@
-//! The cluster: describe it, drain and remove nodes, reassign partitions, rebalance, elect leaders. These calls also reach
-//! internal topics.
+//! The cluster: describe it, drain and remove nodes, reassign partitions, rebalance, elect leaders. These calls also
+//! reach internal topics.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -66,7 +66,8 @@ impl Engine {
         upgrade::program_levels(context).await
     }
 
-    /// Gives the cluster the feature level of its programs, if the nodes hold an upgrade. No node can go back afterwards.
+    /// Gives the cluster the feature level of its programs, if the nodes hold an upgrade. No node can go back
+    /// afterwards.
     ///
     /// # Errors
     /// While a node is down, or runs an older program than another one.

@@ -1,5 +1,5 @@
-//! Tokens, sessions and one-time links. A principal may manage its own tokens; those of others need the permission to alter the
-//! cluster.
+//! Tokens, sessions and one-time links. A principal may manage its own tokens; those of others need the permission to
+//! alter the cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,8 +90,8 @@ impl Engine {
         self.store_token(who, principal, lifetime_ms, description, Some(end)).await
     }
 
-    /// Revokes a token, with the sessions and tickets that were made with it. A manager can also end a session by its id, which the
-    /// audit topic has.
+    /// Revokes a token, with the sessions and tickets that were made with it. A manager can also end a session by its
+    /// id, which the audit topic has.
     ///
     /// # Errors
     /// When the caller may not, or there is no such token.
@@ -194,8 +194,8 @@ impl Engine {
         Ok(found.ok_or(AccessRefusal::NoCredential(id))?)
     }
 
-    /// Only the provider knows whether a person is still in the company. So the token is stored as a session: it has the groups of the
-    /// caller's login, ends with that login, and cannot be rotated.
+    /// Only the provider knows whether a person is still in the company. So the token is stored as a session: it has
+    /// the groups of the caller's login, ends with that login, and cannot be rotated.
     async fn create_company_token(
         &self,
         who: &Principal,
@@ -235,7 +235,8 @@ impl Engine {
         Ok((info, token.secret))
     }
 
-    /// The expired token that makes room for a new one, if the principal has as many as it may. Each rotation leaves one behind.
+    /// The expired token that makes room for a new one, if the principal has as many as it may. Each rotation leaves
+    /// one behind.
     fn spare_token(&self, principal: &str, except: Option<CredentialId>) -> Option<CredentialId> {
         let image = self.parts.context.access.image();
         let now = self.parts.context.access.now();

@@ -51,8 +51,8 @@ impl Engine {
     }
 
     /// Reads the partitions of a member from its cursor on; waits at most `fetch.wait` for records or another
-    /// assignment. The member releases the partitions that an earlier response listed as revoked. The fetch ends as soon as `who`
-    /// may not read the group or a topic of the member.
+    /// assignment. The member releases the partitions that an earlier response listed as revoked. The fetch ends as
+    /// soon as `who` may not read the group or a topic of the member.
     #[boxed]
     pub async fn fetch_group(
         &self,
@@ -130,8 +130,8 @@ impl Engine {
         self.parts.dead_letters.reject(who, group, member, reject).await
     }
 
-    /// Leaves the group. The member's partitions are assigned to others at once. The member of another principal also needs
-    /// the permission to alter the group.
+    /// Leaves the group. The member's partitions are assigned to others at once. The member of another principal also
+    /// needs the permission to alter the group.
     #[boxed]
     pub async fn leave_group(&self, who: &Principal, group: &GroupName, member: &MemberId) -> Result<(), GroupError> {
         self.authorize_removal(who, group, Some(member), None).await?;
@@ -191,8 +191,8 @@ impl Engine {
         })
     }
 
-    /// The lags of the groups that this node coordinates, for metrics: without the broker's own, and those without a committed
-    /// offset. It asks each leader once, and waits for a second at most.
+    /// The lags of the groups that this node coordinates, for metrics: without the broker's own, and those without a
+    /// committed offset. It asks each leader once, and waits for a second at most.
     #[boxed]
     pub async fn group_lags(&self) -> Vec<(GroupName, Lag)> {
         self.parts.groups.lags_here().await
@@ -213,7 +213,8 @@ impl Engine {
         Ok(names.into_iter().filter(|topic| self.sees_topic(who, topic)).collect())
     }
 
-    /// The committed offsets of a group, by topic and partition, without those of topics that are deleted or that `who` may not see.
+    /// The committed offsets of a group, by topic and partition, without those of topics that are deleted or that `who`
+    /// may not see.
     #[boxed]
     pub async fn group_offsets(&self, who: &Principal, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
         self.authorize_description(who, group)?;
@@ -222,7 +223,8 @@ impl Engine {
         Ok(offsets)
     }
 
-    /// No grant on a topic's prefix matches the group of its redrives, so the readers of the topic may describe that group too.
+    /// No grant on a topic's prefix matches the group of its redrives, so the readers of the topic may describe that
+    /// group too.
     fn authorize_description(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {
         let prefix = dead_letter::redrive_group("");
         let redriven = group.as_str().strip_prefix(&prefix).and_then(|name| TopicName::new(name).ok());

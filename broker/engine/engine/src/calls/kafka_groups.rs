@@ -36,7 +36,8 @@ impl Engine {
         Ok(topic.map(|topic| TopicPartition { topic: topic.id(), partition }))
     }
 
-    /// Joins a group with the classic protocol. Waits until the generation begins. The engine chooses the token of `join`.
+    /// Joins a group with the classic protocol. Waits until the generation begins. The engine chooses the token of
+    /// `join`.
     #[boxed]
     pub async fn join_classic_group(
         &self,
@@ -102,7 +103,8 @@ impl Engine {
         self.parts.groups.kafka_leave(group, &member, Some(instance)).await
     }
 
-    /// A member with the protocol of KIP-848 joins, stays, or leaves. Returns none if it leaves. Never waits for other members.
+    /// A member with the protocol of KIP-848 joins, stays, or leaves. Returns none if it leaves. Never waits for other
+    /// members.
     #[boxed]
     pub async fn consumer_heartbeat(
         &self,
@@ -206,8 +208,8 @@ impl Engine {
         Ok((described, members))
     }
 
-    /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848, durably. The group need
-    /// not exist. With `dry_run`, nothing changes.
+    /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848, durably. The group
+    /// need not exist. With `dry_run`, nothing changes.
     #[boxed]
     pub async fn set_group_session_timeout(
         &self,

@@ -1,4 +1,5 @@
-//! Queues: the calls of Kafka clients, which know them as share groups. Their partitions come from [`Engine::find_partition`].
+//! Queues: the calls of Kafka clients, which know them as share groups. Their partitions come from
+//! [`Engine::find_partition`].
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,8 @@ impl Engine {
         self.parts.queues.share_heartbeat(who, queue, heartbeat).await
     }
 
-    /// Acknowledges records, and locks further ones. The wait ends as soon as `who` may not read the queue or one of the topics.
+    /// Acknowledges records, and locks further ones. The wait ends as soon as `who` may not read the queue or one of
+    /// the topics.
     ///
     /// # Errors
     /// Only if the acknowledgements may not be stored.
@@ -91,8 +93,8 @@ impl Engine {
         self.parts.queues.delete_share_offsets(who, queue, topics).await
     }
 
-    /// The settings of a name as a queue. Without a queue or settings, these are the defaults. A topic for dead letters that
-    /// `who` may not see is missing.
+    /// The settings of a name as a queue. Without a queue or settings, these are the defaults. A topic for dead letters
+    /// that `who` may not see is missing.
     #[boxed]
     pub async fn queue_settings(&self, who: &Principal, queue: &GroupName) -> Result<QueueConfig, QueueError> {
         self.authorize(who, Operation::Describe, Resource::Group(queue))?;

@@ -12,8 +12,8 @@ use crate::engine::Engine;
 use crate::write::produce::{AcceptedBatch, KafkaBatch};
 
 impl Engine {
-    /// Adds a batch to the queue of its partition, without waiting until it is stored. Batches are stored in the order of
-    /// these calls.
+    /// Adds a batch to the queue of its partition, without waiting until it is stored. Batches are stored in the order
+    /// of these calls.
     ///
     /// # Errors
     /// See [`KafkaProduceError`]; nothing was stored then.
@@ -33,7 +33,8 @@ impl Engine {
     }
 
     /// Reads many partitions. Returns a result for each, in the order of the request, and their part of the memory for
-    /// reads: keep it until the batches are sent. Each partition needs the permission to read its topic, until the response.
+    /// reads: keep it until the batches are sent. Each partition needs the permission to read its topic, until the
+    /// response.
     #[boxed]
     pub async fn kafka_fetch(
         &self,

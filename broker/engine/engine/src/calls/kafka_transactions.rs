@@ -13,8 +13,8 @@ use levada_threads::boxed;
 use crate::engine::Engine;
 
 impl Engine {
-    /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a new epoch
-    /// (KIP-360): it fences no newer producer, and a retry returns the same.
+    /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a
+    /// new epoch (KIP-360): it fences no newer producer, and a retry returns the same.
     #[boxed]
     pub async fn init_kafka_producer(
         &self,
@@ -106,7 +106,8 @@ impl Engine {
         Ok(found)
     }
 
-    /// The transactional ids that `who` may see, in order, without their partitions. With `open_ms`, only those whose transaction is older.
+    /// The transactional ids that `who` may see, in order, without their partitions. With `open_ms`, only those whose
+    /// transaction is older.
     #[boxed]
     pub async fn list_transactional_ids(
         &self,

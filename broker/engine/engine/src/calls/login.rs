@@ -62,8 +62,8 @@ impl Engine {
         self.parts.context.access.authenticate(presented, source)
     }
 
-    /// The same for one of many requests of a connection, with the principal's quotas. A token or JWT that the connection has
-    /// just sent is not checked again.
+    /// The same for one of many requests of a connection, with the principal's quotas. A token or JWT that the
+    /// connection has just sent is not checked again.
     ///
     /// # Errors
     /// When the credential is not valid now.
@@ -76,7 +76,8 @@ impl Engine {
         self.parts.context.access.authenticate_again(recent, presented, source)
     }
 
-    /// The keys for the first response of SCRAM. The user is the id of a token, or the name of a principal with a password.
+    /// The keys for the first response of SCRAM. The user is the id of a token, or the name of a principal with a
+    /// password.
     pub fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
         self.parts.context.access.scram_keys(user, mechanism)
     }
@@ -95,7 +96,8 @@ impl Engine {
         self.parts.context.access.authenticate_scram(user, mechanism, proven, source)
     }
 
-    /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its first credential.
+    /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its first
+    /// credential.
     ///
     /// # Errors
     /// When they are different principals.
@@ -129,7 +131,8 @@ impl Engine {
         self.parts.context.allows(who, operation, resource)
     }
 
-    /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who` expires.
+    /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who`
+    /// expires.
     pub fn until_denied<'a>(&'a self, who: &'a Principal, check: AccessCheck<'a>) -> BoxFuture<'a, Denied> {
         Box::pin(self.parts.context.access.until_denied(who, check))
     }

@@ -76,8 +76,8 @@ impl Engine {
         self.activate(who, name, version, None).await
     }
 
-    /// The same with a trial of at most `MODULE_TRIAL_MS_MAX`: the previous version repeats each call that fails, and becomes active
-    /// again if it succeeds. A trial that begins during another one has the same previous version.
+    /// The same with a trial of at most `MODULE_TRIAL_MS_MAX`: the previous version repeats each call that fails, and
+    /// becomes active again if it succeeds. A trial that begins during another one has the same previous version.
     ///
     /// # Errors
     /// Also [`ModuleError::NoTrial`] and [`ModuleError::OlderNode`].
@@ -92,7 +92,8 @@ impl Engine {
         self.activate(who, name, version, Some(trial_ms.min(limits::MODULE_TRIAL_MS_MAX))).await
     }
 
-    /// Sets the CPU time that all versions of a module have for a record, and for a start. A limit that is none stays as it is.
+    /// Sets the CPU time that all versions of a module have for a record, and for a start. A limit that is none stays
+    /// as it is.
     ///
     /// # Errors
     /// Also [`ModuleError::TimeLimit`] and [`ModuleError::OlderNode`].

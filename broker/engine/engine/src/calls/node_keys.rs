@@ -1,4 +1,5 @@
-//! TLS between the nodes: turning it on, and inviting a new node. Not here: how nodes exchange their keys (`levada_membership`).
+//! TLS between the nodes: turning it on, and inviting a new node. Not here: how nodes exchange their keys
+//! (`levada_membership`).
 
 use std::net::SocketAddr;
 

@@ -22,7 +22,8 @@ impl Engine {
         Ok(self.parts.context.metadata.image().wire_format_of(topic))
     }
 
-    /// The schema with which a produce would encode values, and the topic's format. None also if it is missing: the produce reports that.
+    /// The schema with which a produce would encode values, and the topic's format. None also if it is missing: the
+    /// produce reports that.
     ///
     /// # Errors
     /// As [`wire_format`](Self::wire_format).

@@ -1,4 +1,5 @@
-//! Queues: the calls of workers and operators. Their permissions depend on the topics of the queue, so `Queues` checks them.
+//! Queues: the calls of workers and operators. Their permissions depend on the topics of the queue, so `Queues` checks
+//! them.
 
 use levada_api::{Queue, RefusedReceipt};
 use levada_coordinator::Start;
@@ -62,8 +63,8 @@ impl Engine {
         self.parts.queues.delete(who, queue).await
     }
 
-    /// Accepts records, and locks further ones. The wait ends as soon as `who` may not read the queue or its topic. If the future
-    /// is dropped while it waits, nothing is locked.
+    /// Accepts records, and locks further ones. The wait ends as soon as `who` may not read the queue or its topic. If
+    /// the future is dropped while it waits, nothing is locked.
     #[boxed]
     pub async fn receive(&self, who: &Principal, queue: &GroupName, receive: Receive) -> Result<Received, QueueError> {
         self.parts.queues.receive(who, queue, receive).await

@@ -79,8 +79,8 @@ impl Engine {
         self.parts.writer.produce_unchecked(who, &topic, request).await
     }
 
-    /// Stores records that `topic` does not accept in its topic of dead letters, each with its reason. `who` needs the permission to
-    /// write both topics. Of the kinds of `once`, only a key counts.
+    /// Stores records that `topic` does not accept in its topic of dead letters, each with its reason. `who` needs the
+    /// permission to write both topics. Of the kinds of `once`, only a key counts.
     #[boxed]
     pub async fn produce_dead_letters(
         &self,
@@ -110,7 +110,8 @@ impl Engine {
     /// Assigns a producer id with epoch 0. Never returns the same id twice. A Kafka producer may increase the epoch.
     ///
     /// # Errors
-    /// [`ProduceError::Closing`], [`ProduceError::Cluster`] without a quorum, or [`ProduceError::Fenced`] if the disk fails.
+    /// [`ProduceError::Closing`], [`ProduceError::Cluster`] without a quorum, or [`ProduceError::Fenced`] if the disk
+    /// fails.
     #[boxed]
     pub async fn init_producer(&self, who: &Principal) -> Result<(ProducerId, ProducerEpoch), ProduceError> {
         self.assign_producer_id(who, self.parts.context.producer_ids.give()).await

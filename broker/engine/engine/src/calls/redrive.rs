@@ -1,8 +1,8 @@
 //! Redrive: sends dead letters back to the topics that they come from. It reads and produces as the caller.
 //!
-//! The committed offsets of a group keep the progress. If they were not committed, idempotency keys prevent that a dead letter is
-//! stored twice. No grant on the topic's prefix matches that group, so changing the progress needs the permission to write to the
-//! topic of the dead letters.
+//! The committed offsets of a group keep the progress. If they were not committed, idempotency keys prevent that a dead
+//! letter is stored twice. No grant on the topic's prefix matches that group, so changing the progress needs the
+//! permission to write to the topic of the dead letters.
 //!
 //! Here: the run, and the letters that become plain records. In files of their own: who gets such a record twice
 //! (`repeats`), the return to a queue alone (`queues`), and the letters of inlets (`inlets`).
@@ -45,7 +45,8 @@ impl Engine {
     /// Without `inlets`, it skips the letters that are whole requests.
     ///
     /// # Errors
-    /// See [`RedriveError`]. An error after the first result only ends the request early, unless the progress is not committed.
+    /// See [`RedriveError`]. An error after the first result only ends the request early, unless the progress is not
+    /// committed.
     pub async fn redrive<E: RedriveFailure>(
         &self,
         who: &Principal,
@@ -142,7 +143,8 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// The offsets of a new run. They end at the present ends, because later dead letters may be records that this run sends back.
+    /// The offsets of a new run. They end at the present ends, because later dead letters may be records that this run
+    /// sends back.
     async fn first_ranges(&self) -> Result<Vec<RedriveRange>, RedriveError> {
         let start = match self.request.from {
             None => self.check_unknown_progress().await.map(|()| StartPosition::Earliest)?,
@@ -163,8 +165,8 @@ impl<'a> Run<'a> {
         Ok(ranges.collect())
     }
 
-    /// Fails if a partition without committed offsets has dead letters that are older than idempotency keys. They may have been sent
-    /// back, and would be stored again.
+    /// Fails if a partition without committed offsets has dead letters that are older than idempotency keys. They may
+    /// have been sent back, and would be stored again.
     async fn check_unknown_progress(&self) -> Result<(), RedriveError> {
         let since = Timestamp(self.engine.now().0.saturating_sub(limits::PRODUCER_EXPIRATION_MS));
         let firsts = self.engine.offsets_for_time(self.who, &self.topic.name, Timestamp(0)).await?;
@@ -226,7 +228,8 @@ impl<'a> Run<'a> {
         self.left == 0 || handled >= limits::REDRIVE_RESULTS_MAX || (handled > 0 && Instant::now() >= self.deadline)
     }
 
-    /// Sends the dead letters of a range, and leaves the rest in it. If a dead letter is refused, the range ends before it.
+    /// Sends the dead letters of a range, and leaves the rest in it. If a dead letter is refused, the range ends before
+    /// it.
     async fn send_range<E: RedriveFailure>(
         &mut self,
         range: &mut RedriveRange,
@@ -245,7 +248,8 @@ impl<'a> Run<'a> {
             };
             let gaps = fetched.gaps.iter().map(|gap| RedriveRange { from: gap.from.0, to: gap.to.0, ..*range });
             self.report.lost.extend(gaps);
-            // An open transaction hides what follows. Only an empty read proves this: the marks of a follower can be old.
+            // An open transaction hides what follows. Only an empty read proves this: the marks of a follower can be
+            // old.
             if fetched.next_offset.0 <= range.from {
                 range.to = range.from;
             }

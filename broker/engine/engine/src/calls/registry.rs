@@ -194,7 +194,8 @@ impl Engine {
         read.await
     }
 
-    /// Why the subject's level of compatibility forbids a schema. [`Versions::All`] are those that a registration compares.
+    /// Why the subject's level of compatibility forbids a schema. [`Versions::All`] are those that a registration
+    /// compares.
     #[boxed]
     pub async fn schema_conflicts(
         &self,
@@ -277,7 +278,8 @@ impl Engine {
 
 /// Changes. Each returns when the other nodes have it, or after a second.
 impl Engine {
-    /// Makes a schema the next version of a subject. If a version has it already, this needs no quorum and works in each mode.
+    /// Makes a schema the next version of a subject. If a version has it already, this needs no quorum and works in
+    /// each mode.
     #[boxed]
     pub async fn register_schema(
         &self,
@@ -310,7 +312,8 @@ impl Engine {
         }
     }
 
-    /// Stores a version of another registry, with its id, and with its GUID if that is given. The subject must have the mode [`RegistryMode::Import`].
+    /// Stores a version of another registry, with its id, and with its GUID if that is given. The subject must have the
+    /// mode [`RegistryMode::Import`].
     #[boxed]
     pub async fn import_schema(
         &self,

@@ -38,8 +38,8 @@ pub struct TicketScope {
 }
 
 impl Engine {
-    /// Creates a ticket that works at any node, as long as the caller has the permissions. It ends with the caller's credential at
-    /// the latest.
+    /// Creates a ticket that works at any node, as long as the caller has the permissions. It ends with the caller's
+    /// credential at the latest.
     ///
     /// # Errors
     /// When the caller may not read or write a topic, has a ticket itself, or exceeds a limit.
@@ -97,8 +97,8 @@ impl Engine {
         Ok(Issued { secret, expires })
     }
 
-    /// The principal that stores a request of `who`. If a ticket of `who` writes this topic, that is the ticket's maker, and the
-    /// records get the ticket's key and headers.
+    /// The principal that stores a request of `who`. If a ticket of `who` writes this topic, that is the ticket's
+    /// maker, and the records get the ticket's key and headers.
     pub(super) fn apply_ticket<'a>(
         &self,
         who: &'a Principal,
@@ -121,8 +121,8 @@ impl Engine {
         Ok(maker)
     }
 
-    /// Before the first record of a holder, lets all nodes know that they must not trust the event times of this topic. After a failure,
-    /// the next write tries again.
+    /// Before the first record of a holder, lets all nodes know that they must not trust the event times of this topic.
+    /// After a failure, the next write tries again.
     #[boxed]
     pub(super) async fn note_page_writes(&self, name: &TopicName) {
         let context = &self.parts.context;
@@ -182,7 +182,8 @@ impl TicketScope {
     }
 }
 
-/// Whether the request chooses nothing that could affect other users' records. Each field is named, so a new one needs a decision.
+/// Whether the request chooses nothing that could affect other users' records. Each field is named, so a new one needs
+/// a decision.
 fn has_only_values(request: &ProduceRequest, own_key: Option<&Bytes>, own_headers: &[Header]) -> bool {
     let ProduceRequest {
         records,

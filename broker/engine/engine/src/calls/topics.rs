@@ -102,7 +102,8 @@ impl Engine {
         TopicPage { topics: topics.await, next_after }
     }
 
-    /// Only the partitions of [`inspect_topics`](Self::inspect_topics), for all wanted topics. They cost much less than the settings.
+    /// Only the partitions of [`inspect_topics`](Self::inspect_topics), for all wanted topics. They cost much less than
+    /// the settings.
     #[boxed]
     pub async fn inspect_partitions(
         &self,

@@ -63,8 +63,8 @@ impl Engine {
     }
 
     /// Ends a transaction. Returns when the outcome can be read, with the epoch of the producer's next transaction. The
-    /// same end again returns the same. With the permission to alter the cluster, every transaction can be aborted, including the
-    /// broker's own.
+    /// same end again returns the same. With the permission to alter the cluster, every transaction can be aborted,
+    /// including the broker's own.
     #[boxed]
     pub async fn end_transaction(
         &self,
@@ -99,8 +99,9 @@ impl Engine {
         Ok(page)
     }
 
-    /// Runs a whole transaction: stores records in any topics, commits offsets of a group and accepts records of a queue, all
-    /// or nothing. It continues if the future is dropped. Its transactional id is the broker's own, and needs no permission.
+    /// Runs a whole transaction: stores records in any topics, commits offsets of a group and accepts records of a
+    /// queue, all or nothing. It continues if the future is dropped. Its transactional id is the broker's own, and
+    /// needs no permission.
     ///
     /// # Errors
     /// See [`TransactionError`]. Nothing can be read then, unless the error says that it may be committed.

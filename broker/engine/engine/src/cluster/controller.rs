@@ -78,7 +78,8 @@ fn react(
     entries
 }
 
-/// The topics that differ from `old`. Internal ones come first: groups and transactions of all other topics depend on them.
+/// The topics that differ from `old`. Internal ones come first: groups and transactions of all other topics depend on
+/// them.
 fn topics_by_urgency<'a>(image: &'a Image, old: &'a Topics) -> Vec<TopicRows<'a>> {
     let changed = image.topics.changes(old).filter_map(|(name, _, topic)| Some((name, topic?)));
     let (internal, others): (Vec<_>, Vec<_>) = changed.partition(|(name, _)| name.is_internal());

@@ -1,5 +1,5 @@
-//! Each node measures its disk, and reports it to all others. Reports need neither a quorum nor a write, which a disk without space
-//! could not do. Not here: what follows from them (`disks`).
+//! Each node measures its disk, and reports it to all others. Reports need neither a quorum nor a write, which a disk
+//! without space could not do. Not here: what follows from them (`disks`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
-/// A report is repeated after this time. One that stops producers is sent after each measurement, for the nodes that start.
+/// A report is repeated after this time. One that stops producers is sent after each measurement, for the nodes that
+/// start.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node reports its disk.

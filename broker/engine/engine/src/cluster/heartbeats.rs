@@ -1,6 +1,8 @@
-//! Heartbeats: each node sends them to the controller, which ends the incarnations of dead nodes. A single node sends none.
+//! Heartbeats: each node sends them to the controller, which ends the incarnations of dead nodes. A single node sends
+//! none.
 //!
-//! Each node also pings all others. Its heartbeats name those that do not answer, so that the controller can choose other leaders.
+//! Each node also pings all others. Its heartbeats name those that do not answer, so that the controller can choose
+//! other leaders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,8 +92,8 @@ impl Heartbeats {
         self.context.spawn(self.clone().watch_links());
     }
 
-    /// Answers a heartbeat. It counts only if the link works in both directions: a node that the controller cannot call gets no
-    /// metadata, and must not lead.
+    /// Answers a heartbeat. It counts only if the link works in both directions: a node that the controller cannot call
+    /// gets no metadata, and must not lead.
     pub(crate) async fn receive(&self, heartbeat: Heartbeat) -> HeartbeatResponse {
         let Heartbeat { node, incarnation, is_fenced, unreachable } = heartbeat;
         let nodes = self.context.metadata.image().nodes.clone();

@@ -1,4 +1,5 @@
-//! The cluster as operators and the protocols see it. All of it comes from this node's image, without a call to another node.
+//! The cluster as operators and the protocols see it. All of it comes from this node's image, without a call to another
+//! node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,7 +97,8 @@ impl ClusterDescription {
         })
     }
 
-    /// The lowest feature level of all nodes, also of dead ones. A version with a lower level cannot run in the cluster.
+    /// The lowest feature level of all nodes, also of dead ones. A version with a lower level cannot run in the
+    /// cluster.
     pub fn feature_level(&self) -> u32 {
         self.image.nodes.feature_level().number()
     }

@@ -1,5 +1,6 @@
-//! An upgrade that waits for the operator: which level the programs of the nodes have. The metadata cannot store that, because
-//! the older version must still read them. Not here: the level with which a node registers (`levada_membership`).
+//! An upgrade that waits for the operator: which level the programs of the nodes have. The metadata cannot store that,
+//! because the older version must still read them. Not here: the level with which a node registers
+//! (`levada_membership`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

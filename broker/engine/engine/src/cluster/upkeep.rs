@@ -1,5 +1,6 @@
-//! The task of the controller that keeps internal topics as safe as the quorum, removes replaced nodes, runs a rebalance, and begins
-//! one when a node has joined. All its state is in the metadata, except the wait after a join. Not here: the rules (`levada_metadata`).
+//! The task of the controller that keeps internal topics as safe as the quorum, removes replaced nodes, runs a
+//! rebalance, and begins one when a node has joined. All its state is in the metadata, except the wait after a join.
+//! Not here: the rules (`levada_metadata`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -58,8 +58,8 @@ impl Engine {
         self.parts.context.directory.now()
     }
 
-    /// Checks that `who` may see the activity, which names all topics and groups. It is the same for all clients, so that it is
-    /// read once for all of them.
+    /// Checks that `who` may see the activity, which names all topics and groups. It is the same for all clients, so
+    /// that it is read once for all of them.
     ///
     /// # Errors
     /// If `who` may not describe the cluster.
@@ -67,7 +67,8 @@ impl Engine {
         self.parts.context.authorize(who, Operation::Describe, Resource::Cluster)
     }
 
-    /// The counters now. It is meant to be called every second: each call checks what is in use, and a part of the rest.
+    /// The counters now. It is meant to be called every second: each call checks what is in use, and a part of the
+    /// rest.
     #[boxed]
     pub async fn activity(&self) -> Activity {
         self.parts.groups.rank_next();

@@ -1,5 +1,5 @@
-//! Opening an engine. Its parts are built at once, and start when the node is registered: only then does the image say which
-//! partitions it has and leads.
+//! Opening an engine. Its parts are built at once, and start when the node is registered: only then does the image say
+//! which partitions it has and leads.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,7 +62,8 @@ impl Engine {
         Self::open_in(&options, Arc::new(directory), Box::new(|_| Vec::new()))
     }
 
-    /// As [`open`](Self::open), with a service above the engine. `new_service` creates it before any part of the engine starts.
+    /// As [`open`](Self::open), with a service above the engine. `new_service` creates it before any part of the engine
+    /// starts.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -76,8 +77,8 @@ impl Engine {
         })
     }
 
-    /// As [`open_with`](Self::open_with), with several services. `new_services` returns two values: the services for the engine, in
-    /// the order in which they stop, and the caller's own references to them.
+    /// As [`open_with`](Self::open_with), with several services. `new_services` returns two values: the services for
+    /// the engine, in the order in which they stop, and the caller's own references to them.
     ///
     /// # Errors
     /// As [`open`](Self::open).

@@ -1,4 +1,5 @@
-//! The deletion of one version. The metadata know most of what needs a version, but not groups, functions and stored states.
+//! The deletion of one version. The metadata know most of what needs a version, but not groups, functions and stored
+//! states.
 
 use std::collections::BTreeSet;
 

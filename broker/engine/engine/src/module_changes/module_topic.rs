@@ -1,4 +1,5 @@
-//! The bytes of modules in a cluster: chunks in the topic `__modules`, as `broker/docs/internals/formats/modules-topic.md` describes them.
+//! The bytes of modules in a cluster: chunks in the topic `__modules`, as
+//! `broker/docs/internals/formats/modules-topic.md` describes them.
 //!
 //! A single node has only its files. It writes them to the topic when a second node joins.
 
@@ -69,7 +70,8 @@ impl ModuleTopic {
         let mut upload = Upload { chunks: Vec::new(), topic_version: log.topic.state().image.version };
         let deadline = leader_deadline();
         while let Some(chunk) = wasm.chunks(CHUNK_BYTES).nth(upload.chunks.len()) {
-            // Each attempt has its own key. Otherwise one that arrives late would replace the chunk that the metadata name.
+            // Each attempt has its own key. Otherwise one that arrives late would replace the chunk that the metadata
+            // name.
             let key = format!("{digest} {} {}", upload.chunks.len(), random_id());
             let record = Record { key: Some(key.into()), value: Some(wasm.slice_ref(chunk)), headers: Vec::new() };
             match log.append(&[record]).await {

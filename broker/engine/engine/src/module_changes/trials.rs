@@ -1,5 +1,5 @@
-//! Trials of versions: which activation may have one, and the rollbacks that failed calls ask for. Not here: these calls
-//! (`levada_module_registry`).
+//! Trials of versions: which activation may have one, and the rollbacks that failed calls ask for. Not here: these
+//! calls (`levada_module_registry`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,7 +14,8 @@ use crate::topics::TopicChanges;
 const OTHER_NODES_WAIT: Duration = Duration::from_secs(1);
 
 impl TopicChanges {
-    /// Applies a change that was checked with `seen`. Returns none if the checks must be repeated, because what they read has changed.
+    /// Applies a change that was checked with `seen`. Returns none if the checks must be repeated, because what they
+    /// read has changed.
     pub(crate) async fn change_registry(
         &self,
         who: &Principal,
@@ -49,8 +50,8 @@ impl TopicChanges {
 }
 
 impl Subjects<'_> {
-    /// Checks that a principal leaves the reserve if it adds so many bytes. A subject has no owner, so all subjects that the principal
-    /// may change count as its own.
+    /// Checks that a principal leaves the reserve if it adds so many bytes. A subject has no owner, so all subjects
+    /// that the principal may change count as its own.
     fn check_registry_share(self, who: &Principal, registry: &RegistryImage, new: usize) -> Result<(), RegistryError> {
         check_reserve(who, registry, new, &|subject| {
             let topic = subject.topic();

@@ -47,7 +47,8 @@ impl Drop for RestoredLogs {
 
 /// The restore of one topic.
 impl EngineHandle {
-    /// Changes the settings of a topic in a backup so that this cluster accepts them. Returns a warning for each change.
+    /// Changes the settings of a topic in a backup so that this cluster accepts them. Returns a warning for each
+    /// change.
     #[boxed]
     pub async fn fit_restored_settings(
         &self,
@@ -89,7 +90,8 @@ impl EngineHandle {
         RestoredLogs { context: self.context.clone(), topic: Arc::new(topic) }
     }
 
-    /// Creates the topic, even if the caller stops waiting. With `logs`, which are closed, this node becomes the holder.
+    /// Creates the topic, even if the caller stops waiting. With `logs`, which are closed, this node becomes the
+    /// holder.
     #[boxed]
     pub async fn add_restored_topic(
         &self,

@@ -35,11 +35,12 @@ pub use metadata::CommandError;
 pub use registry::PreparedSchemas;
 pub(crate) use scripts::ScriptStore;
 
-/// What a [`Service`](crate::Service) gets from the engine. With it, the service reads, produces in a transaction, commits
-/// offsets, proposes commands, calls modules and calls other nodes.
+/// What a [`Service`](crate::Service) gets from the engine. With it, the service reads, produces in a transaction,
+/// commits offsets, proposes commands, calls modules and calls other nodes.
 ///
-/// The handle acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal checks
-/// permissions. It does not keep the engine open. Work on one partition goes through its [`PartitionHandle`](crate::PartitionHandle).
+/// The handle acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal
+/// checks permissions. It does not keep the engine open. Work on one partition goes through its
+/// [`PartitionHandle`](crate::PartitionHandle).
 #[derive(Clone)]
 pub struct EngineHandle(pub(crate) Opaque<HandleParts>);
 
@@ -76,7 +77,8 @@ impl EngineHandle {
         self.context.node()
     }
 
-    /// Whether this node is the controller, as far as it knows. A [wait for the image](Self::wait_for_image) notices a change.
+    /// Whether this node is the controller, as far as it knows. A [wait for the image](Self::wait_for_image) notices a
+    /// change.
     pub fn is_controller(&self) -> bool {
         self.context.metadata.controller() == Some(self.node())
     }
@@ -127,8 +129,8 @@ impl EngineHandle {
         (self.context.directory.storage().clone(), start::state_dir(&self.context.data_dir))
     }
 
-    /// The file system, and the folder for temporary files. The folder and its parent may not exist yet; each start removes the
-    /// folder.
+    /// The file system, and the folder for temporary files. The folder and its parent may not exist yet; each start
+    /// removes the folder.
     pub fn scratch_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
         (self.context.directory.storage().clone(), start::scratch_dir(&self.context.data_dir))
     }
@@ -151,7 +153,8 @@ impl EngineHandle {
         self.context.access.check(who, operation, resource)
     }
 
-    /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.
+    /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is
+    /// needed.
     pub fn owner(&self, stored: &Principal) -> Principal {
         self.context.access.owner(stored)
     }
@@ -164,7 +167,8 @@ impl EngineHandle {
         self.context.other_nodes()
     }
 
-    /// Calls a node once, for something that stores nothing. The wait ends early when the metadata say that the node is dead.
+    /// Calls a node once, for something that stores nothing. The wait ends early when the metadata say that the node is
+    /// dead.
     pub async fn ask<C: PeerCall>(&self, node: NodeId, call: &C, wait: Duration) -> Result<C::Response, ClusterError> {
         self.context.ask(node, call, wait).await
     }

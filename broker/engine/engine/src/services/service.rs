@@ -1,4 +1,5 @@
-//! How the engine calls what stands above it, such as the processors. Not here: the calls in the other direction (`handle`).
+//! How the engine calls what stands above it, such as the processors. Not here: the calls in the other direction
+//! (`handle`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use uuid::Uuid;
 /// Processors, each with the nodes of its tasks.
 pub type HeldProcessors = BTreeMap<ProcessorName, BTreeSet<NodeId>>;
 
-/// What a backup asks of the processors on each node, in this order. A node answers with none if it cannot confirm the step.
+/// What a backup asks of the processors on each node, in this order. A node answers with none if it cannot confirm the
+/// step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum BackupStep {
     /// The tasks commit, and wait. Until the end, they delete nothing, and compaction leaves out all later records.
@@ -27,7 +29,8 @@ pub enum BackupStep {
         /// The compacted topics that processors write.
         compacted: Vec<TopicId>,
     },
-    /// The tasks continue. The answer has the processors whose tasks on this node had no uncommitted work since the first answer.
+    /// The tasks continue. The answer has the processors whose tasks on this node had no uncommitted work since the
+    /// first answer.
     Release {
         /// As in the first step.
         id: Uuid,
@@ -54,15 +57,15 @@ impl PeerCall for BackupStep {
 /// A part of the node that stands above the engine, and that starts and stops with it. See
 /// [`Engine::open_with`](crate::Engine::open_with).
 ///
-/// Duties: it uses the engine only through its [`EngineHandle`](crate::EngineHandle), and starts no work before the first
-/// [`follow_image`](Self::follow_image).
+/// Duties: it uses the engine only through its [`EngineHandle`](crate::EngineHandle), and starts no work before the
+/// first [`follow_image`](Self::follow_image).
 pub trait Service: Send + Sync + 'static {
-    /// Makes its work match the metadata. The engine calls this when the node's topics are open, and after each change. It may
-    /// block. If it returns false, it is called again later.
+    /// Makes its work match the metadata. The engine calls this when the node's topics are open, and after each change.
+    /// It may block. If it returns false, it is called again later.
     fn follow_image(&self) -> bool;
 
-    /// Answers a call of another node that the engine does not know, once the node is ready. It rejects a call that it does not
-    /// know either with [`PeerRejection::UnknownCall`].
+    /// Answers a call of another node that the engine does not know, once the node is ready. It rejects a call that it
+    /// does not know either with [`PeerRejection::UnknownCall`].
     fn serve_peer<'a>(
         &'a self,
         name: &'a str,

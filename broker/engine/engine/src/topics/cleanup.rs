@@ -1,4 +1,5 @@
-//! What a node proposes after it has reconciled a topic: that a deletion is finished, and that empty retiring partitions are dropped.
+//! What a node proposes after it has reconciled a topic: that a deletion is finished, and that empty retiring
+//! partitions are dropped.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use levada_partition::{Partition, StopReason};
 use super::TopicChanges;
 
 impl TopicChanges {
-    /// Makes a topic match the metadata, and drops its empty retiring partitions that this node leads. The caller has begun a change.
+    /// Makes a topic match the metadata, and drops its empty retiring partitions that this node leads. The caller has
+    /// begun a change.
     ///
     /// # Errors
     /// When the topic does not match the image. Failures after that are logged: a later call tries again.

@@ -10,8 +10,8 @@ use levada_threads::{boxed, run_blocking, run_to_completion};
 use super::TopicChanges;
 
 impl TopicChanges {
-    /// Deletes a topic for a client that may do so, and waits until the other nodes know it. With `if_version`, the topic must have
-    /// this id and version.
+    /// Deletes a topic for a client that may do so, and waits until the other nodes know it. With `if_version`, the
+    /// topic must have this id and version.
     #[boxed]
     pub async fn delete_for(
         self: &Arc<Self>,

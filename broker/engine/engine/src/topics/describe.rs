@@ -69,7 +69,8 @@ pub(crate) async fn inspect(context: &Context, topic: Arc<Topic>) -> TopicDescri
     TopicDescription { partitions, placed_by_kafka: own.placed_by_kafka + placed_by_kafka, ..own }
 }
 
-/// The partitions with the marks of their leaders. A partition is unavailable if neither its leader nor this node has marks of it.
+/// The partitions with the marks of their leaders. A partition is unavailable if neither its leader nor this node has
+/// marks of it.
 pub(crate) async fn inspect_partitions(context: &Context, topic: &Topic) -> Vec<PartitionDescription> {
     let stale: Vec<_> = topic.state().partitions().filter(|partition| !partition.is_fresh()).cloned().collect();
     let refreshed =
@@ -117,8 +118,8 @@ fn describe_partition(partition: &PartitionHandle, image: &Image, active_count: 
     }
 }
 
-/// It reads no file and calls no node, so every node can describe every partition. The pending bytes are estimated from the
-/// average size of the local records, and are 0 only if no record is pending.
+/// It reads no file and calls no node, so every node can describe every partition. The pending bytes are estimated from
+/// the average size of the local records, and are 0 only if no record is pending.
 pub(crate) fn describe_tier(partition: &PartitionHandle, image: &Image) -> Option<Tier> {
     let row = image.tier(partition.topic_id(), partition.index())?;
     let local_start_offset = partition.local_start();

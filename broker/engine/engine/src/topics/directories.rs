@@ -1,4 +1,5 @@
-//! The directories of topics and partitions: they are created, removed, or kept aside for a day. All changes are durable.
+//! The directories of topics and partitions: they are created, removed, or kept aside for a day. All changes are
+//! durable.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -79,7 +80,8 @@ pub(super) fn move_aside(directory: &LogDirectory, path: &Path) -> Result<PathBu
     Ok(target)
 }
 
-/// Removes or moves aside the copies that the image does not give to this node. It may have missed a deletion or a reassignment.
+/// Removes or moves aside the copies that the image does not give to this node. It may have missed a deletion or a
+/// reassignment.
 pub(super) fn clear_unknown(directory: &LogDirectory, image: &Image, node: NodeId) -> Result<(), StorageError> {
     let known: BTreeSet<_> = image.topics.values().map(|topic| topic.id.to_string()).collect();
     for unknown in names_in(directory, &directory.logs_dir())?.difference(&known) {

@@ -1,7 +1,8 @@
 //! A full disk: some space is reserved for deletions, and writes are accepted again once there is space.
 //!
-//! While the disk is full only removals are written: of a topic, of the first records of a log, and by retention. Not here:
-//! what marks the directory as full ([`LogDirectory::fence`](levada_partition::LogDirectory::fence)), and how a log is recovered.
+//! While the disk is full only removals are written: of a topic, of the first records of a log, and by retention. Not
+//! here: what marks the directory as full ([`LogDirectory::fence`](levada_partition::LogDirectory::fence)), and how a
+//! log is recovered.
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -96,8 +97,8 @@ impl TopicChanges {
         }
     }
 
-    /// Housekeeping while the disk is full: retention continues, which needs no space, and writes are accepted again once
-    /// there is space.
+    /// Housekeeping while the disk is full: retention continues, which needs no space, and writes are accepted again
+    /// once there is space.
     pub(crate) async fn maintain_full_disk(self: &Arc<Self>) {
         self.while_full(Self::retain_all).await;
         self.follow_log_starts().await;
@@ -115,7 +116,8 @@ impl TopicChanges {
         }
     }
 
-    /// Removes from the followers on a full disk what their leaders have removed. They do not fetch, so they ask for it.
+    /// Removes from the followers on a full disk what their leaders have removed. They do not fetch, so they ask for
+    /// it.
     async fn follow_log_starts(self: &Arc<Self>) {
         if !self.context.directory.is_full() {
             return;
@@ -136,8 +138,9 @@ impl TopicChanges {
         let log_start = partition.ask_log_start().await?;
         // With local retention, it needs no more than a new replica would copy.
         let start = log_start.max(replica.copy_start());
-        // In a replica that is neither in sync nor eligible, records above the high watermark may differ from the leader's.
-        // The next fetch needs them to find that out, unless they end before its start: then the log is copied again.
+        // In a replica that is neither in sync nor eligible, records above the high watermark may differ from the
+        // leader's. The next fetch needs them to find that out, unless they end before its start: then the log is
+        // copied again.
         let may_differ = start <= replica.log_end() && !partition.row().has_committed(self.context.node());
         let end = if may_differ { replica.high_watermark() } else { replica.log_end() };
         Some((replica, start.min(end)))
@@ -152,7 +155,8 @@ impl TopicChanges {
         }
     }
 
-    /// Fences the directory until a restart, unless the work succeeded or can be tried again. Returns false if it fenced.
+    /// Fences the directory until a restart, unless the work succeeded or can be tried again. Returns false if it
+    /// fenced.
     fn fence_unless_temporary(&self, result: Result<(), Arc<StorageError>>) -> bool {
         match result {
             Err(error) if !error.is_out_of_space() && !error.is_out_of_files() => {
@@ -172,8 +176,8 @@ impl TopicChanges {
     }
 
     fn end_full_disk(&self) -> bool {
-        // In a cluster, removals and changes of the metadata come from other nodes at any time. So the reserve is freed again
-        // after each failed try, and does not count as new space.
+        // In a cluster, removals and changes of the metadata come from other nodes at any time. So the reserve is freed
+        // again after each failed try, and does not count as new space.
         let is_alone = self.context.is_alone();
         let taken = if is_alone { Ok(()) } else { self.reserve.take() };
         if let Err(error) = taken.and_then(|()| self.reserve.renew()) {

@@ -1,8 +1,9 @@
-//! The reconciler of topics: makes the running topics and the replicas of this node match the image, at the start and after each
-//! change with the same code.
+//! The reconciler of topics: makes the running topics and the replicas of this node match the image, at the start and
+//! after each change with the same code.
 //!
-//! It knows the image alone, and nothing of commands or of those who proposed them. So a change that it could not make real
-//! is made by the next call. Changes of different topics run at the same time. Not here: what it proposes itself (`cleanup`).
+//! It knows the image alone, and nothing of commands or of those who proposed them. So a change that it could not make
+//! real is made by the next call. Changes of different topics run at the same time. Not here: what it proposes itself
+//! (`cleanup`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -94,8 +95,8 @@ impl Reconciler {
         }
     }
 
-    /// Makes all topics match the image, and removes the directories of deleted ones. To be called once, before anything else
-    /// knows the topics; `is_clean` says whether all logs were closed cleanly. Blocks.
+    /// Makes all topics match the image, and removes the directories of deleted ones. To be called once, before
+    /// anything else knows the topics; `is_clean` says whether all logs were closed cleanly. Blocks.
     ///
     /// # Errors
     /// When something there needs a person.
@@ -148,8 +149,8 @@ impl Reconciler {
         self.locks[self.hasher.hash_one(name) as usize % LOCKS].lock()
     }
 
-    /// Makes a topic match the image, whether it is new, changed or deleted. Returns the deleted topics of this name whose
-    /// directories are gone. Blocks.
+    /// Makes a topic match the image, whether it is new, changed or deleted. Returns the deleted topics of this name
+    /// whose directories are gone. Blocks.
     ///
     /// # Errors
     /// When the topic does not match the image. A later call tries again.
@@ -350,8 +351,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Drops the journal's entries that still wait for a partition that is available: its log is new, and must never get them. A
-    /// start also drops those of partitions that this node does not have any more.
+    /// Drops the journal's entries that still wait for a partition that is available: its log is new, and must never
+    /// get them. A start also drops those of partitions that this node does not have any more.
     fn drop_waiting_entries(&self, opened: &[Arc<Partition>], opening: Opening) -> Result<(), StorageError> {
         let Some(journal) = self.directory.journal() else { return Ok(()) };
         journal.drop_waiting(&|log| {

@@ -1,10 +1,10 @@
-//! The change from `cleanup.policy=delete` to a policy that compacts. It is rejected while the topic has a record without a
-//! key, since such a record could never be compacted.
+//! The change from `cleanup.policy=delete` to a policy that compacts. It is rejected while the topic has a record
+//! without a key, since such a record could never be compacted.
 //!
-//! Most records are checked while the partitions still accept all records. Then the partitions reject records without a key
-//! with an error that can be retried. The records that were stored meanwhile are checked, and the change is made or
-//! rejected. Records with keys are always accepted. One change at a time checks a topic; others wait for their turn without
-//! blocking a thread.
+//! Most records are checked while the partitions still accept all records. Then the partitions reject records without a
+//! key with an error that can be retried. The records that were stored meanwhile are checked, and the change is made or
+//! rejected. Records with keys are always accepted. One change at a time checks a topic; others wait for their turn
+//! without blocking a thread.
 //!
 //! In a cluster the leaders reject the records. The change is made only if they still lead, and else checked again.
 
@@ -52,7 +52,8 @@ impl Switch {
         self.partitions.is_empty() || (now.partitions == checked.partitions && self.began_at.elapsed() < KEY_HOLD / 2)
     }
 
-    /// The change was not made: the partitions accept all records again. A leader that misses this does so later by itself.
+    /// The change was not made: the partitions accept all records again. A leader that misses this does so later by
+    /// itself.
     pub(super) async fn give_up(self) {
         let hold = self.hold;
         for partitions in self.partitions.chunks(PARTITIONS_AT_ONCE) {
@@ -100,8 +101,8 @@ impl TopicChanges {
         Ok(checked_ends)
     }
 
-    /// Makes the partitions reject records without a key, if the change begins to compact the topic, and checks the records
-    /// that were stored until then. The caller holds `changes`.
+    /// Makes the partitions reject records without a key, if the change begins to compact the topic, and checks the
+    /// records that were stored until then. The caller holds `changes`.
     pub(super) async fn require_keys(
         &self,
         topic: &Topic,

@@ -85,8 +85,8 @@ impl DeadLetters {
         Self { context: topics.context().clone(), topics, groups, transactions, writer }
     }
 
-    /// Copies records that a member cannot process to dead letters. Returns where they are, in order. The letters count as bytes that
-    /// `who` sends.
+    /// Copies records that a member cannot process to dead letters. Returns where they are, in order. The letters count
+    /// as bytes that `who` sends.
     ///
     /// # Errors
     /// See [`GroupError`]; [`GroupError::InPart`] if some were stored before the error.
@@ -174,7 +174,8 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Stores the letters of a member or a queue. `topics` has the target of each source. Returns where they are, in order.
+    /// Stores the letters of a member or a queue. `topics` has the target of each source. Returns where they are, in
+    /// order.
     async fn store_letters(
         &self,
         topics: &BTreeMap<TopicName, Target>,
@@ -320,8 +321,8 @@ fn appends(topics: &BTreeMap<TopicName, Target>, letters: &[Letter], now: Timest
             append: NewAppend::new(Vec::new(), SequenceCheck::Key),
         });
         append.indexes.push(i);
-        // Without a digest: a letter with another reason is the same letter. The keys are in the broker's name space, so that they
-        // outlast a change of the owner, and no client can use one first.
+        // Without a digest: a letter with another reason is the same letter. The keys are in the broker's name space,
+        // so that they outlast a change of the owner, and no client can use one first.
         let producer = Some(keyed_producer(&Principal::broker(), topic, &letter.key, [0; 32]));
         let new = NewBatch { producer, ..NewBatch::default() };
         add_letter(&mut append.append, new, state, &letter.record, now);

@@ -336,8 +336,8 @@ impl Execution {
     }
 }
 
-/// Whether the leader of a partition was lost during an append. The transaction will never be committed, so the request can
-/// begin again.
+/// Whether the leader of a partition was lost during an append. The transaction will never be committed, so the request
+/// can begin again.
 fn is_failover(error: &TransactionError) -> bool {
     let TransactionError::Append { fault, .. } = error else { return false };
     matches!(&**fault, StoreError::Partition(PartitionError::Cluster(error))

@@ -1,6 +1,7 @@
 //! Storing records: check, choose partitions, build batches, and append them.
 //!
-//! Not here: the permission to write (`calls`), and what a partition checks and how it appends (`levada_partition`, `levada_log`).
+//! Not here: the permission to write (`calls`), and what a partition checks and how it appends (`levada_partition`,
+//! `levada_log`).
 
 mod append;
 mod batches;
@@ -105,8 +106,8 @@ impl RecordWriter {
         self.begin_in(who, &topic, request).await
     }
 
-    /// The same for this topic, and not for a later one of the same name. A processor has checked its quota of module time before
-    /// its steps. If that counted again here, the steps could use it up for ever.
+    /// The same for this topic, and not for a later one of the same name. A processor has checked its quota of module
+    /// time before its steps. If that counted again here, the steps could use it up for ever.
     ///
     /// # Errors
     /// See [`ProduceError`]; nothing was stored then.
@@ -165,7 +166,8 @@ impl RecordWriter {
         self.append_batches(who, &topic, request).await
     }
 
-    /// Encodes and checks records without storing them or creating a topic. Returns the number of partitions that they can go to.
+    /// Encodes and checks records without storing them or creating a topic. Returns the number of partitions that they
+    /// can go to.
     pub(crate) async fn check_request(
         &self,
         who: &Principal,

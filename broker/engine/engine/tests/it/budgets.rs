@@ -32,7 +32,8 @@ async fn reads_shrink_while_results_are_kept_but_are_never_empty() {
     let value = "x".repeat(READ_BYTES_FREE / 2);
     for _ in 0..32 {
         produce(&engine, "t", (0..32).map(|_| record("", &value)).collect()).await;
-        // With a reader at the start, the tail cache keeps all batches. The results share them, so that this test takes little memory.
+        // With a reader at the start, the tail cache keeps all batches. The results share them, so that this test takes
+        // little memory.
         read(&engine, read_from(StartPosition::Earliest)).await;
     }
     let most = FetchRequest { max_bytes: READ_BYTES_MAX, max_records: 10_000, ..read_from(StartPosition::Earliest) };

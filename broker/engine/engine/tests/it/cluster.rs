@@ -1,7 +1,7 @@
 //! Clusters of whole engines on one thread, with paused time, simulated disks and a simulated network.
 //!
-//! `LEVADA_LOG=debug` with `--nocapture` prints the log with the simulated time. `info,net=debug` has the messages between
-//! nodes, and `net=trace` also their fetches and heartbeats.
+//! `LEVADA_LOG=debug` with `--nocapture` prints the log with the simulated time. `info,net=debug` has the messages
+//! between nodes, and `net=trace` also their fetches and heartbeats.
 
 mod any_node;
 mod availability;

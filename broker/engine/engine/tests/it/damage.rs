@@ -1,5 +1,5 @@
-//! Logs that were damaged while the engine was stopped: a cut tail, an empty segment, a missing or wrong index, a flipped bit. The
-//! engine starts without help, keeps its next offset, and loses only the damaged batches.
+//! Logs that were damaged while the engine was stopped: a cut tail, an empty segment, a missing or wrong index, a
+//! flipped bit. The engine starts without help, keeps its next offset, and loses only the damaged batches.
 
 use levada_engine::{Engine, StartPosition};
 use levada_harness::{Bench, create, fetch, offsets, produce, record};

@@ -1,8 +1,8 @@
 //! A data directory that an earlier version of the broker wrote opens unchanged, after a clean stop and after a crash.
 //!
-//! `fixtures/data-directory-1.tar.gz` has topics (one with a dropped partition, one compacted), two groups, a committed and an
-//! aborted transaction, a module, a paused processor, and records that were stored with the idempotency keys `order-1` to
-//! `order-6`. Its metadata have the partitions in the topics' rows.
+//! `fixtures/data-directory-1.tar.gz` has topics (one with a dropped partition, one compacted), two groups, a committed
+//! and an aborted transaction, a module, a paused processor, and records that were stored with the idempotency keys
+//! `order-1` to `order-6`. Its metadata have the partitions in the topics' rows.
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice, Read};

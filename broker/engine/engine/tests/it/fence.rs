@@ -1,5 +1,5 @@
-//! A disk that fails: the directory is fenced, reads continue up to what was synced, and a restart recovers. After a full
-//! disk no restart is needed.
+//! A disk that fails: the directory is fenced, reads continue up to what was synced, and a restart recovers. After a
+//! full disk no restart is needed.
 
 use levada_engine::{
     Engine, FenceError, GroupError, Health, Idempotence, OffsetCommit, PartitionError, ProduceRequest, StartPosition,

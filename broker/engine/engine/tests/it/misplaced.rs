@@ -1,4 +1,5 @@
-//! Swapped directories, and files that cannot be opened: the affected partitions are not served, all others are, and nothing is lost.
+//! Swapped directories, and files that cannot be opened: the affected partitions are not served, all others are, and
+//! nothing is lost.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Schemas in produces and reads: the two settings, modules, retries, limits, and nodes that lag. Not here: the registry's calls.
+//! Schemas in produces and reads: the two settings, modules, retries, limits, and nodes that lag. Not here: the
+//! registry's calls.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,5 @@
-//! Syncs beside the appends: a producer waits only for those that its topic promises, and the next start has a short scan.
+//! Syncs beside the appends: a producer waits only for those that its topic promises, and the next start has a short
+//! scan.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Which `wire.format` a topic has. Not here: the bytes of each format, which the tests of the converter and of REST Proxy have.
+//! Which `wire.format` a topic has. Not here: the bytes of each format, which the tests of the converter and of REST
+//! Proxy have.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
-//! A filter gets decoded records, and what it passes unchanged keeps its stored bytes. A record that does not decode reaches the
-//! filter as it is stored.
+//! A filter gets decoded records, and what it passes unchanged keeps its stored bytes. A record that does not decode
+//! reaches the filter as it is stored.
 
 use levada_engine_errors::ClusterError;
 use levada_extension::{CallRecord, CallSection, MalformedRecord};
@@ -15,7 +15,8 @@ use crate::sections::SECTIONS_BYTES_MAX;
 
 type Reads = Vec<(TopicName, Fetched)>;
 
-/// Replaces the sections of topics with schemas by decoded ones. If their text is too much for one call, the reads end earlier.
+/// Replaces the sections of topics with schemas by decoded ones. If their text is too much for one call, the reads end
+/// earlier.
 pub(super) async fn decode(
     context: &Context,
     who: &Principal,

@@ -1,8 +1,8 @@
 //! What groups do now, for metrics and for operators. It reads the latest state of the loaded coordinators,
 //! durable or not.
 //!
-//! A sample has only the groups with the highest lag. So each second a node checks those, the groups with members, and a part of the
-//! others in turns.
+//! A sample has only the groups with the highest lag. So each second a node checks those, the groups with members, and
+//! a part of the others in turns.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

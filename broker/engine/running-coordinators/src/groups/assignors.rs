@@ -103,7 +103,8 @@ pub(super) async fn hold<'a>(
     Ok(None)
 }
 
-/// Reads the name of an assignor from a Kafka client. It has no field for a config, so that follows the name of a module.
+/// Reads the name of an assignor from a Kafka client. It has no field for a config, so that follows the name of a
+/// module.
 pub(super) fn parse(text: &str) -> Result<AssignorName, UnknownAssignor> {
     Ok(match AssignorName::of_vote(text.trim()) {
         // Kafka's name for an even assignment that moves few partitions.

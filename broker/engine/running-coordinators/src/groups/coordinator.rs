@@ -1,8 +1,10 @@
-//! The calls that run at a group's coordinator. All other work of a request, reading records too, stays at the client's node.
+//! The calls that run at a group's coordinator. All other work of a request, reading records too, stays at the client's
+//! node.
 //!
 //! The coordinator drops the offsets of topics that its node does not know. So it learns the topics of a call first.
 //!
-//! The table of calls also has those of queues, because they share the messages between nodes. Not here: what they do (`queues`).
+//! The table of calls also has those of queues, because they share the messages between nodes. Not here: what they do
+//! (`queues`).
 
 mod kafka;
 
@@ -209,7 +211,8 @@ impl GroupCoordinator {
         self.step(|machine, now, _| machine.leave(now, &group, &member)).await?.map_err(member_error)
     }
 
-    /// Finding none is an error, so that it is confirmed: a deposed coordinator does not know the members that joined since.
+    /// Finding none is an error, so that it is confirmed: a deposed coordinator does not know the members that joined
+    /// since.
     async fn principals(
         &self,
         group: GroupName,
@@ -314,8 +317,8 @@ impl GroupCoordinator {
         Ok(self.step(|machine, now, _| machine.end_transaction(now, marker)).await?)
     }
 
-    /// The partitions whose ends the next step stores, because their topics are new to the group. Older ends than those of
-    /// the leaders would skip no record, but deliver some from before the start.
+    /// The partitions whose ends the next step stores, because their topics are new to the group. Older ends than those
+    /// of the leaders would skip no record, but deliver some from before the start.
     async fn unstarted<T>(
         &self,
         group: &GroupName,

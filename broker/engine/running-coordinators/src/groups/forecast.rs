@@ -1,5 +1,5 @@
-//! The lag of a group or a processor, with its forecast. The coordinator has the offsets and their rates, and the leaders add the
-//! rest. So each node gives the same answer, and nothing runs while no client asks.
+//! The lag of a group or a processor, with its forecast. The coordinator has the offsets and their rates, and the
+//! leaders add the rest. So each node gives the same answer, and nothing runs while no client asks.
 //!
 //! Not here: what a leader does (`outlooks`).
 

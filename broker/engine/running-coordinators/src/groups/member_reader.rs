@@ -84,7 +84,8 @@ impl MemberReader {
         Ok(())
     }
 
-    /// Forgets the position in a partition whose committed offset was moved back. [`follow`](Self::follow) begins there.
+    /// Forgets the position in a partition whose committed offset was moved back. [`follow`](Self::follow) begins
+    /// there.
     pub(super) fn rewind(&mut self, holding: &OwnedPartition, to: Offset) {
         let key = (holding.partition.topic, holding.partition.partition);
         self.cursor.remove(&key);

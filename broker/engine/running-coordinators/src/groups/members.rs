@@ -104,8 +104,8 @@ impl Groups {
         self.coordinator_of_member(group, member).await?.leave(group.clone(), member.clone()).await
     }
 
-    /// The partitions that a member holds. This renews its session, but does not count as a response to it: it still has to
-    /// learn which partitions it must give up.
+    /// The partitions that a member holds. This renews its session, but does not count as a response to it: it still
+    /// has to learn which partitions it must give up.
     #[boxed]
     pub async fn owned_partitions(
         &self,

@@ -1,4 +1,5 @@
-//! What the leader of a partition says about its readers. Only it knows the rate of the producers, and what retention will remove.
+//! What the leader of a partition says about its readers. Only it knows the rate of the producers, and what retention
+//! will remove.
 //!
 //! Not here: the arithmetic (`levada_coordinator`), and the forecast of a whole group (`forecast`).
 
@@ -62,7 +63,8 @@ impl Groups {
         let from = behind.map(|(reading, _)| reading.next.max(log.start)).min();
         let options = context.directory.log_options(&topic.config, partition.row().stage == Stage::Retiring);
         let is_tiered = topic.config.tier.is_some();
-        // Compaction keeps each key's newest record, which is no loss. With a tier, it is all that a compacted topic gets.
+        // Compaction keeps each key's newest record, which is no loss. With a tier, it is all that a compacted topic
+        // gets.
         let has_retention = options.retains
             && !(is_tiered && topic.config.cleanup.compact)
             && (options.retention_ms.is_some() || options.retention_bytes.is_some());

@@ -1,5 +1,5 @@
-//! Pages of the lists of groups and queues. Names are spread over the coordinators by their hash, so each one has a small part of a
-//! page.
+//! Pages of the lists of groups and queues. Names are spread over the coordinators by their hash, so each one has a
+//! small part of a page.
 
 use levada_coordinator::GroupSummary;
 use levada_engine_errors::GroupError;
@@ -12,8 +12,8 @@ use crate::shards::Gathered;
 /// A coordinator is asked for twice its share of a page and this many more. Then one round is almost always enough.
 const SPARE_GROUPS: usize = 5;
 
-/// The first entries of each coordinator, and the name up to which no entry is missing. That is none if no later one is missing
-/// either.
+/// The first entries of each coordinator, and the name up to which no entry is missing. That is none if no later one is
+/// missing either.
 type FirstEntries<T> = (Vec<T>, Option<GroupName>);
 
 impl Groups {
@@ -35,7 +35,8 @@ impl Groups {
     }
 }
 
-/// The first `limit` visible entries after a name, in order. `first` asks each coordinator for a number of entries after a name.
+/// The first `limit` visible entries after a name, in order. `first` asks each coordinator for a number of entries
+/// after a name.
 pub(crate) async fn page_of<T, F: Future<Output = Result<FirstEntries<T>, GroupError>>>(
     mut after: Option<GroupName>,
     limit: usize,

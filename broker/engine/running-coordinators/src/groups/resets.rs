@@ -1,5 +1,5 @@
-//! The reset epoch of a processor's positions, which is the end of their metadata. With it, the coordinator ignores a commit or
-//! a deletion that arrives after a reset.
+//! The reset epoch of a processor's positions, which is the end of their metadata. With it, the coordinator ignores a
+//! commit or a deletion that arrives after a reset.
 
 use levada_coordinator::{Committed, Coordinator};
 use levada_extension::TopicPartition;
@@ -20,7 +20,8 @@ pub fn highest_reset_epoch<'a>(positions: impl Iterator<Item = &'a Committed>) -
     positions.map(|position| split_reset_epoch(position).1).max().unwrap_or(0)
 }
 
-/// Removes the commits of a processor that would replace a position of a later epoch; with `only_first`, also of the same one.
+/// Removes the commits of a processor that would replace a position of a later epoch; with `only_first`, also of the
+/// same one.
 pub(super) fn remove_outdated(
     machine: &Coordinator,
     group: &GroupName,

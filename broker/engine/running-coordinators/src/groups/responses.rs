@@ -1,4 +1,5 @@
-//! Joins and syncs of classic members wait for other members. Their responses come from later steps, and are routed by a token.
+//! Joins and syncs of classic members wait for other members. Their responses come from later steps, and are routed by
+//! a token.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Why a queue cannot read a partition. Kafka's responses have no place for that, and a request that still waits has no response.
+//! Why a queue cannot read a partition. Kafka's responses have no place for that, and a request that still waits has no
+//! response.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

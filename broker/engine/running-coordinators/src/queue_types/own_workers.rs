@@ -1,5 +1,5 @@
-//! The workers inside the broker, such as the senders of webhooks. Such a worker runs at the coordinator of its queue, and only the
-//! worker knows why it asks for no records.
+//! The workers inside the broker, such as the senders of webhooks. Such a worker runs at the coordinator of its queue,
+//! and only the worker knows why it asks for no records.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

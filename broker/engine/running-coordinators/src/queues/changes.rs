@@ -147,7 +147,8 @@ impl Queues {
         Ok(Some(QueueStart { topic: name.clone(), offsets }))
     }
 
-    /// The broker writes the letters for the principal that names their topic. Returns that owner, if all nodes can store it.
+    /// The broker writes the letters for the principal that names their topic. Returns that owner, if all nodes can
+    /// store it.
     async fn check_dead_letter_topic(
         &self,
         who: &Principal,

@@ -1,4 +1,5 @@
-//! Descriptions and lists of queues: what the coordinator reports, with the lags, and without what the client may not see.
+//! Descriptions and lists of queues: what the coordinator reports, with the lags, and without what the client may not
+//! see.
 
 use std::collections::BTreeSet;
 
@@ -59,8 +60,8 @@ impl Queues {
         Ok(queues.map(|queue| Queue { partitions: Vec::new(), ..queue }).collect())
     }
 
-    /// The queues whose coordinator is loaded on this node, from memory. The end of a partition of which the node has no replica
-    /// can be as old as the previous call.
+    /// The queues whose coordinator is loaded on this node, from memory. The end of a partition of which the node has
+    /// no replica can be as old as the previous call.
     pub fn stats(&self) -> Vec<Queue> {
         let shards = self.groups.shards();
         let views: Vec<_> = shards.read_loaded(|machine| machine.queues_after(None, usize::MAX)).flatten().collect();

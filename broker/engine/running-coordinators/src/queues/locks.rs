@@ -25,7 +25,8 @@ use crate::groups::GroupKind;
 use crate::queue_types::{Outcomes, ReceiveReply, Refusals};
 use crate::shards::Route;
 
-/// How long a request that may wait delays the error of a read. Kafka clients fetch again at once, and each try costs two syncs.
+/// How long a request that may wait delays the error of a read. Kafka clients fetch again at once, and each try costs
+/// two syncs.
 const FAILED_READ_WAIT: Duration = Duration::from_millis(250);
 
 /// A request for records, from a worker that has the permissions.
@@ -124,8 +125,8 @@ impl Queues {
         }
     }
 
-    /// Returns when it is the worker's turn and records are ready. The worker keeps its turn, unless it leaves records to the next
-    /// one: so it stays first if another node takes the records, and a crowd of workers shares its syncs.
+    /// Returns when it is the worker's turn and records are ready. The worker keeps its turn, unless it leaves records
+    /// to the next one: so it stays first if another node takes the records, and a crowd of workers shares its syncs.
     async fn wait_in_line(&self, worker: &Worker<'_>, turn: &mut Option<Permit>) -> Result<(), GroupError> {
         let Worker { queue, route, request: QueueReceive { scope, max_records, .. }, .. } = worker;
         if turn.is_none() {
@@ -141,7 +142,8 @@ impl Queues {
         Ok(())
     }
 
-    /// Reads the records of a delivery. Finishes those that do not exist, and gives back those that the worker does not get.
+    /// Reads the records of a delivery. Finishes those that do not exist, and gives back those that the worker does not
+    /// get.
     async fn read_locked(&self, worker: &Worker<'_>, delivery: &QueueDelivery, taken: &mut TakenRecords) {
         let partitions: Vec<_> = delivery.runs.chunk_by(|a, b| a.partition == b.partition).collect();
         // Only few records of large batches, or records that unpack to very much, reach this limit.

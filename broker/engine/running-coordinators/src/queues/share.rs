@@ -1,4 +1,5 @@
-//! Kafka's share groups (KIP-932): members, workers that name records by offsets and get whole batches, and the offsets of tools.
+//! Kafka's share groups (KIP-932): members, workers that name records by offsets and get whole batches, and the offsets
+//! of tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -189,8 +190,8 @@ impl Queues {
         Ok(())
     }
 
-    /// A further topic changes a queue that has its own one: it stays in the queue, and its dead letters go to the queue's topic
-    /// for them. So a worker may not add one.
+    /// A further topic changes a queue that has its own one: it stays in the queue, and its dead letters go to the
+    /// queue's topic for them. So a worker may not add one.
     async fn authorize_subscription(
         &self,
         who: &Principal,

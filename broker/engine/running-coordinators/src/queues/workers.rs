@@ -101,8 +101,8 @@ impl Queues {
         if refused.len() == all.len() { Err(QueueError::LockLost { refused }) } else { Ok(refused) }
     }
 
-    /// Checks the permissions of a worker, and the receipts of its request. Returns the queue's topic, if a principal can have
-    /// other permissions for the topic than for the queue.
+    /// Checks the permissions of a worker, and the receipts of its request. Returns the queue's topic, if a principal
+    /// can have other permissions for the topic than for the queue.
     #[boxed]
     pub async fn check_receipts(
         &self,

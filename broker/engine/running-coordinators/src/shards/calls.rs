@@ -41,8 +41,8 @@ pub enum Delivery {
 
 /// Declares the calls of a kind: `DELIVERY Variant = method(arguments) -> result;`.
 ///
-/// The method of [`CoordinatorHandle`] runs a call. A [`Route`](super::Route) gets a method of the same name that works on
-/// every node. For a gathered call the [`ShardSet`](super::ShardSet) gets it.
+/// The method of [`CoordinatorHandle`] runs a call. A [`Route`](super::Route) gets a method of the same name that works
+/// on every node. For a gathered call the [`ShardSet`](super::ShardSet) gets it.
 macro_rules! coordinator_calls {
     ($kind:ty: $calls:ident -> $replies:ident;
      $($delivery:ident $variant:ident = $method:ident($($name:ident: $type:ty),*) -> $result:ty;)*) => {

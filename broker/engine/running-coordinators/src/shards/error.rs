@@ -32,8 +32,8 @@ pub enum ShardError {
 
 /// The error of the calls to a kind of coordinators.
 pub trait CallError: From<ShardError> + Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The error as one of the cluster, if the next leader of the partition can answer. `can_move`: it has other replicas, so
-    /// the controller replaces a leader whose disk has failed.
+    /// The error as one of the cluster, if the next leader of the partition can answer. `can_move`: it has other
+    /// replicas, so the controller replaces a leader whose disk has failed.
     fn failover_cause(&self, partition: PartitionIndex, can_move: bool) -> Option<ClusterError>;
 
     /// The error to return if an earlier attempt has failed with `doubt`, and may have had its effect.

@@ -90,10 +90,11 @@ impl Loading {
     }
 }
 
-/// Waits until this node knows all that earlier coordinators of the partition knew. Returns the epoch in which it leads.
+/// Waits until this node knows all that earlier coordinators of the partition knew. Returns the epoch in which it
+/// leads.
 ///
-/// The high watermark of a new leader can be below what was committed. And groups drop the offsets of topics that they do not
-/// find, so the node must know every topic that an earlier coordinator knew.
+/// The high watermark of a new leader can be below what was committed. And groups drop the offsets of topics that they
+/// do not find, so the node must know every topic that an earlier coordinator knew.
 #[expect(clippy::disallowed_methods, reason = "the wait is a backoff")]
 pub(super) async fn wait_until_complete<K: Kind>(
     set: &Weak<ShardSet<K>>,

@@ -1,7 +1,8 @@
 //! Calls that must not run after a later call of the same client.
 //!
-//! A node may pass a call on and die. That call can arrive after the client's retry at another node, and undo what followed.
-//! So such a call names the change before it, and runs only if that is still the last. Only a live caller tries again.
+//! A node may pass a call on and die. That call can arrive after the client's retry at another node, and undo what
+//! followed. So such a call names the change before it, and runs only if that is still the last. Only a live caller
+//! tries again.
 
 use levada_model::LeaderEpoch;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,8 @@ pub enum OrderedReply<T, C> {
 }
 
 impl<K: Kind> CoordinatorHandle<K> {
-    /// The reply for a call that has not named the `last` change. A single node gets no calls from others, and rejects none.
+    /// The reply for a call that has not named the `last` change. A single node gets no calls from others, and rejects
+    /// none.
     pub(crate) fn reject_outdated<T, C: Copy + PartialEq>(
         &self,
         named: LastChange<C>,

@@ -1,4 +1,5 @@
-//! How a call reaches its coordinator from any node, also over a failover. The coordinator is the leader of its partition.
+//! How a call reaches its coordinator from any node, also over a failover. The coordinator is the leader of its
+//! partition.
 //!
 //! Not here: what that node does with the call (`serving`).
 
@@ -83,10 +84,12 @@ impl<K: Kind> ShardSet<K> {
         Ok(Gathered { nodes, arrived: Vec::new(), extract })
     }
 
-    /// Runs a call of another node. If the call can be repeated, that node gives up after `ATTEMPT_WAIT`, so the call ends then too.
+    /// Runs a call of another node. If the call can be repeated, that node gives up after `ATTEMPT_WAIT`, so the call
+    /// ends then too.
     ///
-    /// This node may not notice a closed connection. Without the limit, an abandoned call could get its turn before the retry.
-    /// The abandoned call could then begin a transaction that no node continues, and so block an idempotency key.
+    /// This node may not notice a closed connection. Without the limit, an abandoned call could get its turn before the
+    /// retry. The abandoned call could then begin a transaction that no node continues, and so block an idempotency
+    /// key.
     #[boxed]
     pub async fn serve_peer(self: &Arc<Self>, call: ShardCall<K>) -> Vec<CallResult<K>> {
         if matches!(call.call.delivery(), Delivery::OncePerEpoch | Delivery::Once) {

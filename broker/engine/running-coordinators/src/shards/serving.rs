@@ -1,8 +1,8 @@
 //! How a node of a cluster runs calls at its coordinators. It never passes one on: the caller retries elsewhere.
 //!
-//! A coordinator may be deposed and not know it. So a result is returned only with a proof that no later coordinator had
-//! committed anything when the call began. A record that is written and committed during the call is such a proof. Without
-//! one, other replicas confirm that they know no later epoch.
+//! A coordinator may be deposed and not know it. So a result is returned only with a proof that no later coordinator
+//! had committed anything when the call began. A record that is written and committed during the call is such a proof.
+//! Without one, other replicas confirm that they know no later epoch.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The calls that run at a transaction's coordinator. Records and offsets go from the client's node to their own leaders.
+//! The calls that run at a transaction's coordinator. Records and offsets go from the client's node to their own
+//! leaders.
 //!
 //! A call that names a transaction can be repeated at any time, because a handle never names a later transaction.
 
@@ -256,8 +257,8 @@ impl TransactionsCoordinator {
         .await
     }
 
-    /// Runs a request that waits for an earlier transaction of one request, and aborts that one if it takes long. Its node may
-    /// be dead, or may never have got its handle.
+    /// Runs a request that waits for an earlier transaction of one request, and aborts that one if it takes long. Its
+    /// node may be dead, or may never have got its handle.
     async fn take_over<T>(
         &self,
         id: &TransactionalId,

@@ -15,7 +15,8 @@ use crate::shards::{Kind, index_of};
 #[derive(Debug)]
 pub(super) struct ImageElections {
     pub(super) context: Weak<Context>,
-    /// The partition of `__transaction_state`. Its election counts too, because it can lose a part of the list of participants.
+    /// The partition of `__transaction_state`. Its election counts too, because it can lose a part of the list of
+    /// participants.
     pub(super) coordinator: PartitionIndex,
 }
 

@@ -1,6 +1,7 @@
 //! The transactions of Kafka clients. Each request is first resolved to a transaction, and then continues as any other.
 //!
-//! Between the two steps the transaction may end. Then the second step fails, because a handle never names a later transaction.
+//! Between the two steps the transaction may end. Then the second step fails, because a handle never names a later
+//! transaction.
 
 use levada_coordinator::{
     KafkaCaller, KafkaCommit, KafkaTransaction, Producer, TransactionHandle, TransactionOutcome, TransactionUse,
@@ -27,8 +28,8 @@ impl Transactions {
         coordinator.call_in_order(|last| coordinator.start_kafka_producer(id.clone(), timeout_ms, old, last)).await
     }
 
-    /// Prepares a transactional batch for its partition: the transaction has the partition durably, and the batch has the
-    /// transaction's producer id and epoch. Returns how the log checks its sequence.
+    /// Prepares a transactional batch for its partition: the transaction has the partition durably, and the batch has
+    /// the transaction's producer id and epoch. Returns how the log checks its sequence.
     #[boxed]
     pub async fn admit_batch(
         &self,

@@ -17,7 +17,8 @@ const TOPIC: &str = "__audit";
 
 #[derive(Debug, Args)]
 pub(crate) struct AuditCommand {
-    /// Where to start: `earliest`, `latest`, a date, `time:-2h` (two hours ago), `tail:N` (the last N entries) or a cursor.
+    /// Where to start: `earliest`, `latest`, a date, `time:-2h` (two hours ago), `tail:N` (the last N entries) or a
+    /// cursor.
     #[arg(long, default_value = "tail:100", value_parser = position)]
     from: String,
     /// Wait for new entries, until Ctrl-C.

@@ -47,8 +47,8 @@ enum List {
 pub(crate) struct GrantArgs {
     /// A principal, `group:NAME` for a group of principals, or `everyone` who has logged in.
     name: String,
-    /// `produce`, `consume`, `develop`, `monitor` or `admin`. Or, with a flag for the resource, operations separated by commas:
-    /// `describe`, `read`, `write`, `create`, `alter`, `delete`.
+    /// `produce`, `consume`, `develop`, `monitor` or `admin`. Or, with a flag for the resource, operations separated by
+    /// commas: `describe`, `read`, `write`, `create`, `alter`, `delete`.
     #[arg(value_parser = permission)]
     permission: Permission,
     /// For `produce`, `consume` and `develop`: the start of the names. [default: all names]

@@ -67,11 +67,12 @@ pub(crate) struct TicketCommand {
     /// The user of the page, who gets an own share of the limits.
     #[arg(long, value_name = "NAME")]
     subject: Option<String>,
-    /// A query that the page may run by its name: a SELECT, or JSON with `sql`, `params`, `page_params`, `from` and `idle_ms`. Repeat it
-    /// for more.
+    /// A query that the page may run by its name: a SELECT, or JSON with `sql`, `params`, `page_params`, `from` and
+    /// `idle_ms`. Repeat it for more.
     #[arg(long, value_name = "NAME=QUERY", value_parser = ticket_query)]
     query: Vec<(String, CreateTicketQuery)>,
-    /// A topic to which the page may write values, and after `=` JSON with their `key` and `headers`. Repeat it for more.
+    /// A topic to which the page may write values, and after `=` JSON with their `key` and `headers`. Repeat it for
+    /// more.
     #[arg(long, value_name = "TOPIC[=JSON]", value_parser = ticket_write)]
     write: Vec<(String, CreateTicketWrite)>,
     /// How long it is valid, such as `30s`; at most a day. [default: 10 minutes]

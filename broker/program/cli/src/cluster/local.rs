@@ -34,7 +34,8 @@ const NO_JOIN_SECRET: &str = "this cluster has no join secret, so with logins it
 can start it again with its command. Ctrl-C stops the nodes that this command has started."
 )]
 pub(crate) struct LocalCommand {
-    /// Directory for the data directories of the nodes, and for their object store unless `LEVADA_STORE_URL` names another.
+    /// Directory for the data directories of the nodes, and for their object store unless `LEVADA_STORE_URL` names
+    /// another.
     #[arg(long, value_name = "DIR", default_value = LOCAL_DATA_DIR)]
     data_dir: PathBuf,
     /// An address for each node, separated by commas.
@@ -45,8 +46,8 @@ pub(crate) struct LocalCommand {
         default_value = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083"
     )]
     listen: Vec<SocketAddr>,
-    /// An address for the Kafka clients of each node, separated by commas. Without a value: the ports 9092, 9093 and 9094 of
-    /// 127.0.0.1. Kafka clients are served only with this option.
+    /// An address for the Kafka clients of each node, separated by commas. Without a value: the ports 9092, 9093 and
+    /// 9094 of 127.0.0.1. Kafka clients are served only with this option.
     #[arg(
         long,
         value_name = "ADDRESS:PORT",

@@ -1,4 +1,5 @@
-//! The flags and environment variables of `levada serve`, with their help texts. Not here: the defaults and the file (`config.rs`).
+//! The flags and environment variables of `levada serve`, with their help texts. Not here: the defaults and the file
+//! (`config.rs`).
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -30,13 +31,14 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     listen: Option<SocketAddr>,
-    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. Further listeners follow after commas, each with a name:
-    /// `0.0.0.0:9092,inside=0.0.0.0:19092`. Off by default; --demo uses 127.0.0.1:9092.
+    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. Further listeners follow after commas, each with a
+    /// name: `0.0.0.0:9092,inside=0.0.0.0:19092`. Off by default; --demo uses 127.0.0.1:9092.
     #[arg(long, env = "LEVADA_KAFKA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_listen: Option<String>,
-    /// The address that Kafka clients get for this broker, e.g. behind a port mapping; for several listeners, with their names:
-    /// `127.0.0.1:9092,inside=node-1:19092`. Without it they get the address on which their connection arrived.
+    /// The address that Kafka clients get for this broker, e.g. behind a port mapping; for several listeners, with
+    /// their names: `127.0.0.1:9092,inside=node-1:19092`. Without it they get the address on which their connection
+    /// arrived.
     #[arg(long, env = "LEVADA_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_advertise: Option<String>,
@@ -44,8 +46,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_AUTH", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     auth: Option<Auth>,
-    /// The address at which browsers reach this broker behind a proxy, e.g. `https://levada.example`. With https, they send the
-    /// cookie of the dashboard only over TLS.
+    /// The address at which browsers reach this broker behind a proxy, e.g. `https://levada.example`. With https, they
+    /// send the cookie of the dashboard only over TLS.
     #[arg(long, env = "LEVADA_PUBLIC_URL", value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     public_url: Option<String>,
@@ -57,8 +59,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_DEMO_PACE_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     demo_pace_ms: Option<u64>,
-    /// Names by which clients may address this broker (the `Host` header), separated by commas. Loopback names and the listen
-    /// address are always allowed.
+    /// Names by which clients may address this broker (the `Host` header), separated by commas. Loopback names and the
+    /// listen address are always allowed.
     #[arg(long, env = "LEVADA_ALLOWED_HOSTS", value_name = "HOST", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_hosts: Option<Vec<String>>,
@@ -67,11 +69,13 @@ pub(crate) struct ServeFlags {
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_origins: Option<Vec<String>>,
     /// What webhooks may call, separated by commas: host names, addresses or networks, each with an optional port, e.g.
-    /// `hooks.example:443,10.1.0.0/16`. `public` allows HTTPS to all global addresses. Without it, the broker calls no address.
+    /// `hooks.example:443,10.1.0.0/16`. `public` allows HTTPS to all global addresses. Without it, the broker calls no
+    /// address.
     #[arg(long, env = "LEVADA_WEBHOOK_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_allow: Option<Vec<String>>,
-    /// What webhooks with a `reply_topic` may call, in the form of `webhook-allow`. Their owners can read the responses of these servers.
+    /// What webhooks with a `reply_topic` may call, in the form of `webhook-allow`. Their owners can read the responses
+    /// of these servers.
     #[arg(long, env = "LEVADA_WEBHOOK_REPLY_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_reply_allow: Option<Vec<String>>,
@@ -88,8 +92,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MAX_MODULE_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_module_bytes: Option<usize>,
-    /// Whether to run WebAssembly modules. With `false` they stay stored, and requests that need one fail or use the built-in
-    /// behaviour. [default: true]
+    /// Whether to run WebAssembly modules. With `false` they stay stored, and requests that need one fail or use the
+    /// built-in behaviour. [default: true]
     #[arg(long, env = "LEVADA_MODULES", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules: Option<bool>,
@@ -97,7 +101,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULE_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     module_memory_bytes: Option<usize>,
-    /// Most memory for all instances of all modules together, in bytes. [default: an eighth of the node's memory, at most 1 GiB]
+    /// Most memory for all instances of all modules together, in bytes. [default: an eighth of the node's memory, at
+    /// most 1 GiB]
     #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
@@ -109,8 +114,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULE_START_MS_MAX", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     module_start_ms_max: Option<u64>,
-    /// Most open connections, for HTTP and for Kafka each. Streams leave a tenth of them to other requests. [default: as many as
-    /// memory and open files allow]
+    /// Most open connections, for HTTP and for Kafka each. Streams leave a tenth of them to other requests. [default:
+    /// as many as memory and open files allow]
     #[arg(long, env = "LEVADA_MAX_CONNECTIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_connections: Option<usize>,
@@ -142,8 +147,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_AUTO_CREATE_TOPICS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_create_topics: Option<bool>,
-    /// Partitions of a topic that is created by producing to it, or by a Kafka client that names no number (`num.partitions`).
-    /// [default: 1]
+    /// Partitions of a topic that is created by producing to it, or by a Kafka client that names no number
+    /// (`num.partitions`). [default: 1]
     #[arg(long, env = "LEVADA_NUM_PARTITIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     num_partitions: Option<u32>,
@@ -156,8 +161,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_TRANSACTION_MAX_TIMEOUT_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     transaction_max_timeout_ms: Option<u64>,
-    /// Milliseconds after its last write until a partition forgets an idempotent producer (`producer.id.expiration.ms`).
-    /// [default: 86400000]
+    /// Milliseconds after its last write until a partition forgets an idempotent producer
+    /// (`producer.id.expiration.ms`). [default: 86400000]
     #[arg(long, env = "LEVADA_PRODUCER_ID_EXPIRATION_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     producer_id_expiration_ms: Option<u64>,
@@ -165,36 +170,38 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MAINTENANCE_INTERVAL_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     maintenance_interval_ms: Option<u64>,
-    /// The node's memory, in bytes. All budgets follow it. [default: the memory of the machine, or the limit of the container]
+    /// The node's memory, in bytes. All budgets follow it. [default: the memory of the machine, or the limit of the
+    /// container]
     #[arg(long, env = "LEVADA_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     memory_bytes: Option<usize>,
-    /// Most memory for the keys of a compaction, in bytes. More keys need more passes. [default: 1/64 of the node's memory, at most
-    /// 64 MiB]
+    /// Most memory for the keys of a compaction, in bytes. More keys need more passes. [default: 1/64 of the node's
+    /// memory, at most 64 MiB]
     #[arg(long, env = "LEVADA_COMPACTION_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction_memory_bytes: Option<usize>,
-    /// Most memory for the state of all processors, in bytes. Near it, the state moves to disk. [default: a quarter of the
-    /// node's memory]
+    /// Most memory for the state of all processors, in bytes. Near it, the state moves to disk. [default: a quarter of
+    /// the node's memory]
     #[arg(long, env = "LEVADA_STREAMS_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     streams_memory_bytes: Option<usize>,
-    /// Most memory for running SQL queries and the key indexes of look-ups, in bytes. One query gets a quarter of it. [default: an
-    /// eighth of the node's memory]
+    /// Most memory for running SQL queries and the key indexes of look-ups, in bytes. One query gets a quarter of it.
+    /// [default: an eighth of the node's memory]
     #[arg(long, env = "LEVADA_SQL_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     sql_memory_bytes: Option<usize>,
-    /// Most processors of the cluster, with the stages of persistent queries. Give all nodes the same value. [default: 200]
+    /// Most processors of the cluster, with the stages of persistent queries. Give all nodes the same value. [default:
+    /// 200]
     #[arg(long, env = "LEVADA_MAX_PROCESSORS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_processors: Option<usize>,
-    /// Warn when the disk has fewer free bytes; 0: never. [default: the smaller of 10 GiB and a tenth of the disk; at least twice
-    /// the minimum]
+    /// Warn when the disk has fewer free bytes; 0: never. [default: the smaller of 10 GiB and a tenth of the disk; at
+    /// least twice the minimum]
     #[arg(long, env = "LEVADA_DISK_WARN_FREE_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_warn_free_bytes: Option<u64>,
-    /// Reject the producers of partitions with a replica on this node when its disk has fewer free bytes; 0: never. [default: the
-    /// smaller of 1 GiB and a twentieth of the disk]
+    /// Reject the producers of partitions with a replica on this node when its disk has fewer free bytes; 0: never.
+    /// [default: the smaller of 1 GiB and a twentieth of the disk]
     #[arg(long, env = "LEVADA_DISK_MIN_FREE_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_min_free_bytes: Option<u64>,
@@ -231,12 +238,13 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LOG_FORMAT", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_format: Option<LogFormat>,
-    /// What to log: a level (error, warn, info, debug, trace, off), or levels per module such as `warn,levada_http=debug`.
-    /// [default: info]
+    /// What to log: a level (error, warn, info, debug, trace, off), or levels per module such as
+    /// `warn,levada_http=debug`. [default: info]
     #[arg(long, env = "LEVADA_LOG_LEVEL", value_name = "FILTER")]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_level: Option<String>,
-    /// Accept JWTs that a public key in this file or at this URL (JWKS) has signed. The broker follows changes of the keys.
+    /// Accept JWTs that a public key in this file or at this URL (JWKS) has signed. The broker follows changes of the
+    /// keys.
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_KEYS", value_name = "FILE|URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_keys: Option<PathBuf>,
@@ -253,7 +261,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_ALGORITHMS", value_name = "NAME", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_algorithms: Option<Vec<String>>,
-    /// The claim that names the principal of a JWT, such as `oid` for Entra ID. Users must not be able to change it. [default: sub]
+    /// The claim that names the principal of a JWT, such as `oid` for Entra ID. Users must not be able to change it.
+    /// [default: sub]
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_SUBJECT_CLAIM", value_name = "CLAIM")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_subject_claim: Option<String>,
@@ -262,8 +271,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_GROUPS_CLAIM", value_name = "CLAIM")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_groups_claim: Option<String>,
-    /// Milliseconds after a company login for which its groups count for the queries, processors, queues, webhooks and inlets that
-    /// the person owns. Give all nodes the same value. Without it, an owner needs grants of their own.
+    /// Milliseconds after a company login for which its groups count for the queries, processors, queues, webhooks and
+    /// inlets that the person owns. Give all nodes the same value. Without it, an owner needs grants of their own.
     #[arg(long, help_heading = COMPANY, env = "LEVADA_OWNER_GROUPS_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     owner_groups_ms: Option<u64>,
@@ -279,8 +288,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_client_secret_file: Option<PathBuf>,
-    /// The scopes to ask that provider for besides `openid`, separated by commas, such as `profile`. Without it, the broker asks for
-    /// `groups` if the provider lists that scope.
+    /// The scopes to ask that provider for besides `openid`, separated by commas, such as `profile`. Without it, the
+    /// broker asks for `groups` if the provider lists that scope.
     #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_SCOPES", value_name = "SCOPE", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_scopes: Option<Vec<String>>,
@@ -292,8 +301,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls: Option<Tls>,
-    /// Use TLS for HTTP and Kafka clients, with the certificate and its chain in this file (PEM). The files of TLS are read again
-    /// every 10 seconds.
+    /// Use TLS for HTTP and Kafka clients, with the certificate and its chain in this file (PEM). The files of TLS are
+    /// read again every 10 seconds.
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CERT", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_cert: Option<PathBuf>,
@@ -305,8 +314,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CLIENT_CA", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_client_ca: Option<PathBuf>,
-    /// Nodes of the cluster to join, separated by commas. If all of them are empty and have the same list, they found a cluster
-    /// together. Without it, an empty data directory founds a new cluster.
+    /// Nodes of the cluster to join, separated by commas. If all of them are empty and have the same list, they found a
+    /// cluster together. Without it, an empty data directory founds a new cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     join: Option<Vec<String>>,
@@ -314,13 +323,13 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADVERTISE", value_name = "HOST:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     advertise: Option<String>,
-    /// The file of `levada cluster invite`, or a file with a secret that all nodes share. Without it, only nodes on this machine
-    /// are accepted, and only without a login.
+    /// The file of `levada cluster invite`, or a file with a secret that all nodes share. Without it, only nodes on
+    /// this machine are accepted, and only without a login.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_CLUSTER_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_secret_file: Option<PathBuf>,
-    /// A file with secrets, one on each line. Nodes that have one in common found or join a cluster with TLS between them, without
-    /// an invitation. The file is read again every 10 seconds.
+    /// A file with secrets, one on each line. Nodes that have one in common found or join a cluster with TLS between
+    /// them, without an invitation. The file is read again every 10 seconds.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     join_secret_file: Option<PathBuf>,
@@ -336,7 +345,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_RACK", value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     rack: Option<String>,
-    /// Number of nodes that vote on the metadata, if there are so many: 3 or 5. Give all nodes the same value. [default: 3]
+    /// Number of nodes that vote on the metadata, if there are so many: 3 or 5. Give all nodes the same value.
+    /// [default: 3]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_VOTERS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<usize>,
@@ -356,7 +366,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_NODE_TIMEOUT_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     node_timeout_ms: Option<u64>,
-    /// Milliseconds until a follower that lacks records leaves the in-sync set (`replica.lag.time.max.ms`). [default: 10000]
+    /// Milliseconds until a follower that lacks records leaves the in-sync set (`replica.lag.time.max.ms`). [default:
+    /// 10000]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLICA_LAG_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     replica_lag_ms: Option<u64>,
@@ -364,8 +375,9 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLACE_DEAD_NODE_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     replace_dead_node_ms: Option<u64>,
-    /// The store for tiers, backups and tables, the same on all nodes: `s3://BUCKET/PREFIX` or `file:///PATH`. With it, backups run and
-    /// new topics get a tier. Without it, a single node uses the folder `store` of its data directory once a topic needs it.
+    /// The store for tiers, backups and tables, the same on all nodes: `s3://BUCKET/PREFIX` or `file:///PATH`. With it,
+    /// backups run and new topics get a tier. Without it, a single node uses the folder `store` of its data directory
+    /// once a topic needs it.
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_URL", hide_env_values = true, value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_url: Option<String>,
@@ -377,12 +389,13 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_REGION", hide_env_values = true, value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_region: Option<String>,
-    /// The source of the keys for S3. `env`, the default: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.
-    /// `platform`: a web identity, or the role of the container or instance.
+    /// The source of the keys for S3. `env`, the default: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and
+    /// `AWS_SESSION_TOKEN`. `platform`: a web identity, or the role of the container or instance.
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CREDENTIALS", hide_env_values = true, value_name = "SOURCE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_credentials: Option<String>,
-    /// Most memory for records that are read from the store, in bytes. [default: 1/32 of the node's memory, at most 256 MiB]
+    /// Most memory for records that are read from the store, in bytes. [default: 1/32 of the node's memory, at most 256
+    /// MiB]
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CACHE_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_cache_bytes: Option<usize>,
@@ -390,7 +403,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, help_heading = STORE, env = "LEVADA_BACKUP_INTERVAL_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_interval_ms: Option<u64>,
-    /// Milliseconds that a backup is kept. Deleted records stay in the store a little longer than this. [default: 86400000]
+    /// Milliseconds that a backup is kept. Deleted records stay in the store a little longer than this. [default:
+    /// 86400000]
     #[arg(long, help_heading = STORE, env = "LEVADA_BACKUP_KEEP_MS", value_name = "MS")]
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_keep_ms: Option<u64>,

@@ -1,4 +1,5 @@
-//! `levada consume --group`: reads as a member of a consumer group, and commits the records before or after it prints them.
+//! `levada consume --group`: reads as a member of a consumer group, and commits the records before or after it prints
+//! them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,16 +36,17 @@ pub(crate) struct GroupArgs {
     /// Read as a member of this consumer group.
     #[arg(long)]
     group: Option<String>,
-    /// When to commit records: `after` they are printed (at least once: after a crash some may be printed again) or `before`
-    /// (at most once: after a crash some may be missing).
+    /// When to commit records: `after` they are printed (at least once: after a crash some may be printed again) or
+    /// `before` (at most once: after a crash some may be missing).
     #[arg(long, value_enum, default_value_t, requires = "group")]
     commit: Commit,
-    /// Fixed name of this member. If it starts again within the session time-out, it gets the same partitions back at once. To
-    /// remove a member that will not start again, send `DELETE /v1/groups/GROUP/members/ID`; `levada group describe GROUP` shows
-    /// the id.
+    /// Fixed name of this member. If it starts again within the session time-out, it gets the same partitions back at
+    /// once. To remove a member that will not start again, send `DELETE /v1/groups/GROUP/members/ID`;
+    /// `levada group describe GROUP` shows the id.
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
-    /// How the group assigns partitions to its members: `range`, `round-robin`, `sticky`, `cooperative-sticky` or `module:NAME`.
+    /// How the group assigns partitions to its members: `range`, `round-robin`, `sticky`, `cooperative-sticky` or
+    /// `module:NAME`.
     #[arg(long, default_value_t, requires = "group")]
     assignor: AssignorWord,
     /// Config for an assignor that is a module, as JSON or `@FILE`.

@@ -36,8 +36,8 @@ pub(super) async fn put_built_in(client: &Client) -> anyhow::Result<()> {
     put(client, "quakes-per-network", per_network).await
 }
 
-/// Creates a topic with two versions of a schema, and the processor that copies the stronger earthquakes to it. The topic encodes
-/// their JSON.
+/// Creates a topic with two versions of a schema, and the processor that copies the stronger earthquakes to it. The
+/// topic encodes their JSON.
 pub(super) async fn put_avro(client: &Client) -> anyhow::Result<()> {
     if exists(client, AVRO_TOPIC).await? {
         return Ok(());
@@ -63,7 +63,8 @@ pub(super) async fn put_queries(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates the processors with example modules: the strongest earthquake per region and day, and the energy of each day.
+/// Creates the processors with example modules: the strongest earthquake per region and day, and the energy of each
+/// day.
 #[cfg(feature = "examples")]
 pub(super) async fn put_with_modules(client: &Client) -> anyhow::Result<()> {
     const DAY_MS: u64 = 24 * HOUR_MS;

@@ -1,5 +1,6 @@
-//! The queue of the demo, with a worker that pretends to check each report. So the queue always has something to show: locked
-//! records, and delayed retries. The worker rejects nothing, so all dead letters of the demo's topic are the user's own.
+//! The queue of the demo, with a worker that pretends to check each report. So the queue always has something to show:
+//! locked records, and delayed retries. The worker rejects nothing, so all dead letters of the demo's topic are the
+//! user's own.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! `levada dlq redrive`: asks the broker to send dead letters back, and prints the results. Not here: the rules of a redrive (the
-//! server).
+//! `levada dlq redrive`: asks the broker to send dead letters back, and prints the results. Not here: the rules of a
+//! redrive (the server).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
@@ -65,8 +65,8 @@ pub(crate) struct RedriveCommand {
     /// Return the dead letters of queues and webhooks to their queue alone, so that no other reader gets them again.
     #[arg(long, conflicts_with = "to")]
     to_queue: bool,
-    /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default: earliest, if
-    /// all their dead letters are younger than a day]
+    /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default:
+    /// earliest, if all their dead letters are younger than a day]
     #[arg(long, value_parser = start)]
     from: Option<GroupStart>,
     /// Only show what would be sent.

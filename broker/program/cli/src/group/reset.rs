@@ -26,8 +26,8 @@ pub(crate) struct Reset {
     /// A topic, or one of its partitions. Can be repeated.
     #[arg(long, required = true, value_name = "TOPIC[:PARTITION]")]
     topic: Vec<Target>,
-    /// The next offset to read: a number, `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `time:-2h` (two hours
-    /// ago), or `+N` or `-N` to move the committed offset.
+    /// The next offset to read: a number, `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `time:-2h`
+    /// (two hours ago), or `+N` or `-N` to move the committed offset.
     #[arg(long, allow_hyphen_values = true, value_name = "OFFSET")]
     to: NewOffset,
     /// Only show the new offsets.

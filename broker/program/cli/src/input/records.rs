@@ -1,4 +1,5 @@
-//! The flags that say how a file becomes records, and the records. `produce`, `module test` and `module dry-run` have them.
+//! The flags that say how a file becomes records, and the records. `produce`, `module test` and `module dry-run` have
+//! them.
 
 mod with_topics;
 
@@ -46,7 +47,8 @@ pub(crate) struct RecordArgs {
     /// The encoding, if it is not UTF-8 or UTF-16 (e.g. `windows-1252`).
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     encoding: Option<Encoding>,
-    /// Store the elements of the array at this JSON pointer, not the value around it. `*` is each element of an array on the way.
+    /// Store the elements of the array at this JSON pointer, not the value around it. `*` is each element of an array
+    /// on the way.
     #[arg(long, value_name = "POINTER", conflicts_with = "key_separator", help_heading = HEADING)]
     values_pointer: Option<JsonPointer>,
     /// Give all records this key.

@@ -1,5 +1,5 @@
-//! `levada module test` runs a local module file on local records. It starts a broker in a temporary directory, so that the module
-//! runs in the real host. `levada module dry-run` does the same with an uploaded version on a broker.
+//! `levada module test` runs a local module file on local records. It starts a broker in a temporary directory, so that
+//! the module runs in the real host. `levada module dry-run` does the same with an uploaded version on a broker.
 
 mod interpreter_cache;
 mod with_processor;
@@ -61,7 +61,8 @@ pub(crate) struct Test {
     /// Run the processor in this file, with the `.wasm` file as its module. A stateful module and windows need this.
     #[arg(long, value_name = "FILE", conflicts_with = "partitions")]
     processor: Option<PathBuf>,
-    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows close.
+    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows
+    /// close.
     #[arg(long, value_name = "TIME", requires = "processor", value_parser = time)]
     until: Option<u64>,
     /// The records of the processor's rules topics, as JSON or `@FILE`: `{"TOPIC":{"KEY":VALUE}}`. [default: no rules]
@@ -94,7 +95,8 @@ pub(crate) struct DryRun {
     /// Use the stored records of this topic, the same number from each partition.
     #[arg(long, conflicts_with = "RecordArgs")]
     topic: Option<String>,
-    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last N records).
+    /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last
+    /// N records).
     #[arg(long, requires = "topic", default_value = "earliest", value_parser = position)]
     from: String,
     /// Most stored records to use, up to 10000.
@@ -108,9 +110,10 @@ pub(crate) struct DryRun {
 /// What to run, and the input.
 #[derive(Debug, Args)]
 struct InputArgs {
-    /// Purpose of the module: transform, partitioner, assignor or aggregator. The input is records, as in `levada produce`. An
-    /// assignor needs one JSON object instead: `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`.
-    /// [default: that of the module; transform if it has several]
+    /// Purpose of the module: transform, partitioner, assignor or aggregator. The input is records, as in
+    /// `levada produce`. An assignor needs one JSON object instead:
+    /// `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`. [default: that of the module;
+    /// transform if it has several]
     #[arg(long, value_parser = world)]
     world: Option<WorldWord>,
     /// Config of the module, as JSON or `@FILE`. It replaces the one in a processor's document. [default: {}]

@@ -14,7 +14,8 @@ struct RowTopic {
     topic: String,
 }
 
-/// A line of JSON for each row. In a comparison, `-` is before the row of the other document, and `+` before the new one.
+/// A line of JSON for each row. In a comparison, `-` is before the row of the other document, and `+` before the new
+/// one.
 pub(crate) fn lines(report: &ProcessorDryRun) -> String {
     let rows: Vec<_> = match &report.differences {
         Some(differences) => differences.iter().flat_map(difference_lines).collect(),

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-/// Bytes as one line that is safe for a terminal: control characters are escaped, and all bytes that are not ASCII if the bytes are
-/// not UTF-8.
+/// Bytes as one line that is safe for a terminal: control characters are escaped, and all bytes that are not ASCII if
+/// the bytes are not UTF-8.
 pub(crate) fn one_line(bytes: &[u8]) -> String {
     std::str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), |text| escape_except(text, &[]))
 }
@@ -13,7 +13,8 @@ pub(super) fn safe_lines(text: &str) -> String {
     escape_except(text, &['\n', '\t'])
 }
 
-/// A text with its own lines within other output. Each line begins with a bar, so that none can pass for a line of the command.
+/// A text with its own lines within other output. Each line begins with a bar, so that none can pass for a line of the
+/// command.
 pub(crate) fn quoted_lines(text: &str) -> String {
     text.lines().map(|line| format!("| {}", safe_lines(line))).collect::<Vec<_>>().join("\n")
 }

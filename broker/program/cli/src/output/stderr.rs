@@ -1,4 +1,5 @@
-//! Writes lines to standard error. A line that cannot be written is dropped: a full disk or a closed pipe stops no command.
+//! Writes lines to standard error. A line that cannot be written is dropped: a full disk or a closed pipe stops no
+//! command.
 //!
 //! A broker must not wait for a slow reader either. So its lines go through a queue to a thread.
 

@@ -1,5 +1,5 @@
-//! `levada apply`: checks all files, prints the plan, asks for confirmations, and then makes the changes. It keeps no state of its
-//! own: each step follows from a difference, so the next run finishes an interrupted one.
+//! `levada apply`: checks all files, prints the plan, asks for confirmations, and then makes the changes. It keeps no
+//! state of its own: each step follows from a difference, so the next run finishes an interrupted one.
 
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;

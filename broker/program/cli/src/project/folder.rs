@@ -33,7 +33,8 @@ impl TextFile {
     }
 }
 
-/// The `*.sql` files in a folder and in its folders, by name. Hidden entries, packages of npm and links to folders do not count.
+/// The `*.sql` files in a folder and in its folders, by name. Hidden entries, packages of npm and links to folders do
+/// not count.
 pub(super) fn sql_paths(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read the folder {}", folder.display()))? {

@@ -1,5 +1,5 @@
-//! The grants of a project: `[[grants]]` and `[[presets]]`. `--prune` revokes only from the subjects that the file names, so that a
-//! project cannot take away the permissions of its own team.
+//! The grants of a project: `[[grants]]` and `[[presets]]`. `--prune` revokes only from the subjects that the file
+//! names, so that a project cannot take away the permissions of its own team.
 
 use levada_access::{Preset, Subject};
 use levada_api::{

@@ -1,5 +1,5 @@
-//! `project.toml`. Its entries become JSON, so the types of the HTTP interface check them, and the JSON pointer of an error leads
-//! back to its line. No error quotes a line, which could have a secret.
+//! `project.toml`. Its entries become JSON, so the types of the HTTP interface check them, and the JSON pointer of an
+//! error leads back to its line. No error quotes a line, which could have a secret.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -223,7 +223,8 @@ impl Entry<'_> {
         self.manifest.file.path.with_file_name("").join(file.replace('\\', "/"))
     }
 
-    /// Replaces the reference in a member with its secret. Unless the secret `is_needed`, one that cannot be read becomes null.
+    /// Replaces the reference in a member with its secret. Unless the secret `is_needed`, one that cannot be read
+    /// becomes null.
     pub(super) fn resolve_secret(&mut self, pointer: &str, is_needed: bool) -> anyhow::Result<()> {
         let Some(reference) = self.members.pointer(pointer) else { return Ok(()) };
         let members: Vec<_> = reference.as_object().into_iter().flatten().collect();

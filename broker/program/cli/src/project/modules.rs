@@ -176,7 +176,8 @@ async fn read_checked(client: &Client, entry: &Entry<'_>, path: &str) -> anyhow:
     }
 }
 
-/// The active version or that of the last trial, if it has this file. The digest of a script also covers its interpreter.
+/// The active version or that of the last trial, if it has this file. The digest of a script also covers its
+/// interpreter.
 async fn find_version(client: &Client, module: Option<&Module>, file: &ModuleFile) -> anyhow::Result<Option<u32>> {
     let Some(module) = module else { return Ok(None) };
     for number in [module.active_version].into_iter().chain(module.trial.as_ref().map(|trial| trial.version)) {

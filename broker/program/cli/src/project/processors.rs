@@ -1,4 +1,5 @@
-//! The processors of a project: `[processors.NAME]` has a document, or the `file` with one. The broker's dry run compares them.
+//! The processors of a project: `[processors.NAME]` has a document, or the `file` with one. The broker's dry run
+//! compares them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! `levada queue webhook`: sets, shows and deletes the webhook of a queue. No error repeats a secret or the value of a header.
+//! `levada queue webhook`: sets, shows and deletes the webhook of a queue. No error repeats a secret or the value of a
+//! header.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -70,8 +71,8 @@ pub(crate) struct Set {
     /// Remove the headers of an earlier command.
     #[arg(long, conflicts_with = "header")]
     no_headers: bool,
-    /// The key of the signatures, as `whsec_` and Base64, `@FILE` or `env:VARIABLE`. Without it, a new webhook gets a random key,
-    /// which the command prints.
+    /// The key of the signatures, as `whsec_` and Base64, `@FILE` or `env:VARIABLE`. Without it, a new webhook gets a
+    /// random key, which the command prints.
     #[arg(long)]
     secret: Option<String>,
 }

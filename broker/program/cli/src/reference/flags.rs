@@ -99,8 +99,8 @@ fn key(arg: &Arg) -> &str {
     arg.get_long().expect("it is a flag")
 }
 
-/// The arguments of a command, and its subcommands with theirs. `listed` has the first command of each row so far: three or more
-/// flags in a row that an earlier command has too become one row.
+/// The arguments of a command, and its subcommands with theirs. `listed` has the first command of each row so far:
+/// three or more flags in a row that an earlier command has too become one row.
 fn rows(command: &Command, name: &str, listed: &mut BTreeMap<[String; 3], String>) -> Vec<[String; 3]> {
     let own = arguments(command).filter(|arg| !arg.is_global_set());
     let own: Vec<_> = own.map(|arg| (arg, listed.entry(row(arg)).or_insert_with(|| name.to_owned()).clone())).collect();
@@ -149,7 +149,8 @@ fn row(arg: &Arg) -> [String; 3] {
     [names, default, escape(&meaning)]
 }
 
-/// The help with the possible values, and the default. The help of `serve` ends with the default, which clap must not apply.
+/// The help with the possible values, and the default. The help of `serve` ends with the default, which clap must not
+/// apply.
 fn help(arg: &Arg) -> (String, Option<String>) {
     let text = arg.get_help().unwrap_or_else(|| panic!("{arg} has no help")).to_string();
     let (meaning, default) = match text.strip_suffix(']').and_then(|text| text.rsplit_once(" [default: ")) {

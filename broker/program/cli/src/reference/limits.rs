@@ -1,4 +1,5 @@
-//! The page of limits. A program cannot list the constants of a module, or read their comments, so this file reads the source.
+//! The page of limits. A program cannot list the constants of a module, or read their comments, so this file reads the
+//! source.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The page of metrics, from `/metrics` of a running node. A metric with labels is there only while it has a value, so [`scrape`]
-//! must give a value to each of these.
+//! The page of metrics, from `/metrics` of a running node. A metric with labels is there only while it has a value, so
+//! [`scrape`] must give a value to each of these.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,7 +15,8 @@ use tempfile::TempDir;
 
 use super::{Page, code, escape};
 
-/// The sections of the page, with the beginnings of their names without `levada_`. The longest beginning that fits counts.
+/// The sections of the page, with the beginnings of their names without `levada_`. The longest beginning that fits
+/// counts.
 const SECTIONS: &[(&str, &[&str])] = &[
     ("Node and log", &["", "groups_written", "partitions_unavailable"]),
     ("Disk", &["disk_", "sync"]),

@@ -1,7 +1,7 @@
 //! `levada schema import`: copies what another registry has and this one lacks.
 //!
-//! It reads everything before it changes anything. While it writes, the whole registry has the mode `IMPORT`, so that no producer
-//! takes an id that is still to come.
+//! It reads everything before it changes anything. While it writes, the whole registry has the mode `IMPORT`, so that
+//! no producer takes an id that is still to come.
 
 mod source;
 
@@ -41,7 +41,8 @@ enum Step<'a> {
     /// Deletes a version that an earlier import has copied.
     Delete(&'a SubjectSchema),
     Configure(Option<&'a str>, &'a RegistryConfig),
-    /// Ensures that no new schema gets an id up to this one. Old records may name it, although no copied version has it.
+    /// Ensures that no new schema gets an id up to this one. Old records may name it, although no copied version has
+    /// it.
     SkipIds(u32),
 }
 

@@ -1,4 +1,5 @@
-//! Turns the flags of JWTs and of OpenID Connect into options of the node. A flag that could have no effect is an error.
+//! Turns the flags of JWTs and of OpenID Connect into options of the node. A flag that could have no effect is an
+//! error.
 
 use levada_access::{JwtAlgorithm, UserClaims};
 use levada_node::{JwtSettings, OidcOptions, OptionError, Secret};

@@ -1,4 +1,5 @@
-//! The broker's log: one line on standard error for each event, also for a panic. Not here: the queue of the lines (`output`).
+//! The broker's log: one line on standard error for each event, also for a panic. Not here: the queue of the lines
+//! (`output`).
 
 mod aliases;
 
@@ -109,8 +110,8 @@ impl io::Write for EventWriter {
     }
 }
 
-/// Returns the target and the level of `TARGET=LEVEL`. A level alone has an empty target. One of the broker's own targets alone logs
-/// everything.
+/// Returns the target and the level of `TARGET=LEVEL`. A level alone has an empty target. One of the broker's own
+/// targets alone logs everything.
 fn read_directive(directive: &str) -> Result<(&str, &str), String> {
     match directive.split_once('=') {
         None if is_level(directive) => Ok(("", directive)),

@@ -108,7 +108,8 @@ fn may_print_secrets(format: Format) -> bool {
     if format == Format::Text { io::stdout().is_terminal() } else { !is_journal() }
 }
 
-/// Whether standard output is systemd's journal (systemd.exec(5)). Children inherit the variable, so the file has to match.
+/// Whether standard output is systemd's journal (systemd.exec(5)). Children inherit the variable, so the file has to
+/// match.
 fn is_journal() -> bool {
     let file = io::stdout().as_fd().try_clone_to_owned().and_then(|own| File::from(own).metadata());
     file.is_ok_and(|file| std::env::var("JOURNAL_STREAM") == Ok(format!("{}:{}", file.dev(), file.ino())))

@@ -1,6 +1,8 @@
-//! Rows as a table or as CSV, in which users' text stays text: it cannot send a command to a terminal, or be a formula in a spreadsheet.
+//! Rows as a table or as CSV, in which users' text stays text: it cannot send a command to a terminal, or be a formula
+//! in a spreadsheet.
 //!
-//! The first rows wait, because they decide the widths. After `*` on a topic without declared columns, they also add their fields.
+//! The first rows wait, because they decide the widths. After `*` on a topic without declared columns, they also add
+//! their fields.
 
 use std::collections::BTreeMap;
 use std::io;

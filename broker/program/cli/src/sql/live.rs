@@ -1,4 +1,5 @@
-//! The versions of a live result, as whole tables. A terminal shows only the last one. Not here: JSON, which gets the lines as they are.
+//! The versions of a live result, as whole tables. A terminal shows only the last one. Not here: JSON, which gets the
+//! lines as they are.
 
 use std::collections::HashMap;
 use std::io;

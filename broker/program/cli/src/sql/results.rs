@@ -1,4 +1,5 @@
-//! Prints the lines of a response: rows to standard output, and all else to standard error unless the output is a table.
+//! Prints the lines of a response: rows to standard output, and all else to standard error unless the output is a
+//! table.
 
 use std::io;
 

@@ -1,5 +1,5 @@
-//! Runs a text statement by statement. So each may return rows, what was done is printed before a later error, and a file may be larger
-//! than a request.
+//! Runs a text statement by statement. So each may return rows, what was done is printed before a later error, and a
+//! file may be larger than a request.
 
 use std::future::ready;
 use std::pin::pin;

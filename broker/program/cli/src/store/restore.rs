@@ -26,8 +26,8 @@ runs, it stops its uploads and backups. To practise, use --dry-run or a copy of 
 pub(crate) struct RestoreCommand {
     #[command(flatten)]
     store: StoreArgs,
-    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the newest one is
-    /// restored.
+    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the
+    /// newest one is restored.
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// A new or empty directory for the first node.
@@ -39,7 +39,8 @@ pub(crate) struct RestoreCommand {
     /// Only check the objects of the backup as a restore does, and print what a restore would lose.
     #[arg(long, group = "intent")]
     dry_run: bool,
-    /// Check all bytes of all objects first. Without it, the records that stay in the store are checked by their names and sizes.
+    /// Check all bytes of all objects first. Without it, the records that stay in the store are checked by their names
+    /// and sizes.
     #[arg(long)]
     read: bool,
     /// Restore the rest if objects are missing or damaged. The report names them, and says what is lost.

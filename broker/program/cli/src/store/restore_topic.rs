@@ -24,8 +24,8 @@ pub(crate) struct RestoreTopicCommand {
     /// Name of the new topic. Without it, the topic gets its old name.
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
-    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the newest backup
-    /// with records of the topic is restored.
+    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the
+    /// newest backup with records of the topic is restored.
     #[arg(long, value_name = "N")]
     backup: Option<String>,
     /// Keep expired records: the new topic gets `retention.ms=-1`.

@@ -1,4 +1,5 @@
-//! `levada store verify`, and the table of bad objects that other commands show too. Not here: the check itself (`levada_backup`).
+//! `levada store verify`, and the table of bad objects that other commands show too. Not here: the check itself
+//! (`levada_backup`).
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;

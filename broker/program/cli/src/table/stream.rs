@@ -45,7 +45,8 @@ pub(super) async fn schema(
     Ok(TableSchema::new(columns.collect())?)
 }
 
-/// The name of a declaration as it is stored, if it reads this topic as JSON or with a schema. As in SQL, its case may differ.
+/// The name of a declaration as it is stored, if it reads this topic as JSON or with a schema. As in SQL, its case may
+/// differ.
 async fn find(client: &Client, topic: &str, stream: &str) -> anyhow::Result<String> {
     let mut declared = rows(client, "SHOW STREAMS".to_owned()).await?;
     declared.extend(rows(client, "SHOW TABLES".to_owned()).await?);

@@ -1,5 +1,5 @@
-//! `levada topic compact`, and repeated kill -9 during compaction: readers always find the newest record of each key, and the
-//! record at an offset never changes.
+//! `levada topic compact`, and repeated kill -9 during compaction: readers always find the newest record of each key,
+//! and the record at an offset never changes.
 //!
 //! `LEVADA_SOAK=N` makes the kill loop N times as long.
 

@@ -101,7 +101,8 @@ fn with_commit_before_a_killed_consumer_repeats_no_record() {
 
 #[test]
 fn a_member_with_a_slow_reader_stays_in_the_group() {
-    // A stall of the machine can outlast a short session. Without heartbeats, the member loses its partition in each of these.
+    // A stall of the machine can outlast a short session. Without heartbeats, the member loses its partition in each of
+    // these.
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
     let is_kept =

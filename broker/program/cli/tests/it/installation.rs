@@ -1,4 +1,5 @@
-//! What an installation needs of the program: its man pages, its allocator, its version, and a notice if it is the wrong build.
+//! What an installation needs of the program: its man pages, its allocator, its version, and a notice if it is the
+//! wrong build.
 //! Not here: the package, which `.ci/package` installs.
 
 use std::fs::{self, File};

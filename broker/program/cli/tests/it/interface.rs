@@ -1,6 +1,8 @@
-//! Programs that use a release keep working: nothing of its HTTP API, its command line or its metrics vanishes or becomes required.
+//! Programs that use a release keep working: nothing of its HTTP API, its command line or its metrics vanishes or
+//! becomes required.
 //!
-//! `tests/releases` has a listing of each release, and its README says how to add one. Not here: what a request or a flag does.
+//! `tests/releases` has a listing of each release, and its README says how to add one. Not here: what a request or a
+//! flag does.
 
 mod help;
 mod openapi;
@@ -26,7 +28,8 @@ const HARMLESS: [&str; 4] = [
     "`GET /readyz 421 application/problem+json` is gone",
 ];
 
-/// The items of an interface, such as an operation, a field or a flag, each with the facts that a program can depend on.
+/// The items of an interface, such as an operation, a field or a flag, each with the facts that a program can depend
+/// on.
 #[derive(Default)]
 struct Listing(BTreeMap<String, BTreeSet<String>>);
 

@@ -1,5 +1,5 @@
-//! Repeated kill -9 under load: after the restart each acknowledged record is at its offset, byte for byte, and a retried request
-//! is stored once.
+//! Repeated kill -9 under load: after the restart each acknowledged record is at its offset, byte for byte, and a
+//! retried request is stored once.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Repeated kill -9 of the broker and of members of a group, also during rebalances: each acknowledged record is delivered, no
-//! committed record is delivered again, and no committed offset goes back.
+//! Repeated kill -9 of the broker and of members of a group, also during rebalances: each acknowledged record is
+//! delivered, no committed record is delivered again, and no committed offset goes back.
 //!
 //! To kill a member, the test drops its task. This closes its connection without a request to leave.
 

@@ -72,7 +72,8 @@ async fn follow(load: &Workload<HttpBroker>, topic: &str, view: View, is_over: i
                 Err(error) => return load.history().note(Event::Unexpected(format!("{topic}: {error:?}"))),
             };
             let Some((last, _)) = records.last() else { continue };
-            // A cursor does not show its offsets. They were before all of these records, and are now after the last one.
+            // A cursor does not show its offsets. They were before all of these records, and are now after the last
+            // one.
             let from = next.get(&index).copied().unwrap_or_default();
             let after = last.advance(1);
             next.insert(index, after);

@@ -1,5 +1,5 @@
-//! The real program over real sockets: every command as a user runs it, and the broker from its start to its end, also by kill -9.
-//! `LEVADA_SOAK=N` makes the kill loops N times as long.
+//! The real program over real sockets: every command as a user runs it, and the broker from its start to its end, also
+//! by kill -9. `LEVADA_SOAK=N` makes the kill loops N times as long.
 
 mod bench;
 mod client;

@@ -1,5 +1,5 @@
-//! Real WebAssembly modules in the real program: hostile modules, failing modules, kill -9 during uploads and in processors, many
-//! records, and new versions under load.
+//! Real WebAssembly modules in the real program: hostile modules, failing modules, kill -9 during uploads and in
+//! processors, many records, and new versions under load.
 
 pub(crate) mod broker;
 mod cases;

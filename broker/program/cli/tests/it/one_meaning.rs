@@ -1,5 +1,6 @@
-//! One table of inputs goes through every door that reads values: produce, processors, SQL, Iceberg tables and the encoders of
-//! schemas. Each door gives the same value, or the same message. The module `doors` finds each door that has no row.
+//! One table of inputs goes through every door that reads values: produce, processors, SQL, Iceberg tables and the
+//! encoders of schemas. Each door gives the same value, or the same message. The module `doors` finds each door that
+//! has no row.
 
 mod connect;
 mod doors;
@@ -58,8 +59,8 @@ const INPUTS: &[(Kind, &str, Meaning)] = &[
 const SQL: &str = "runtime/sql/src/rows/run.rs";
 const ENCODER: &str = "broker/base/converter/src/time.rs";
 
-/// Each has its file, and reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the door has no
-/// values of its kind.
+/// Each has its file, and reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the
+/// door has no values of its kind.
 const DOORS: &[(&str, &str, ReadInput)] = &[
     ("a pointer of produce", "broker/base/input-formats/src/pointer.rs", produce),
     ("a processor", "broker/services/processors/src/steps/scan.rs", processor),
@@ -283,7 +284,8 @@ fn fill(statement: &str, input: &Input<'_>) -> String {
     statement.replace("{topic}", &input.topic).replace("{type}", ty)
 }
 
-/// `levada produce` and `/values` both use this reader. It is called directly, because a topic limits the timestamps of its records.
+/// `levada produce` and `/values` both use this reader. It is called directly, because a topic limits the timestamps of
+/// its records.
 fn produce(input: &Input<'_>) -> Option<Reading> {
     if input.kind != Time {
         return None;
@@ -323,8 +325,8 @@ fn register(server: &Server, topic: &str, kind: &str, schema: &str) -> u32 {
     out.split_whitespace().last().and_then(|id| id.parse().ok()).expect(&out)
 }
 
-/// Writes the input to one of [`SCHEMAS`], whose numbers count in `unit`, and reads it with SQL. An encoder rejects what another
-/// door would cut off or guess, so it gets only the numbers.
+/// Writes the input to one of [`SCHEMAS`], whose numbers count in `unit`, and reads it with SQL. An encoder rejects
+/// what another door would cut off or guess, so it gets only the numbers.
 fn encoder(input: &Input<'_>, kind: Kind, topic: &str, unit: &str) -> Option<Reading> {
     let is_in_unit = match input.meaning {
         OtherUnit(_) => true,

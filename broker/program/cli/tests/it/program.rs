@@ -23,7 +23,8 @@ pub(crate) const FEED: &str = include_str!("../../data/earthquakes.ndjson");
 /// Longest wait for an event. Only a broken program needs so long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Words of the warning that a reader of a result gets if a coordinator needs more than two seconds, as with a slow disk.
+/// Words of the warning that a reader of a result gets if a coordinator needs more than two seconds, as with a slow
+/// disk.
 pub(crate) const COUNTS_UNKNOWN: &str = "the node that has its counts does not answer";
 
 /// The seed of the random choices in kill tests: the variable `LEVADA_SEED`, or 1.
@@ -156,7 +157,8 @@ impl Drop for Running {
     }
 }
 
-/// A port that no other test gets. It is bound but does not listen: connections are refused until a broker listens there.
+/// A port that no other test gets. It is bound but does not listen: connections are refused until a broker listens
+/// there.
 pub(crate) struct ReservedPort(TcpSocket);
 
 impl ReservedPort {

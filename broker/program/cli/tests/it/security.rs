@@ -1,5 +1,5 @@
-//! The login in the real program: its start, its commands, and its secrets. Not here: the permission of each call (tests of the
-//! engine, the server and Kafka).
+//! The login in the real program: its start, its commands, and its secrets. Not here: the permission of each call
+//! (tests of the engine, the server and Kafka).
 
 mod causes;
 mod commands;

@@ -1,4 +1,5 @@
-//! `levada serve`: its output, errors and log. Not here: its options (`config.rs`), and their effects (tests of the server).
+//! `levada serve`: its output, errors and log. Not here: its options (`config.rs`), and their effects (tests of the
+//! server).
 
 mod surroundings;
 

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 use crate::program::{Server, slowly};
 
-/// Waits until a table has so many rows, and reads these columns from its files in a directory. `describe` gives the topic.
+/// Waits until a table has so many rows, and reads these columns from its files in a directory. `describe` gives the
+/// topic.
 pub(crate) fn table_rows(describe: impl Fn() -> Value, count: usize, columns: &[&str]) -> Value {
     slowly().block_until("the table has the rows", || describe()["table"]["rows"] == count);
     let topic = describe();

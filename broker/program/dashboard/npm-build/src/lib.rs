@@ -1,4 +1,5 @@
-//! Runs npm in a copy of a package, so that a build never writes into the sources. The build script and its tests use this crate.
+//! Runs npm in a copy of a package, so that a build never writes into the sources. The build script and its tests use
+//! this crate.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The life of a node: its lock, its limits, and the options that reach the engine. Requests are tested in `levada-http`.
+//! The life of a node: its lock, its limits, and the options that reach the engine. Requests are tested in
+//! `levada-http`.
 
 use std::path::PathBuf;
 use std::sync::mpsc;

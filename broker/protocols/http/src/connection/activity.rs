@@ -1,5 +1,5 @@
-//! What each connection is doing and since when: to close those that are idle, stalled or silent for too long, and to find one
-//! that can be closed for another.
+//! What each connection is doing and since when: to close those that are idle, stalled or silent for too long, and to
+//! find one that can be closed for another.
 
 use std::collections::HashMap;
 use std::io;
@@ -61,8 +61,8 @@ pub(super) struct OpenConnections {
 }
 
 impl OpenConnections {
-    /// Notifies the connections that are late, until the list is dropped. With a timer for each connection, every waiting stream
-    /// would wake for each check.
+    /// Notifies the connections that are late, until the list is dropped. With a timer for each connection, every
+    /// waiting stream would wake for each check.
     pub(super) async fn find_late(list: Weak<Self>, times: Times) {
         let mut check = interval(times.check_interval());
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -138,8 +138,8 @@ const HEAD: u8 = 1;
 const BUSY: u8 = 2;
 const NEVER: u64 = u64::MAX;
 
-/// The time of a clock that stops while the whole process is stopped, so that requests which arrived then are read before a
-/// connection is late.
+/// The time of a clock that stops while the whole process is stopped, so that requests which arrived then are read
+/// before a connection is late.
 pub(super) fn now_ms() -> u64 {
     SystemClock.tick().0
 }
@@ -206,8 +206,8 @@ impl Activity {
         }
     }
 
-    /// Whether it waits for the next request, and its client has read the last response. A connection with an unread response
-    /// would not close soon.
+    /// Whether it waits for the next request, and its client has read the last response. A connection with an unread
+    /// response would not close soon.
     fn is_idle(&self) -> bool {
         self.doing.load(Ordering::SeqCst) == IDLE && self.stalled_ms.load(Ordering::Relaxed) == NEVER
     }

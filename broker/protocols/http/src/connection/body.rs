@@ -1,4 +1,5 @@
-//! Bodies as the connection sends and receives them: responses in small pieces, and requests whose rest is read after an error.
+//! Bodies as the connection sends and receives them: responses in small pieces, and requests whose rest is read after
+//! an error.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -19,12 +20,12 @@ use super::activity::Busy;
 const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 /// Largest piece of a response that hyper gets at once, so that the rest stays here, where it is counted.
 const PIECE_BYTES: usize = 64 << 10;
-/// After so many bytes, a response offers its thread to other tasks, because often no other thread polls the sockets meanwhile.
-/// hyper polls twice in a row, so only every second offer has an effect.
+/// After so many bytes, a response offers its thread to other tasks, because often no other thread polls the sockets
+/// meanwhile. hyper polls twice in a row, so only every second offer has an effect.
 const TURN_BYTES: usize = 2 * PIECE_BYTES;
 
-/// A response's body, which keeps the connection busy until it is sent. It is sent in small pieces, so that its memory stays
-/// counted until the client has read most of it.
+/// A response's body, which keeps the connection busy until it is sent. It is sent in small pieces, so that its memory
+/// stays counted until the client has read most of it.
 pub(super) struct ResponseBody {
     body: Body,
     /// The rest of a large piece.
@@ -78,8 +79,8 @@ impl HttpBody for ResponseBody {
     }
 }
 
-/// A request's body. When it is dropped before its end, the rest is still read for a while: closing a connection with unread
-/// bytes would take the response away from the client.
+/// A request's body. When it is dropped before its end, the rest is still read for a while: closing a connection with
+/// unread bytes would take the response away from the client.
 pub(super) struct LingeringBody {
     body: Option<Incoming>,
     /// Whether the client waits for `100 Continue`, which hyper would send if the body was read.

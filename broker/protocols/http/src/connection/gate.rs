@@ -1,7 +1,9 @@
-//! The gate in front of the router: it checks the head of a request, finds its principal, and counts it against the quotas.
+//! The gate in front of the router: it checks the head of a request, finds its principal, and counts it against the
+//! quotas.
 //!
-//! It is closed by default. Only the files for browsers, inlets and the operations that `openapi` lists as open pass without a login, and
-//! nothing reads a body before it. Not here: what a principal may do, which the engine checks in each call.
+//! It is closed by default. Only the files for browsers, inlets and the operations that `openapi` lists as open pass
+//! without a login, and nothing reads a body before it. Not here: what a principal may do, which the engine checks in
+//! each call.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -78,7 +80,8 @@ impl Client {
         }
     }
 
-    /// Whether a server with TLS serves this request. What stays on this machine needs none, and neither do health checks.
+    /// Whether a server with TLS serves this request. What stays on this machine needs none, and neither do health
+    /// checks.
     fn may_speak(&self, path: &str) -> bool {
         self.is_tls
             || self.address.is_loopback()
@@ -141,8 +144,8 @@ impl Gate {
         }
     }
 
-    /// Whether a page of any origin may read the response: its request has a ticket, or is the preflight of one that may have one.
-    /// A browser never adds a ticket by itself, so a page that has one has got it from its own server.
+    /// Whether a page of any origin may read the response: its request has a ticket, or is the preflight of one that
+    /// may have one. A browser never adds a ticket by itself, so a page that has one has got it from its own server.
     pub(super) fn is_for_any_page(&self, parts: &Parts) -> bool {
         if self.is_open(parts) {
             return false;
@@ -244,8 +247,8 @@ impl Gate {
             && (rests.any(|rest| rest.is_empty() || rest.starts_with('/')) || self.open_files.contains(&path))
     }
 
-    /// Unless `is_strict`, a client without a valid credential is anonymous: programs send any `Authorization` to a broker that
-    /// needs none.
+    /// Unless `is_strict`, a client without a valid credential is anonymous: programs send any `Authorization` to a
+    /// broker that needs none.
     fn log_in(
         &self,
         engine: &Engine,
@@ -299,8 +302,8 @@ impl Gate {
     }
 }
 
-/// Whether the request asks for a ticket, with a body so short that the route may read its subject beyond the quota. Otherwise busy
-/// pages would keep all other pages from opening.
+/// Whether the request asks for a ticket, with a body so short that the route may read its subject beyond the quota.
+/// Otherwise busy pages would keep all other pages from opening.
 fn may_use_reserve(parts: &Parts) -> bool {
     let length = parts.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     parts.method == Method::POST

@@ -1,5 +1,5 @@
-//! Checks the head of every request before its route: its size, its `Transfer-Encoding`, the `Host` that it names, and the web
-//! page that it comes from. Any web page can reach loopback, by its name or (DNS rebinding) by its own.
+//! Checks the head of every request before its route: its size, its `Transfer-Encoding`, the `Host` that it names, and
+//! the web page that it comes from. Any web page can reach loopback, by its name or (DNS rebinding) by its own.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -142,8 +142,9 @@ impl HeadRules {
         })
     }
 
-    /// Checks that a request with the cookie of a session comes from one of the server's own pages. `SameSite` ignores ports, so a
-    /// browser also sends the cookie for the pages of other servers on this host. Allowed origins are no exception.
+    /// Checks that a request with the cookie of a session comes from one of the server's own pages. `SameSite` ignores
+    /// ports, so a browser also sends the cookie for the pages of other servers on this host. Allowed origins are no
+    /// exception.
     ///
     /// # Errors
     /// When it does not, or writes without saying where it comes from.
@@ -159,8 +160,8 @@ impl HeadRules {
         Ok(())
     }
 
-    /// Whether a browser sends this for a page of another site (Fetch §3.1, Fetch Metadata §2.2). Programs that are no browsers
-    /// send neither header.
+    /// Whether a browser sends this for a page of another site (Fetch §3.1, Fetch Metadata §2.2). Programs that are no
+    /// browsers send neither header.
     fn is_cross_site(&self, headers: &HeaderMap, host: Option<&Authority>) -> bool {
         let mut others =
             headers.get_all(header::ORIGIN).iter().filter(|origin| self.public_origin.as_ref() != Some(*origin));
@@ -194,7 +195,8 @@ impl HeadRules {
         Ok(())
     }
 
-    /// Loopback names, the address that the connection came to, the allowed hosts and the public URL; loopback with any port.
+    /// Loopback names, the address that the connection came to, the allowed hosts and the public URL; loopback with any
+    /// port.
     fn allows_host(&self, named: &Authority, local: IpAddr) -> bool {
         let host = named.host();
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -212,7 +214,8 @@ impl HeadRules {
     }
 }
 
-/// The path of a request for the log. It ends where a token seems to begin, which a user has pasted in the place of its id.
+/// The path of a request for the log. It ends where a token seems to begin, which a user has pasted in the place of its
+/// id.
 pub(super) fn logged_path(uri: &Uri) -> &str {
     const START: &str = "lvd_";
     let path = uri.path();

@@ -77,7 +77,8 @@ impl WaitingConnections {
         self.0.is_empty()
     }
 
-    /// Adds a connection. If too many wait, the oldest is closed: in the system's queue they would block those of nodes.
+    /// Adds a connection. If too many wait, the oldest is closed: in the system's queue they would block those of
+    /// nodes.
     pub(super) fn push(&mut self, stream: TcpStream) {
         if self.0.len() == WAITING_MAX {
             self.0.pop_front();

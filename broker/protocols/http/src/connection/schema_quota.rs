@@ -1,7 +1,7 @@
 //! Reads of the schema registry count for the quota of bytes out.
 //!
-//! A deserializer fails if it cannot get a schema, and its consumer often has a small debt. So a read waits for a short debt, and only a
-//! long one gives 429.
+//! A deserializer fails if it cannot get a schema, and its consumer often has a small debt. So a read waits for a short
+//! debt, and only a long one gives 429.
 
 use std::time::Duration;
 

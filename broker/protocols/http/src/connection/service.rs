@@ -45,8 +45,8 @@ const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const REQUEST_ID_BYTES_MAX: usize = 128;
 /// How long a browser may remember the response to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
-/// After the end of its login, a handler has this time to finish, or to respond with a more exact error. A request that is younger is
-/// not watched, which would take a lock that all connections share.
+/// After the end of its login, a handler has this time to finish, or to respond with a more exact error. A request that
+/// is younger is not watched, which would take a lock that all connections share.
 const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
 
 type Inner = BoxCloneSyncService<Request, Response, Infallible>;
@@ -59,8 +59,8 @@ pub(crate) struct HttpService {
     cors: Cors<Inner>,
     /// The same routes for pages of any origin that have a ticket.
     ticket_cors: Cors<Inner>,
-    /// The same for a ticket in the URL. It allows credentials, with which a beacon always asks. The gate ignores a cookie or a client
-    /// certificate beside a ticket, and the response to a preflight is valid only for its own URL.
+    /// The same for a ticket in the URL. It allows credentials, with which a beacon always asks. The gate ignores a
+    /// cookie or a client certificate beside a ticket, and the response to a preflight is valid only for its own URL.
     url_ticket_cors: Cors<Inner>,
 }
 
@@ -167,7 +167,8 @@ impl HttpService {
 }
 
 impl GatedRouter {
-    /// Asks the gate and calls the router. Panics are caught, and every error becomes a problem. No handler outlives its login.
+    /// Asks the gate and calls the router. Panics are caught, and every error becomes a problem. No handler outlives
+    /// its login.
     async fn route(&self, mut parts: Parts, body: Body, client: &Client, id: &HeaderValue) -> Response {
         if let Err(problem) = self.gate.admit(&mut parts, client, id).await {
             return ProblemResponse(problem).into_response();

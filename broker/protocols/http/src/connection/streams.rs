@@ -1,7 +1,8 @@
-//! The limit of the requests that keep their connection busy. They leave some connections to producers, health checks and pages.
+//! The limit of the requests that keep their connection busy. They leave some connections to producers, health checks
+//! and pages.
 //!
-//! A stream is an event stream, a WebSocket or a push query. Streams never take the last tenth of the connections, and long polls only
-//! half of that tenth. Not here: the limit of all connections (`permits`).
+//! A stream is an event stream, a WebSocket or a push query. Streams never take the last tenth of the connections, and
+//! long polls only half of that tenth. Not here: the limit of all connections (`permits`).
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -55,7 +56,8 @@ impl Streams {
         if waits { self.waiting.try_take(who).map(Some) } else { Ok(None) }
     }
 
-    /// Counts a response for as long as it is sent, if it is a stream. Only the handler knows that, so this comes after it.
+    /// Counts a response for as long as it is sent, if it is a stream. Only the handler knows that, so this comes after
+    /// it.
     pub(super) fn admit(&self, response: Response, who: &Principal, client: &Client) -> Result<Response, NoPermit> {
         // A browser hides why a socket did not open, so a page asks again without the upgrade.
         if response.status() == StatusCode::UPGRADE_REQUIRED {

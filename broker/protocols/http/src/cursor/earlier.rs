@@ -23,8 +23,8 @@ pub(super) fn decode_topic(text: &str) -> Option<Positions> {
     Some(Positions { topic_id, next })
 }
 
-/// A cursor of several topics: for each, in order of id, its id (16 bytes) | how many partitions follow | for each its number
-/// and its next offset.
+/// A cursor of several topics: for each, in order of id, its id (16 bytes) | how many partitions follow | for each its
+/// number and its next offset.
 pub(super) fn decode_topics(text: &str) -> Option<Vec<Positions>> {
     let mut cursor = Reader::open(text, TOPICS_VERSION)?;
     let mut topics: Vec<Positions> = Vec::new();
@@ -43,9 +43,11 @@ pub(super) fn decode_topics(text: &str) -> Option<Vec<Positions>> {
     Some(topics)
 }
 
-/// A cursor of a group's member: the group's name with its length before it | for each topic, in order of id: its id (16 bytes)
+/// A cursor of a group's member: the group's name with its length before it | for each topic, in order of id: its id
+/// (16 bytes)
 /// | how many runs of consecutive partitions of one assignment epoch follow | for each run: the number of its first partition,
-/// how many follow it, the epoch, and the next offset of each partition, as the difference to that of the partition before.
+/// how many follow it, the epoch, and the next offset of each partition, as the difference to that of the partition
+/// before.
 pub(super) fn decode_group(text: &str) -> Option<GroupCursor> {
     let mut cursor = Reader::open(text, GROUP_VERSION)?;
     let group = GroupName::new(cursor.text()?).ok()?;

@@ -1,14 +1,15 @@
 //! The common format of all cursors: base64url of a version (one byte), a body, and a checksum.
 //!
-//! The checksum is the first 4 bytes of the SHA-256 of everything before it. It detects accidental changes; it protects nothing,
-//! because a cursor grants no access. Single numbers in a body are LEB128.
+//! The checksum is the first 4 bytes of the SHA-256 of everything before it. It detects accidental changes; it protects
+//! nothing, because a cursor grants no access. Single numbers in a body are LEB128.
 //!
-//! A cursor is sent in a URL, and has to fit with all partitions that a topic may have. So partition numbers are written as
-//! runs of consecutive numbers, and the numbers that belong to each partition in blocks of 64: the smallest of the block | how many
-//! bits the differences to it need (one byte) | each difference with so many bits, the lowest first.
+//! A cursor is sent in a URL, and has to fit with all partitions that a topic may have. So partition numbers are
+//! written as runs of consecutive numbers, and the numbers that belong to each partition in blocks of 64: the smallest
+//! of the block | how many bits the differences to it need (one byte) | each difference with so many bits, the lowest
+//! first.
 //!
-//! Offsets that are all the same would need nearly no space, so a short text could use much memory. Therefore each offset
-//! after the first [`FREE_PARTITIONS`] of a cursor takes at least a byte.
+//! Offsets that are all the same would need nearly no space, so a short text could use much memory. Therefore each
+//! offset after the first [`FREE_PARTITIONS`] of a cursor takes at least a byte.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,7 +1,7 @@
 //! The cursor of a group's member.
 //!
-//! Body: the group's name with its length before it | for each topic, in order of id: its id (16 bytes) | its partitions | the
-//! assignment epoch of each | the next offset of each.
+//! Body: the group's name with its length before it | for each topic, in order of id: its id (16 bytes) | its
+//! partitions | the assignment epoch of each | the next offset of each.
 
 use levada_engine::{AssignmentEpoch, GroupCursor, GroupPosition};
 use levada_model::GroupName;

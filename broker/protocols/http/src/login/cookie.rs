@@ -6,8 +6,8 @@ use levada_engine::Engine;
 
 /// One cookie of this cluster.
 ///
-/// Browsers ignore ports for cookies. So the name has the id of the cluster: brokers on one host do not replace each other's cookie,
-/// and the nodes of a cluster share it, also behind a load balancer.
+/// Browsers ignore ports for cookies. So the name has the id of the cluster: brokers on one host do not replace each
+/// other's cookie, and the nodes of a cluster share it, also behind a load balancer.
 pub(crate) struct Cookie {
     name: String,
     same_site: &'static str,

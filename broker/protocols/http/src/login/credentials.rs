@@ -1,5 +1,5 @@
-//! The credential that a client has put into its request. Not here: those that a browser adds by itself, the cookie and the client
-//! certificate.
+//! The credential that a client has put into its request. Not here: those that a browser adds by itself, the cookie and
+//! the client certificate.
 
 use std::borrow::Cow;
 

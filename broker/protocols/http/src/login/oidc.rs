@@ -1,7 +1,8 @@
 //! The company login of the dashboard: OpenID Connect's code flow with PKCE (RFC 7636).
 //!
-//! The server keeps nothing for a login that has begun, since anyone can begin one. The browser keeps one random value in a cookie,
-//! and the state, the nonce and the verifier derive from it. Errors are sentences for the user, without any token.
+//! The server keeps nothing for a login that has begun, since anyone can begin one. The browser keeps one random value
+//! in a cookie, and the state, the nonce and the verifier derive from it. Errors are sentences for the user, without
+//! any token.
 
 use std::sync::Arc;
 
@@ -150,8 +151,8 @@ impl Oidc {
         Ok(ExternalIdentity { expires: None, ..identity })
     }
 
-    /// The provider's claims about the user of these tokens (Core 1.0 §5.3). A failure only costs the groups, because a person with
-    /// grants of their own needs none.
+    /// The provider's claims about the user of these tokens (Core 1.0 §5.3). A failure only costs the groups, because a
+    /// person with grants of their own needs none.
     async fn user_info(&self, provider: &Provider, tokens: &Value) -> Option<Value> {
         let request = self.http.get(provider.userinfo_endpoint.clone()?).bearer_auth(tokens["access_token"].as_str()?);
         let info = fetch_json(request, "UserInfo endpoint").await;

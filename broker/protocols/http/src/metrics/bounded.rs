@@ -1,5 +1,6 @@
-//! Metrics with a series for each name that users choose. The most notable [`METRIC_NAMES_MAX`] get their own. One more series has
-//! empty labels and stands for all others, so that a sum, a minimum or a maximum over the metric stays right.
+//! Metrics with a series for each name that users choose. The most notable [`METRIC_NAMES_MAX`] get their own. One more
+//! series has empty labels and stands for all others, so that a sum, a minimum or a maximum over the metric stays
+//! right.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -38,8 +39,9 @@ pub(super) struct BoundedMetric {
 
 /// A counter for each topic, queue or counter of a module, from page to page.
 ///
-/// Prometheus takes each fall of a counter for a restart, and then counts its whole value again. So the series for the rest cannot
-/// be a sum of totals, which falls when a name leaves it. Instead, each increase goes to exactly one series, and stays there.
+/// Prometheus takes each fall of a counter for a restart, and then counts its whole value again. So the series for the
+/// rest cannot be a sum of totals, which falls when a name leaves it. Instead, each increase goes to exactly one
+/// series, and stays there.
 pub(super) struct BoundedCounter<Id> {
     counts: HashMap<Id, NamedCount>,
     rest: u64,
@@ -106,8 +108,8 @@ impl<Id> Default for BoundedCounter<Id> {
 }
 
 impl<Id: Eq + Hash> BoundedCounter<Id> {
-    /// The metric for the next page, from the engine's counts for all names. The highest counts get a series. An empty name always
-    /// belongs to the rest.
+    /// The metric for the next page, from the engine's counts for all names. The highest counts get a series. An empty
+    /// name always belongs to the rest.
     pub(super) fn advance<const LABELS: usize>(
         &mut self,
         labels: &'static [&'static str; LABELS],

@@ -1,4 +1,5 @@
-//! The counters that modules keep themselves. Their authors choose the names, so a name is only ever the value of a label.
+//! The counters that modules keep themselves. Their authors choose the names, so a name is only ever the value of a
+//! label.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +29,8 @@ impl ModuleMetrics {
         registry.register("module_counter", "What modules have added to their own counters", metric);
     }
 
-    /// A module chooses its counts, so they must not decide which counters get a series. Each module gets one for its first counter,
-    /// then for its second, and so on.
+    /// A module chooses its counts, so they must not decide which counters get a series. Each module gets one for its
+    /// first counter, then for its second, and so on.
     fn advance(&self, read_counts: impl FnOnce() -> Counts) -> BoundedMetric {
         // Locked first, so that no request brings older counts than the one before it.
         let mut series = self.0.lock();

@@ -1,4 +1,5 @@
-//! The metrics of the object store, of backups and of tables. Only the node with the task of a table reports that table.
+//! The metrics of the object store, of backups and of tables. Only the node with the task of a table reports that
+//! table.
 
 use levada_api::{IcebergTable, StoreState};
 use levada_backup::BackupService;

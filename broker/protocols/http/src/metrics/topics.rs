@@ -1,4 +1,5 @@
-//! The metrics of each topic, as far as it is on this node. The broker's own topics have no series: they count in the rest.
+//! The metrics of each topic, as far as it is on this node. The broker's own topics have no series: they count in the
+//! rest.
 
 use levada_engine::{Engine, TopicStats};
 use levada_model::TopicId;

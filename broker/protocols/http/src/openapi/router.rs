@@ -1,4 +1,5 @@
-//! A router that takes the method and the path of each handler from its description. Only tests have the rest of the descriptions.
+//! A router that takes the method and the path of each handler from its description. Only tests have the rest of the
+//! descriptions.
 
 use axum::Router;
 use axum::handler::Handler;
@@ -10,8 +11,8 @@ use utoipa_axum::router::UtoipaMethodRouter;
 use crate::request::require_json;
 use crate::state::AppState;
 
-/// The [`Operation`] of a handler with the attribute `utoipa::path`. That attribute puts the type `__path_HANDLER` beside the handler,
-/// and in the program the constant `__ROUTE_HANDLER` instead.
+/// The [`Operation`] of a handler with the attribute `utoipa::path`. That attribute puts the type `__path_HANDLER`
+/// beside the handler, and in the program the constant `__ROUTE_HANDLER` instead.
 macro_rules! operation {
     ($handler:ident) => {
         $crate::openapi::operation!(self::$handler)

@@ -155,8 +155,8 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// Makes one call on a connection of its own, because the proofs depend on the key of the other end. The request is sent before that
-/// end has proved anything, so it must have no secret.
+/// Makes one call on a connection of its own, because the proofs depend on the key of the other end. The request is
+/// sent before that end has proved anything, so it must have no secret.
 async fn call_any_key(
     tls: Arc<NodeTls>,
     address: String,
@@ -187,8 +187,8 @@ async fn call_any_key(
     if is_proved { Ok(message) } else { Err(PeerError::Unproved(message.head)) }
 }
 
-/// The pool takes another connection if one closes before the first byte is written. So only a failure to connect is left
-/// as proof that nothing was sent.
+/// The pool takes another connection if one closes before the first byte is written. So only a failure to connect is
+/// left as proof that nothing was sent.
 fn send_error(error: &legacy::Error) -> PeerError {
     let mut cause: &(dyn Error + 'static) = error;
     while let Some(source) = cause.source() {

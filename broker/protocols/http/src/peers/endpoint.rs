@@ -53,7 +53,8 @@ impl PeerEndpoint {
         Self { secret, tls, engine: state.engine_for_peers(), state }
     }
 
-    /// Checks that a request is the call of a node. `key` is that of the caller, if the connection has the TLS of nodes.
+    /// Checks that a request is the call of a node. `key` is that of the caller, if the connection has the TLS of
+    /// nodes.
     pub(crate) fn authorize(
         &self,
         head: &Parts,

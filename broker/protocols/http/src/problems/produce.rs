@@ -218,8 +218,8 @@ pub(crate) fn append(error: &StoreError) -> Problem {
         StoreError::Partition(PartitionError::Rejected(error)) => rejected(error, detail),
         StoreError::Partition(PartitionError::Cluster(error)) => cluster::problem(error),
         StoreError::Transaction(error) => transactions::transaction_problem(error),
-        // Also a partition that has begun to retire meanwhile: the next try is placed elsewhere, or rejected for good if its
-        // records name the partition.
+        // Also a partition that has begun to retire meanwhile: the next try is placed elsewhere, or rejected for good
+        // if its records name the partition.
         StoreError::Partition(PartitionError::Overloaded(_))
         | StoreError::Partition(PartitionError::OutOfFiles(_))
         | StoreError::Partition(PartitionError::Keyless(_))

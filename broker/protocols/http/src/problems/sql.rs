@@ -102,7 +102,8 @@ fn invalid_value(field: &str, reason: String, fields: FieldsIn) -> Problem {
     }
 }
 
-/// The pointers of other routes' errors name places that a request with SQL does not have. What only they say moves to the detail.
+/// The pointers of other routes' errors name places that a request with SQL does not have. What only they say moves to
+/// the detail.
 fn without_pointers(mut problem: Problem) -> Problem {
     for error in std::mem::take(&mut problem.errors) {
         if let Some(rest) = problem.detail.strip_prefix(&format!("{}: ", error.pointer)) {

@@ -1,7 +1,7 @@
 //! The text of the last reads that subscriptions have made themselves, for others that replay the same stored records.
 //!
-//! A subscription finds a text only by an equal read of its own. So permissions, retention and the check for damage work as without
-//! this cache, and the cache needs no notification of any change.
+//! A subscription finds a text only by an equal read of its own. So permissions, retention and the check for damage
+//! work as without this cache, and the cache needs no notification of any change.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Request bodies: decompressed, counted and timed while they come. No memory is allocated for a declared size.
 //!
-//! The size of a compressed body is measured before the body is decompressed, so that a bomb uses no more memory than its
-//! compressed bytes.
+//! The size of a compressed body is measured before the body is decompressed, so that a bomb uses no more memory than
+//! its compressed bytes.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ const AHEAD_FACTOR: usize = 4;
 /// Most bytes of one piece of a decompressed stream.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// A whole body, decompressed: at most `--max-body-bytes`. Keep its share of the memory for all bodies as long as the bytes are
-/// used.
+/// A whole body, decompressed: at most `--max-body-bytes`. Keep its share of the memory for all bodies as long as the
+/// bytes are used.
 pub(crate) struct BodyBytes(pub(crate) Bytes, pub(crate) HeldBytes);
 
 /// A whole module, decompressed: at most `--max-module-bytes`. Its memory counts like that of a body.
@@ -336,8 +336,8 @@ impl BodyStream {
     /// The next bytes; none at the end.
     ///
     /// # Errors
-    /// 408 if nothing arrives in time, 400 if the body ends early or is damaged, 413 if it is compressed too much, 503 if there
-    /// is no memory to decompress it. Do not call it again after an error.
+    /// 408 if nothing arrives in time, 400 if the body ends early or is damaged, 413 if it is compressed too much, 503
+    /// if there is no memory to decompress it. Do not call it again after an error.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
         let patience = self.patience();
         let Some(decompressor) = &mut self.decompressor else {

@@ -52,8 +52,8 @@ impl Decompressor {
         }
     }
 
-    /// Reads from `input` and appends at most `room` bytes to `out`. Returns whether more output follows from what was read;
-    /// then call it again, also with an empty `input`.
+    /// Reads from `input` and appends at most `room` bytes to `out`. Returns whether more output follows from what was
+    /// read; then call it again, also with an empty `input`.
     pub(crate) fn step(&mut self, input: &mut &[u8], out: &mut BytesMut, room: usize) -> Result<bool, Damaged> {
         match self {
             Self::Gzip(decoder) => step_gzip(decoder, input, out, room),
@@ -78,8 +78,8 @@ impl Decompressor {
         }
     }
 
-    /// How much output it keeps to decompress what follows: gzip almost nothing, zstd as much as the stream declares (at most
-    /// `ZSTD_WINDOW_LOG_MAX`), but never more than its output so far.
+    /// How much output it keeps to decompress what follows: gzip almost nothing, zstd as much as the stream declares
+    /// (at most `ZSTD_WINDOW_LOG_MAX`), but never more than its output so far.
     pub(crate) fn window_bytes(&self) -> usize {
         match self {
             Self::Gzip(_) => 0,

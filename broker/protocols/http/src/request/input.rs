@@ -1,5 +1,5 @@
-//! Unfinished input of clients: bodies of requests, long lines of streams, messages of WebSockets. All of it shares one memory
-//! budget, and each has to arrive fast enough, since it stays in memory until it has ended.
+//! Unfinished input of clients: bodies of requests, long lines of streams, messages of WebSockets. All of it shares one
+//! memory budget, and each has to arrive fast enough, since it stays in memory until it has ended.
 //!
 //! Not here: the largest body or message, which its reader limits.
 
@@ -88,7 +88,8 @@ impl InputMemory {
         self.since.map_or(Duration::ZERO, |since| now - since)
     }
 
-    /// How long it may take until the next bytes come: `patience`, and the time for the bytes so far at the lowest speed.
+    /// How long it may take until the next bytes come: `patience`, and the time for the bytes so far at the lowest
+    /// speed.
     pub(crate) fn time_max(&self, patience: Duration) -> Duration {
         let bytes = u64::try_from(self.held.bytes()).unwrap_or(u64::MAX);
         patience.saturating_add(Duration::from_millis(bytes.saturating_mul(1000) / INCOMING_BYTES_A_SECOND_MIN))

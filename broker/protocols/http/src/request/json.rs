@@ -17,7 +17,8 @@ use crate::parse_memory::ParseShare;
 use crate::response::ProblemResponse;
 use crate::state::{AppState, BodyLimits};
 
-/// One of the interface's own objects, read strictly, in a body of `application/json` (or another type that ends in `+json`).
+/// One of the interface's own objects, read strictly, in a body of `application/json` (or another type that ends in
+/// `+json`).
 pub(crate) struct JsonBody<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T> {

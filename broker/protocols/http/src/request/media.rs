@@ -12,8 +12,8 @@ use levada_api::{ErrorCode, Problem};
 
 use crate::response::ProblemResponse;
 
-/// The media type of the body, in lower case and without parameters; none where the header is absent or empty. NDJSON has
-/// one name.
+/// The media type of the body, in lower case and without parameters; none where the header is absent or empty. NDJSON
+/// has one name.
 pub(crate) fn content_type(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let value = headers.get(header::CONTENT_TYPE)?;
     if value == JSON {

@@ -41,8 +41,8 @@ impl<N: TryFrom<String>> Page<N> {
 }
 
 impl<N: PartialOrd> Page<N> {
-    /// Takes the page out of a whole list, which is sorted by name, and converts its entries. Also returns the cursor of the
-    /// next page.
+    /// Takes the page out of a whole list, which is sorted by name, and converts its entries. Also returns the cursor
+    /// of the next page.
     pub(crate) fn of<T, W>(
         self,
         all: Vec<T>,

@@ -138,8 +138,8 @@ fn invalid(detail: String) -> Problem {
     Problem::new(ErrorCode::InvalidParameter, detail)
 }
 
-/// The problem of an invalid value of a parameter, path segment or header. Larger integers than JSON can hold have their own
-/// status.
+/// The problem of an invalid value of a parameter, path segment or header. Larger integers than JSON can hold have
+/// their own status.
 pub(crate) fn invalid_value(name: &str, rule: impl Display, text: &str) -> Problem {
     // `time:MS` and `tail:N` have their number at the end.
     let number = text.rsplit(':').next().unwrap_or(text);

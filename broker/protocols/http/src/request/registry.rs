@@ -1,4 +1,5 @@
-//! What the handlers of the schema registry extract from a request. As Confluent does, they ignore what they do not know.
+//! What the handlers of the schema registry extract from a request. As Confluent does, they ignore what they do not
+//! know.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use http::header;
@@ -58,8 +59,8 @@ pub(crate) struct RegistryParams {
     pub(crate) serialized: bool,
     /// Whether `format` asks for an Avro schema with the types of its references.
     pub(crate) resolved: bool,
-    /// Whether the client may fail on the fields that Confluent has added since 5.4. Its Java client did; newer ones say that they
-    /// do not, or need none of these fields.
+    /// Whether the client may fail on the fields that Confluent has added since 5.4. Its Java client did; newer ones
+    /// say that they do not, or need none of these fields.
     pub(crate) is_old_client: bool,
     offset: usize,
     limit: usize,

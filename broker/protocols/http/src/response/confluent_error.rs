@@ -1,4 +1,5 @@
-//! The paths that have Confluent's APIs, and their errors. Their handlers and the gate return problems, which are rewritten here.
+//! The paths that have Confluent's APIs, and their errors. Their handlers and the gate return problems, which are
+//! rewritten here.
 
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
@@ -10,7 +11,8 @@ use levada_api::{ErrorCode, Problem};
 use super::ProblemResponse;
 use super::json::to_line;
 
-/// The first segments of the registry's paths. New serializers ask `associations` first, and need Confluent's 404 from it.
+/// The first segments of the registry's paths. New serializers ask `associations` first, and need Confluent's 404 from
+/// it.
 const REGISTRY_ROOTS: [&str; 9] =
     ["subjects", "schemas", "compatibility", "config", "mode", "contexts", "associations", "exporters", "dek-registry"];
 /// The same for REST Proxy.

@@ -1,5 +1,6 @@
-//! Streams as responses, and what all event streams have in common (WHATWG HTML §9.2). A browser connects again after a stream
-//! that ended or broke, but never after a status other than 200. So an error that may pass is never returned as a status.
+//! Streams as responses, and what all event streams have in common (WHATWG HTML §9.2). A browser connects again after a
+//! stream that ended or broke, but never after a status other than 200. So an error that may pass is never returned as
+//! a status.
 //!
 //! Not here: the events of each stream, which are beside its route.
 
@@ -43,8 +44,8 @@ pub(crate) fn is_event_stream_request(request: &Request) -> bool {
         && request.uri().path().starts_with("/v1/")
 }
 
-/// A response after which the client connects again: 503 and 429 become a stream whose only event is the problem. The exception is
-/// the 429 for one connection too many, since waiting does not end that.
+/// A response after which the client connects again: 503 and 429 become a stream whose only event is the problem. The
+/// exception is the 429 for one connection too many, since waiting does not end that.
 pub(crate) async fn problem_as_event(response: Response) -> Response {
     let is_slowed =
         response.status() == StatusCode::TOO_MANY_REQUESTS && !response.headers().contains_key(header::CONNECTION);

@@ -31,7 +31,8 @@ pub(crate) async fn as_iceberg_error(response: Response, method: &Method, path: 
             message = READ_ONLY.to_owned();
             "UnsupportedOperationException"
         }
-        // Also in an unknown namespace: Spark asks for `topics.TOPIC.snapshots`, and only after this error for the table itself.
+        // Also in an unknown namespace: Spark asks for `topics.TOPIC.snapshots`, and only after this error for the
+        // table itself.
         404 if path.split('/').nth(5) == Some("tables") && path.split('/').nth(6).is_some() => "NoSuchTableException",
         404 if path.split('/').nth(3) == Some("namespaces") => "NoSuchNamespaceException",
         401 => "NotAuthorizedException",

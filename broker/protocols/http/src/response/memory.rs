@@ -23,7 +23,8 @@ struct HeldBody {
     held: Arc<HeldBytes>,
 }
 
-/// Bytes with their memory. hyper drops a body when it has taken the last piece, which may then wait long for the client.
+/// Bytes with their memory. hyper drops a body when it has taken the last piece, which may then wait long for the
+/// client.
 pub(crate) struct CountedPiece {
     pub(crate) bytes: Bytes,
     pub(crate) _held: Option<Arc<HeldBytes>>,
@@ -88,8 +89,9 @@ impl ResponseMemory {
     }
 }
 
-/// Counts a large response until its client has read it. If the memory is full, an error replaces it. A response that reports a change
-/// must stay. It counts in `incoming` instead, so that further large requests are rejected before they change anything.
+/// Counts a large response until its client has read it. If the memory is full, an error replaces it. A response that
+/// reports a change must stay. It counts in `incoming` instead, so that further large requests are rejected before they
+/// change anything.
 pub(crate) fn count_memory(
     response: Response,
     all: &ByteBudget,

@@ -11,7 +11,8 @@ use crate::rejections::Causes;
 
 /// The time after which a client may retry, unless the problem has its own.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// A 401 needs one (RFC 9110 §15.5.2). For `Basic`, a browser would ask its user for a password and then send it by itself.
+/// A 401 needs one (RFC 9110 §15.5.2). For `Basic`, a browser would ask its user for a password and then send it by
+/// itself.
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Bearer realm=\"levada\"");
 
 /// The response to a request that failed.

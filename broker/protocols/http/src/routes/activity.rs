@@ -42,9 +42,9 @@ pub(super) fn routes() -> ApiRouter {
 ///
 /// The broker takes one sample per second and keeps them in memory, so a restart removes them.
 ///
-/// With `Accept: text/event-stream` the response continues: it has these samples, and then each new one. They are events without
-/// a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`. If the login or the permission ends, the last
-/// event is a `problem`.
+/// With `Accept: text/event-stream` the response continues: it has these samples, and then each new one. They are
+/// events without a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`. If the login or the
+/// permission ends, the last event is a `problem`.
 #[utoipa::path(get, path = "/v1/samples", operation_id = "read_samples", tag = "Cluster",
     params(
         ("after" = Option<u64>, Query, description = "Only samples with a higher `time`. An event stream has all new samples, even \

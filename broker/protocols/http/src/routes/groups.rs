@@ -1,5 +1,5 @@
-//! Consumer groups: members join, read, commit, reject and leave; groups are listed, described, reset and deleted. No state of a
-//! member belongs to a connection: every request names the member.
+//! Consumer groups: members join, read, commit, reject and leave; groups are listed, described, reset and deleted. No
+//! state of a member belongs to a connection: every request names the member.
 //!
 //! Not here: how partitions are assigned to members (the engine and its coordinator).
 

@@ -1,6 +1,7 @@
 //! The read-only part of Iceberg's REST catalog: one namespace, with a table for each topic that has `iceberg.enable`.
 //!
-//! Engines send parameters of their own, so unknown ones are ignored. Not here: the form of its errors (`response/iceberg_error.rs`).
+//! Engines send parameters of their own, so unknown ones are ignored. Not here: the form of its errors
+//! (`response/iceberg_error.rs`).
 
 use std::collections::BTreeMap;
 

@@ -35,7 +35,8 @@ pub(super) trait LogReader: Send + 'static {
     fn read(&mut self, out: &mut String) -> impl Future<Output = Result<(), Problem>> + Send;
 }
 
-/// The response. It ends after an error, and when the server shuts down. While the quota is used up, it has only heartbeats.
+/// The response. It ends after an error, and when the server shuts down. While the quota is used up, it has only
+/// heartbeats.
 ///
 /// # Errors
 /// If the log cannot be read now.

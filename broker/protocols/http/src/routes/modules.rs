@@ -1,5 +1,5 @@
-//! Modules: upload, list, describe, activate, delete and download them, their logs and statistics, dry runs, and the contract that
-//! they are written against.
+//! Modules: upload, list, describe, activate, delete and download them, their logs and statistics, dry runs, and the
+//! contract that they are written against.
 //!
 //! Not here: how modules run (the engine's module host).
 

@@ -1,4 +1,5 @@
-//! Processors: create, replace, list, describe, pause, resume, reset and delete them, their state and logs, and dry runs.
+//! Processors: create, replace, list, describe, pause, resume, reset and delete them, their state and logs, and dry
+//! runs.
 //!
 //! Not here: how they run (the engine).
 

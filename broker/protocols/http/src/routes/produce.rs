@@ -1,7 +1,7 @@
 //! Produces: JSON, NDJSON, record batches, plain values and raw bodies, and producer ids.
 //!
-//! Handlers here parse requests, call the engine once (NDJSON: once for each batch of lines) and convert its result. Not here:
-//! how records are parsed (`levada_api`) and stored (the engine).
+//! Handlers here parse requests, call the engine once (NDJSON: once for each batch of lines) and convert its result.
+//! Not here: how records are parsed (`levada_api`) and stored (the engine).
 
 mod digest;
 pub(super) mod encoding;

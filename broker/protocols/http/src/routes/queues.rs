@@ -1,5 +1,6 @@
-//! Queues: workers receive and acknowledge single records; queues and their webhooks are created, described, changed and deleted.
-//! Workers do not join, and nothing of them belongs to a connection: a receipt has all that an acknowledgement needs.
+//! Queues: workers receive and acknowledge single records; queues and their webhooks are created, described, changed
+//! and deleted. Workers do not join, and nothing of them belongs to a connection: a receipt has all that an
+//! acknowledgement needs.
 //!
 //! Not here: which records a worker gets (the engine and its coordinator), and workers on a WebSocket (`ws`).
 

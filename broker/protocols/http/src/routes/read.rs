@@ -1,4 +1,5 @@
-//! Reads: of a partition, of a topic (also as an event stream without an end), of one record or key, and of the offsets of a time.
+//! Reads: of a partition, of a topic (also as an event stream without an end), of one record or key, and of the offsets
+//! of a time.
 //!
 //! Not here: how a record is written as JSON (`levada_api`), and how records are read (the engine).
 

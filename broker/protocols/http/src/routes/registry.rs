@@ -1,6 +1,7 @@
 //! The schema registry, with Confluent's API at the root of the port, because some clients drop the path of their URL.
 //!
-//! Not here: the form of its errors (`response/confluent_error.rs`), its parameters and bodies (`request/registry.rs`), and the dry run.
+//! Not here: the form of its errors (`response/confluent_error.rs`), its parameters and bodies (`request/registry.rs`),
+//! and the dry run.
 
 mod schemas;
 mod settings;
@@ -104,11 +105,13 @@ parameters! {
         limit: Option<i32>,
     }
     Format in Query {
-        /// `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references
+        /// `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of
+        /// its references
         format: Option<String>,
     }
     Normalize in Query {
-        /// Whether the order of fields and properties is ignored, and the message indexes of a Protobuf text count no map
+        /// Whether the order of fields and properties is ignored, and the message indexes of a Protobuf text count no
+        /// map
         normalize: Option<bool>,
     }
     Described in Query {

@@ -1,7 +1,7 @@
 //! The produce calls of Confluent's REST Proxy, v2 and v3, so that its producers need only another URL.
 //!
-//! Both versions become calls of the engine's produce, which also encodes. Not here: the form of their errors, and the error of
-//! REST Proxy's other routes (`response/confluent_error.rs`).
+//! Both versions become calls of the engine's produce, which also encodes. Not here: the form of their errors, and the
+//! error of REST Proxy's other routes (`response/confluent_error.rs`).
 
 mod keys;
 mod parts;

@@ -1,4 +1,5 @@
-//! `POST` and `GET /v1/sql`: statements and queries. The dry run of a schema is here too, because it knows their columns.
+//! `POST` and `GET /v1/sql`: statements and queries. The dry run of a schema is here too, because it knows their
+//! columns.
 //!
 //! Not here: what they do (`levada_queries`), queries through the WebSocket (`ws`), and look-ups (`read`).
 
@@ -85,17 +86,20 @@ enum Form {
 
 /// Run SQL statements
 ///
-/// All statements are parsed first, and then run in order. Only the last one may return rows. An error after an earlier statement has
-/// the `effect` `partial`. An error in the text has `line`, `column` and `length`.
+/// All statements are parsed first, and then run in order. Only the last one may return rows. An error after an earlier
+/// statement has the `effect` `partial`. An error in the text has `line`, `column` and `length`.
 ///
-/// The response begins when the last statement is planned. It has a `done` for each statement without rows, and then the lines of the
-/// result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs until its `LIMIT`, or until the client closes the
-/// connection. By default each line is a line of NDJSON. With `Accept: application/json`, they are in one object. With
-/// `Accept: text/event-stream`, they are events as for `GET /v1/sql`. `Accept: text/csv` is the same as there too.
+/// The response begins when the last statement is planned. It has a `done` for each statement without rows, and then
+/// the lines of the result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs until its `LIMIT`,
+/// or until the client closes the connection. By default each line is a line of NDJSON. With
+/// `Accept: application/json`, they are in one object. With `Accept: text/event-stream`, they are events as for
+/// `GET /v1/sql`. `Accept: text/csv` is the same as there too.
 ///
-/// The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
+/// The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for
+/// `GET /v1/sql`.
 ///
-/// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and `interval_ms`.
+/// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and
+/// `interval_ms`.
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
     params(
         CsvParams,
@@ -164,19 +168,21 @@ async fn run_sql(
 
 /// Run a query
 ///
-/// It takes one `SELECT`, and never changes anything. So a web page can send it with `EventSource`, and with a ticket for its topics.
-/// The lines are those of `POST /v1/sql`.
+/// It takes one `SELECT`, and never changes anything. So a web page can send it with `EventSource`, and with a ticket
+/// for its topics. The lines are those of `POST /v1/sql`.
 ///
-/// With `name`, it runs that query of the request's ticket. `params` then has only the values that the ticket leaves to the page, and the
-/// lines say nothing about other rows: they lack `read`, `lag` and `skipped`, and warnings and most errors have a fixed text.
+/// With `name`, it runs that query of the request's ticket. `params` then has only the values that the ticket leaves to
+/// the page, and the lines say nothing about other rows: they lack `read`, `lag` and `skipped`, and warnings and most
+/// errors have a fixed text.
 ///
-/// With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and `problem`, which is
-/// the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over `from` and `cursor`. Without a cursor
-/// the query begins again, and `resumed` of `columns` is false. The `end`, and a `problem` that is not `retryable`, have the id `end`.
-/// The end of a login or of a ticket keeps the last cursor.
+/// With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and
+/// `problem`, which is the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over
+/// `from` and `cursor`. Without a cursor the query begins again, and `resumed` of `columns` is false. The `end`, and a
+/// `problem` that is not `retryable`, have the id `end`. The end of a login or of a ticket keeps the last cursor.
 ///
-/// With `Accept: text/csv`, the response has a header and the rows of a query that runs once. A result that may lack records or values
-/// gets `incomplete-result`. After the first MiB of rows, any failure closes the connection before the end of the body.
+/// With `Accept: text/csv`, the response has a header and the rows of a query that runs once. A result that may lack
+/// records or values gets `incomplete-result`. After the first MiB of rows, any failure closes the connection before
+/// the end of the body.
 #[utoipa::path(get, path = "/v1/sql", operation_id = "run_query", tag = "SQL",
     params(
         ("sql" = Option<String>, Query, description = "The query. It is required, unless there is a `name`"),

@@ -1,5 +1,5 @@
-//! The object store: its state, its check, its backups and its owner. Not here: the restore of a whole cluster, which runs
-//! without a broker.
+//! The object store: its state, its check, its backups and its owner. Not here: the restore of a whole cluster, which
+//! runs without a broker.
 
 use std::time::Duration;
 
@@ -48,8 +48,8 @@ async fn describe(
 
 /// Check that the store is whole, and repair it
 ///
-/// It compares the store with the manifests of the cluster and of its newest backup. A bad object is no error of this request:
-/// `bad_objects` lists it. With `read`, the response comes when the node has downloaded the whole store.
+/// It compares the store with the manifests of the cluster and of its newest backup. A bad object is no error of this
+/// request: `bad_objects` lists it. With `read`, the response comes when the node has downloaded the whole store.
 #[utoipa::path(post, path = "/v1/store/verify", operation_id = "check_store", tag = "Object store",
     params(
         ("read" = Option<bool>, Query, description = "Check all bytes, and not only names and sizes"),
@@ -79,9 +79,9 @@ async fn verify(
 
 /// Make a backup
 ///
-/// It has the metadata, the offsets of groups, the state of processors, and all records of tiered topics that were committed before
-/// its `time`. Those in `behind` and `behind_processors` are the exceptions. It has no token and no key. `levada store restore`
-/// builds a cluster from it.
+/// It has the metadata, the offsets of groups, the state of processors, and all records of tiered topics that were
+/// committed before its `time`. Those in `behind` and `behind_processors` are the exceptions. It has no token and no
+/// key. `levada store restore` builds a cluster from it.
 #[utoipa::path(post, path = "/v1/store/backups", operation_id = "create_backup", tag = "Object store",
     params(("wait_ms" = Option<u64>, Query, description = "How long to wait for uploads; default 30000, maximum 600000")),
     responses(
@@ -122,8 +122,9 @@ async fn list_backups(
 
 /// Restore one topic from a backup
 ///
-/// The new topic gets the settings of the topic in the backup, and its own copy of the records, with the same offsets and times.
-/// The response comes when the copy is complete. Only then does the topic exist, so an interrupted request can be repeated.
+/// The new topic gets the settings of the topic in the backup, and its own copy of the records, with the same offsets
+/// and times. The response comes when the copy is complete. Only then does the topic exist, so an interrupted request
+/// can be repeated.
 #[utoipa::path(post, path = "/v1/store/restore-topic", operation_id = "restore_topic", tag = "Object store",
     request_body = RestoreTopic,
     responses(
@@ -152,7 +153,8 @@ async fn restore_topic(
 
 /// Make this cluster the owner of the store again
 ///
-/// A restore or a copied data directory takes the store over. After this request, the other cluster stops its uploads instead.
+/// A restore or a copied data directory takes the store over. After this request, the other cluster stops its uploads
+/// instead.
 #[utoipa::path(post, path = "/v1/store/take-over", operation_id = "take_over_store", tag = "Object store",
     responses(
         (status = 200, description = "The store, which this cluster owns", body = Store),
@@ -169,8 +171,8 @@ async fn take_over(
 
 /// Give up a lost store
 ///
-/// The cluster continues with a new, empty folder at the same URL. It loses the records that only the store has, its backups and
-/// the rows of its tables. No object is deleted.
+/// The cluster continues with a new, empty folder at the same URL. It loses the records that only the store has, its
+/// backups and the rows of its tables. No object is deleted.
 #[utoipa::path(delete, path = "/v1/store", operation_id = "forget_store", tag = "Object store",
     params(("accept_loss" = bool, Query, description = "It must be `true`")),
     responses(

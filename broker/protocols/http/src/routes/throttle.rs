@@ -1,7 +1,9 @@
 //! The quotas of bytes for records and logs, and how a stream waits for a quota.
 //!
-//! Work begins only while its balance is positive, and its bytes are subtracted as they pass. A request that finds no balance gets
-//! 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of HTTP requests and connections, which
+//! Work begins only while its balance is positive, and its bytes are subtracted as they pass. A request that finds no
+//! balance gets
+//! 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of HTTP requests and
+//!      connections, which
 //! count before a route runs, and that of module time, which the engine counts.
 
 use std::pin::Pin;
@@ -55,7 +57,8 @@ impl Throttle {
         Ok(throttle)
     }
 
-    /// Lets a request begin whose body is no stream, and counts that body if the principal had a quota when the request arrived.
+    /// Lets a request begin whose body is no stream, and counts that body if the principal had a quota when the request
+    /// arrived.
     ///
     /// # Errors
     /// 429 if the balance of incoming bytes is used up, and 413 if the body is too large for the subject of a ticket.
@@ -72,7 +75,8 @@ impl Throttle {
             if length.is_some_and(|length| length > bytes_max) || request.headers().contains_key(TRANSFER_ENCODING) {
                 return Err(too_large_for_subject(bytes_max).into());
             }
-            // The whole body counts at once. Otherwise many requests could pass together, before any of their bytes arrive.
+            // The whole body counts at once. Otherwise many requests could pass together, before any of their bytes
+            // arrive.
             if let Some(bytes) = length.map(|length| length as usize) {
                 meter.check_amount(Quota::BytesIn, bytes).map_err(|exceeded| quota_exceeded(&exceeded))?;
                 meter.charge(Quota::BytesIn, bytes);

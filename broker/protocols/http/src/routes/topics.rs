@@ -1,4 +1,5 @@
-//! Topics: create, list, describe, alter, delete, truncate and compact; their settings, and the redrive of dead letters.
+//! Topics: create, list, describe, alter, delete, truncate and compact; their settings, and the redrive of dead
+//! letters.
 
 mod compaction;
 mod redrive;
@@ -275,7 +276,8 @@ fn etag(description: &TopicDescription) -> String {
     format!("\"{}.{}\"", description.id, description.version)
 }
 
-/// The id and version of the topic, if `If-Match` names its ETag (RFC 9110 §13.1.1). None if the request allows any version.
+/// The id and version of the topic, if `If-Match` names its ETag (RFC 9110 §13.1.1). None if the request allows any
+/// version.
 ///
 /// # Errors
 /// 412 if it names only other ETags. Weak ones never match.

@@ -1,7 +1,7 @@
 //! Transactions: begin, add offsets, end, list the open ones, and whole transactions in one request.
 //!
-//! No state of a transaction belongs to a connection: every request names the transaction. Not here: records of a transaction
-//! (`produce`), and the rules (the coordinator).
+//! No state of a transaction belongs to a connection: every request names the transaction. Not here: records of a
+//! transaction (`produce`), and the rules (the coordinator).
 
 mod execute;
 mod handlers;

@@ -1,8 +1,9 @@
 //! `GET /v1/ws`: one WebSocket for subscriptions, commits and produces (protocol `levada.v1`).
 //!
-//! Each socket has one task, its session, which reads frames, writes responses and sends; and one task for each subscription, which
-//! reads the log. A subscription sends its frames to the session through a channel of capacity 1, so nothing is read for a socket
-//! that accepts no data. Continue with `session.rs` and `subscription.rs`. Not here: the frames themselves (`levada_api`).
+//! Each socket has one task, its session, which reads frames, writes responses and sends; and one task for each
+//! subscription, which reads the log. A subscription sends its frames to the session through a channel of capacity 1,
+//! so nothing is read for a socket that accepts no data. Continue with `session.rs` and `subscription.rs`. Not here:
+//! the frames themselves (`levada_api`).
 
 mod backlog;
 mod channels;
@@ -44,10 +45,10 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Open a WebSocket
 ///
-/// Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `acknowledge`, `unsubscribe`, `produce`, `authenticate` and
-/// `ping` from the client; `welcome`, `subscribed`, `records`, `sql`, `committed`, `acknowledged`, `produced`, `caught_up`, `gap`,
-/// `rebalance`, `unsubscribed`, `expiring`, `authenticated`, `error`, `goaway` and `pong` from the server.
-/// `broker/docs/internals/formats/websocket.md` describes all of them.
+/// Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `acknowledge`, `unsubscribe`, `produce`,
+/// `authenticate` and `ping` from the client; `welcome`, `subscribed`, `records`, `sql`, `committed`, `acknowledged`,
+/// `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`, `expiring`, `authenticated`, `error`, `goaway` and
+/// `pong` from the server. `broker/docs/internals/formats/websocket.md` describes all of them.
 #[utoipa::path(get, path = "/v1/ws", operation_id = "open_socket", tag = "WebSocket",
     params(
         ("Upgrade" = Option<String>, Header, description = "`websocket`"),

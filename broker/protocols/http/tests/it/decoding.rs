@@ -1,4 +1,5 @@
-//! Records with schemas: a producer with only JSON writes them, and every reader gets JSON. Not here: the registry's own routes.
+//! Records with schemas: a producer with only JSON writes them, and every reader gets JSON. Not here: the registry's
+//! own routes.
 
 use http::Method;
 use serde_json::{Value, json};

@@ -179,7 +179,8 @@ impl Harness {
         Answer { status, headers, body }
     }
 
-    /// Sends a request and returns the response before its body; only the status and the headers are compared with the document.
+    /// Sends a request and returns the response before its body; only the status and the headers are compared with the
+    /// document.
     pub(crate) async fn stream(&self, request: reqwest::RequestBuilder) -> reqwest::Response {
         let request = request.build().expect("a request");
         let method = request.method().clone();

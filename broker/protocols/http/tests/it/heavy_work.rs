@@ -1,7 +1,7 @@
 //! The worst input of each door, beside the small requests of another principal.
 //!
-//! Each input would take minutes. So a test ends in time only if the other principal passes, and if the work ends with its client and
-//! with its login. No test measures a time.
+//! Each input would take minutes. So a test ends in time only if the other principal passes, and if the work ends with
+//! its client and with its login. No test measures a time.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

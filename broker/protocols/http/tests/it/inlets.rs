@@ -1,4 +1,5 @@
-//! Inlets. Not here: decoders and clusters (the tests of the program), and the libraries of the presets' makers (`.ci/presets`).
+//! Inlets. Not here: decoders and clusters (the tests of the program), and the libraries of the presets' makers
+//! (`.ci/presets`).
 
 mod context;
 mod documents;

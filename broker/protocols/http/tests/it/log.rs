@@ -16,8 +16,8 @@ use crate::raw::PATIENCE;
 pub(crate) struct Log {
     events: UnboundedReceiver<String>,
     _recording: DefaultGuard,
-    /// While there is only one subscriber, `tracing` lets the thread that first reaches an event decide whether it is enabled, and
-    /// that may be the thread of another test. A second subscriber prevents this.
+    /// While there is only one subscriber, `tracing` lets the thread that first reaches an event decide whether it is
+    /// enabled, and that may be the thread of another test. A second subscriber prevents this.
     _second: Dispatch,
 }
 

@@ -1,4 +1,5 @@
-//! The metrics of topics, readers, the disk and the process. Not here: Prometheus's reading of them (`tests/prometheus`).
+//! The metrics of topics, readers, the disk and the process. Not here: Prometheus's reading of them
+//! (`tests/prometheus`).
 
 use std::sync::Arc;
 use std::time::Duration;

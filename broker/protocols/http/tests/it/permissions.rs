@@ -1,5 +1,5 @@
-//! Every operation needs exactly the permissions of its row. With everything but one of them it is rejected and changes nothing, and
-//! with only them it passes.
+//! Every operation needs exactly the permissions of its row. With everything but one of them it is rejected and changes
+//! nothing, and with only them it passes.
 
 mod rows;
 mod streams;
@@ -46,8 +46,8 @@ impl Permission {
         )
     }
 
-    /// All operations on all resources of the rows, except those that include this permission. Altering the cluster is left out too,
-    /// since that allows to grant anything.
+    /// All operations on all resources of the rows, except those that include this permission. Altering the cluster is
+    /// left out too, since that allows to grant anything.
     fn all_others(&self) -> Vec<Grant> {
         let named = ROWS.iter().flat_map(|(_, needs, _)| *needs).map(|text| Self::parse(text));
         let grants = named.map(|other| {

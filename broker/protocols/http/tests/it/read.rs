@@ -1,4 +1,5 @@
-//! Reads: of a partition, of a topic, as events, of one record, with damaged records, and as a principal with a login and quotas.
+//! Reads: of a partition, of a topic, as events, of one record, with damaged records, and as a principal with a login
+//! and quotas.
 
 mod cursors;
 mod feed;

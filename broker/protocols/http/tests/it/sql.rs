@@ -1,5 +1,5 @@
-//! SQL over HTTP: the forms of requests and responses, errors with their places, and look-ups. Not here: what statements mean
-//! (the tests of `levada-queries`).
+//! SQL over HTTP: the forms of requests and responses, errors with their places, and look-ups. Not here: what
+//! statements mean (the tests of `levada-queries`).
 
 mod csv;
 mod live;

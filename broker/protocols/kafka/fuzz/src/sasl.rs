@@ -1,4 +1,5 @@
-//! What must hold for any bytes as messages of SASL: no parser panics, and a proof of SCRAM is read only with the server's nonce.
+//! What must hold for any bytes as messages of SASL: no parser panics, and a proof of SCRAM is read only with the
+//! server's nonce.
 
 use std::num::NonZeroU32;
 

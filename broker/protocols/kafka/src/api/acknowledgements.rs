@@ -16,8 +16,8 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
-/// The fewest ranges for the batches of one partition. A batch can declare any number of offsets, so the work depends only on
-/// the number of its types. `may_renew` is the request's `is_renew_ack`.
+/// The fewest ranges for the batches of one partition. A batch can declare any number of offsets, so the work depends
+/// only on the number of its types. `may_renew` is the request's `is_renew_ack`.
 pub(super) fn ranges(
     batches: &[AcknowledgementBatch],
     may_renew: bool,

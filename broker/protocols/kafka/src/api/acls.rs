@@ -1,7 +1,7 @@
 //! DescribeAcls, CreateAcls and DeleteAcls. An ACL is one operation of a grant, or all of them.
 //!
-//! An ACL without an exact counterpart is rejected, never replaced by a grant that allows more. Kafka has no modules and processors,
-//! so its tools do not see their grants.
+//! An ACL without an exact counterpart is rejected, never replaced by a grant that allows more. Kafka has no modules
+//! and processors, so its tools do not see their grants.
 
 use std::collections::BTreeMap;
 
@@ -201,8 +201,8 @@ async fn find<'a>(image: &'a AccessImage, filter: &Filter) -> Vec<Acl<'a>> {
     found
 }
 
-/// A grant of all operations is listed as `ALL`. Unlike in Kafka, a filter for one operation finds that too: a user who removes an
-/// operation must not keep it.
+/// A grant of all operations is listed as `ALL`. Unlike in Kafka, a filter for one operation finds that too: a user who
+/// removes an operation must not keep it.
 fn selected_operations(grant: &Grant, wanted: i8) -> Vec<i8> {
     if grant.operations.len() == OPERATIONS.len() && [ANY, ALL].contains(&wanted) {
         return vec![ALL];

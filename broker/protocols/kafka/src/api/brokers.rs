@@ -38,14 +38,15 @@ impl Brokers {
         Self { cluster, live, dead }
     }
 
-    /// The broker that gets the requests for a node: the node itself, if clients can reach it. All nodes choose the same.
+    /// The broker that gets the requests for a node: the node itself, if clients can reach it. All nodes choose the
+    /// same.
     pub(super) fn serving(&self, node: NodeId) -> &Broker {
         let found = self.live.binary_search_by_key(&node.0.cast_signed(), |broker| broker.broker_id);
         &self.live[found.unwrap_or(node.0 as usize % self.live.len())]
     }
 
-    /// The in-sync replica in `rack` to which this broker sends a consumer (KIP-392). Only the broker that clients know as the
-    /// leader does that, and only if it is in another rack.
+    /// The in-sync replica in `rack` to which this broker sends a consumer (KIP-392). Only the broker that clients know
+    /// as the leader does that, and only if it is in another rack.
     pub(super) fn read_replica(&self, address: &PartitionAddress, rack: &str) -> Option<i32> {
         let partition = self.cluster.partition(&address.topic, address.partition)?;
         let leader = self.serving(partition.leader?);

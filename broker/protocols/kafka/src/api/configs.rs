@@ -1,5 +1,5 @@
-//! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources. Only the settings of topics and groups
-//! can change.
+//! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources. Only the settings of topics and
+//! groups can change.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,7 +1,7 @@
 //! Groups for operators: ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
 //!
-//! A group whose members use HTTP or KIP-848 has Kafka's type `consumer`, and keeps it while it is empty. A queue has the type
-//! `share`, and only ShareGroupDescribe describes it. All others have the type `classic`.
+//! A group whose members use HTTP or KIP-848 has Kafka's type `consumer`, and keeps it while it is empty. A queue has
+//! the type `share`, and only ShareGroupDescribe describes it. All others have the type `classic`.
 
 use std::collections::BTreeSet;
 

@@ -16,8 +16,8 @@ pub(super) fn group_name(name: &str) -> Result<GroupName, Failure> {
     GroupName::new(name).map_err(|error| Failure::new(ErrorCode::INVALID_GROUP_ID, error))
 }
 
-/// With KIP-848 clients choose their ids, and some use `+`, `/` or `=`. Each such byte becomes `_` and two hexadecimal digits.
-/// The zero byte with which version 0 of ConsumerGroupHeartbeat returns an id is not part of it.
+/// With KIP-848 clients choose their ids, and some use `+`, `/` or `=`. Each such byte becomes `_` and two hexadecimal
+/// digits. The zero byte with which version 0 of ConsumerGroupHeartbeat returns an id is not part of it.
 pub(super) fn member_id(id: &str) -> Result<MemberId, Failure> {
     let mut escaped = String::new();
     for byte in id.trim_end_matches('\0').bytes().take(limits::MEMBER_ID_CHARS_MAX + 1) {
@@ -62,8 +62,8 @@ pub(super) fn pair(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
-/// The topic that a request names, for [`find_partition`]. If this node lacks the topic or one of the partitions, it asks
-/// the controller first.
+/// The topic that a request names, for [`find_partition`]. If this node lacks the topic or one of the partitions, it
+/// asks the controller first.
 pub(super) async fn learn_topic<T>(
     call: &Call<'_>,
     operation: Operation,
@@ -119,8 +119,8 @@ pub(super) fn distinct(mut names: Vec<String>) -> Vec<String> {
     names
 }
 
-/// The first change of each topic or resource, in order. It has an error if the request has further ones: the client may mean
-/// any of them, and expects one result.
+/// The first change of each topic or resource, in order. It has an error if the request has further ones: the client
+/// may mean any of them, and expects one result.
 pub(super) fn once_each<T, K: Ord>(changes: Vec<T>, subject: fn(&T) -> K) -> Vec<(T, Result<(), Failure>)> {
     let mut counts: BTreeMap<K, usize> = BTreeMap::new();
     for change in &changes {

@@ -62,7 +62,8 @@ async fn of_group(
         let topic = call.topic(&name, topic_id);
         let partitions = partition_indexes.into_iter().filter_map(|index| {
             match find_partition(call, Operation::Describe, &topic, index) {
-                // Version 1 has no error of the group. Without one here, its clients would start again from the beginning.
+                // Version 1 has no error of the group. Without one here, its clients would start again from the
+                // beginning.
                 _ if error_code != ErrorCode::NONE => Some(no_offset(index, error_code)),
                 Ok(at) => seen.insert(at).then(|| offset_of(&offsets, at)),
                 Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION) => {

@@ -18,8 +18,8 @@ use crate::messages::produce::{
 
 /// The first version whose transactions follow KIP-890.
 const NEW_TRANSACTIONS_FROM: i16 = 12;
-/// A batch that is less than this part (1/N) of its frame is copied. Otherwise it would keep the whole frame in the tail
-/// cache, which counts only the batch.
+/// A batch that is less than this part (1/N) of its frame is copied. Otherwise it would keep the whole frame in the
+/// tail cache, which counts only the batch.
 const SHARED_PART: usize = 4;
 
 /// A Produce whose batches are in the queues of their partitions.
@@ -76,7 +76,8 @@ pub(crate) async fn produce(call: &Call<'_>, request: Request, frame_bytes: usiz
 }
 
 impl BegunProduce {
-    /// Waits for all partitions. With `acks=0` there is no response, so only the end of the connection can report an error.
+    /// Waits for all partitions. With `acks=0` there is no response, so only the end of the connection can report an
+    /// error.
     pub(crate) async fn finish(mut self) -> Result<Option<Response>, ConnectionError> {
         let mut accepted = self.accepted.into_iter();
         for topic in &mut self.response.responses {

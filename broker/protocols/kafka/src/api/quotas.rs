@@ -1,5 +1,5 @@
-//! DescribeClientQuotas and AlterClientQuotas: the byte rates of users. Kafka's default user is everyone. Not here: how a
-//! connection keeps to them (`connection::throttle`).
+//! DescribeClientQuotas and AlterClientQuotas: the byte rates of users. Kafka's default user is everyone. Not here: how
+//! a connection keeps to them (`connection::throttle`).
 
 use std::num::NonZeroU64;
 

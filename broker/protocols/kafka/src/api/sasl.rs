@@ -24,8 +24,8 @@ pub(super) async fn sasl_authenticate(
     sasl_authenticate::Response { error_code, error_message, auth_bytes, session_lifetime_ms }
 }
 
-/// The time before whose end the client has to log in again (KIP-368); 0: never. It has a limit, because clients convert it to
-/// nanoseconds.
+/// The time before whose end the client has to log in again (KIP-368); 0: never. It has a limit, because clients
+/// convert it to nanoseconds.
 fn lifetime_ms(call: &Call<'_>) -> i64 {
     let left = call.engine.login_time_left(call.session.login.who());
     left.map_or(0, |left| left.as_millis().clamp(1, limits::TOKEN_LIFETIME_MS.into()) as i64)

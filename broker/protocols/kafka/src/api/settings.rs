@@ -54,8 +54,8 @@ const BROKER_NAMES: [(&str, &str); 14] = [
     ("segment.ms", "log.roll.ms"),
 ];
 
-/// The value of a topic setting. A text that does not have the setting's type stays a text, which the engine rejects with
-/// the rule.
+/// The value of a topic setting. A text that does not have the setting's type stays a text, which the engine rejects
+/// with the rule.
 pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
     let text =
         text.ok_or_else(|| Failure::new(ErrorCode::INVALID_CONFIG, format!("the value of {name} is null")))?.trim();
@@ -72,7 +72,8 @@ pub(super) fn parse(name: &str, text: Option<&str>) -> Result<Value, Failure> {
     Ok(typed.unwrap_or_else(|| text.into()))
 }
 
-/// The nearest value here for a number that Kafka accepts. MirrorMaker stops the copy of all topics if one setting is rejected.
+/// The nearest value here for a number that Kafka accepts. MirrorMaker stops the copy of all topics if one setting is
+/// rejected.
 fn capped(name: &str, number: i64) -> i64 {
     match name {
         "segment.bytes" if number >= KAFKA_SEGMENT_BYTES_MIN => {

@@ -257,8 +257,8 @@ async fn delete(call: &Call<'_>, name: &str, id: Uuid) -> Result<TopicDescriptio
     Ok(topic)
 }
 
-/// A topic that is only compacted keeps the last record of each key for ever. Kafka's users rely on that when they delete the
-/// records of many topics at once.
+/// A topic that is only compacted keeps the last record of each key for ever. Kafka's users rely on that when they
+/// delete the records of many topics at once.
 async fn deletable_topic(call: &Call<'_>, name: &str) -> Result<TopicName, Failure> {
     let topic = call.describe_topic(name, Uuid::nil()).await?;
     if topic.effective_config[CLEANUP_POLICY] == "compact" {

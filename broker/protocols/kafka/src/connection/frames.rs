@@ -20,13 +20,13 @@ const HEADER_BYTES_MIN: usize = 10;
 /// The least and the most memory that a frame gets before its bytes have arrived.
 const FIRST_BYTES_MIN: usize = 4 << 10;
 const FIRST_BYTES_MAX: usize = 2 << 20;
-/// The waits of a large frame while the memory for requests is full. They are limited, because unfinished frames may wait
-/// for each other.
+/// The waits of a large frame while the memory for requests is full. They are limited, because unfinished frames may
+/// wait for each other.
 const MEMORY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The first bytes of a request in a version that the broker serves, or in any version of ApiVersions. They decide whether and when
-/// the broker reads the rest.
+/// The first bytes of a request in a version that the broker serves, or in any version of ApiVersions. They decide
+/// whether and when the broker reads the rest.
 pub(super) struct FrameStart {
     pub(super) api: &'static Api,
     pub(super) length: usize,
@@ -62,8 +62,8 @@ pub(super) async fn read_start(
     Ok(FrameStart { api, length, head: Some(head) })
 }
 
-/// Reads the rest of a frame. Its memory grows with the bytes that the client has really sent: in this frame, or in the largest
-/// earlier one. So the frames of a steady producer are never moved.
+/// Reads the rest of a frame. Its memory grows with the bytes that the client has really sent: in this frame, or in the
+/// largest earlier one. So the frames of a steady producer are never moved.
 pub(super) async fn read_frame(
     shared: &Shared,
     input: &mut (impl AsyncRead + Unpin),
@@ -161,7 +161,8 @@ async fn reserve(memory: &mut HeldBytes, bytes: usize) -> Result<(), ConnectionE
     Ok(())
 }
 
-/// The time limits of one frame: a longest pause, and a lowest average speed. So a slow client cannot keep memory for long.
+/// The time limits of one frame: a longest pause, and a lowest average speed. So a slow client cannot keep memory for
+/// long.
 struct Transfer {
     begun: Instant,
     pause_max: Duration,

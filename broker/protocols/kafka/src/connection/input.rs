@@ -17,8 +17,8 @@ const READ_BUFFER_BYTES: usize = 4 << 10;
 const AHEAD_STEP_BYTES: usize = 32 << 10;
 /// After a wait of this length, many clients have given up.
 const LONG_WAIT: Duration = Duration::from_secs(2);
-/// How far the broker reads ahead after a short wait, and how long it waits for each further part. More would let a busy client
-/// send more requests, which then wait too.
+/// How far the broker reads ahead after a short wait, and how long it waits for each further part. More would let a
+/// busy client send more requests, which then wait too.
 const AFTER_SHORT_WAIT: (usize, Duration) = (1 << 20, Duration::from_millis(1));
 /// The same after a long wait.
 const AFTER_LONG_WAIT: (usize, Duration) = (limits::KAFKA_INFLIGHT_BYTES_MAX, Duration::from_millis(100));
@@ -40,8 +40,8 @@ impl<'a> Input<'a> {
         Ok(self.ahead.is_some() || !self.socket.fill_buf().await?.is_empty())
     }
 
-    /// Whether the client has closed the connection, which the broker did not read for the time `waited`. The end of the input comes
-    /// after all further requests of the client, so this reads them ahead.
+    /// Whether the client has closed the connection, which the broker did not read for the time `waited`. The end of
+    /// the input comes after all further requests of the client, so this reads them ahead.
     pub(super) async fn has_left(&mut self, waited: Duration, memory: &ByteBudget) -> bool {
         let (bytes_max, patience) = if waited >= LONG_WAIT { AFTER_LONG_WAIT } else { AFTER_SHORT_WAIT };
         let (mut ahead, mut held) = self.ahead.take().unwrap_or_else(|| (BytesMut::new(), memory.join()));

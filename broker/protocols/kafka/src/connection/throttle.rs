@@ -1,8 +1,8 @@
 //! Keeps a connection within the quotas of its principal (KIP-219).
 //!
-//! The request that uses up a balance gets its response at once, with the time to wait. The broker reads no further request that
-//! needs this balance until it is positive again, on any connection of the principal. So a new connection gains nothing.
-//! Only a producer of small requests continues meanwhile, within the reserve of the quota.
+//! The request that uses up a balance gets its response at once, with the time to wait. The broker reads no further
+//! request that needs this balance until it is positive again, on any connection of the principal. So a new connection
+//! gains nothing. Only a producer of small requests continues meanwhile, within the reserve of the quota.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Returns when the principal may send a request of this API. It fails after `wait_max`, because the broker does not notice
-    /// meanwhile that the client has left. `bytes` decides whether a Produce request is small.
+    /// Returns when the principal may send a request of this API. It fails after `wait_max`, because the broker does
+    /// not notice meanwhile that the client has left. `bytes` decides whether a Produce request is small.
     pub(super) async fn pass(
         engine: &Engine,
         who: &Principal,
@@ -56,7 +56,8 @@ impl Throttle {
         }
     }
 
-    /// Counts the request, with the bytes of its frame and of the records that it has read. The engine counts the time of modules.
+    /// Counts the request, with the bytes of its frame and of the records that it has read. The engine counts the time
+    /// of modules.
     pub(super) fn charge(&self, frame_bytes: usize, read_bytes: usize) {
         for quota in self.quotas {
             match quota {

@@ -60,8 +60,8 @@ pub(super) fn transaction_code(error: &TransactionError) -> ErrorCode {
         TransactionError::ReservedId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         TransactionError::InvalidTimeout { .. } => ErrorCode::INVALID_TRANSACTION_TIMEOUT,
         TransactionError::UnknownProducer(..) => ErrorCode::INVALID_PRODUCER_ID_MAPPING,
-        // Every end of a transaction, also by its time-out, begins a new epoch. Kafka Streams recovers from the codes for
-        // an old epoch, and stops at `TRANSACTION_ABORTABLE`.
+        // Every end of a transaction, also by its time-out, begins a new epoch. Kafka Streams recovers from the codes
+        // for an old epoch, and stops at `TRANSACTION_ABORTABLE`.
         TransactionError::ProducerFenced | TransactionError::Ended { .. } => ErrorCode::PRODUCER_FENCED,
         TransactionError::ConcurrentTransactions => ErrorCode::CONCURRENT_TRANSACTIONS,
         TransactionError::NotFound => ErrorCode::TRANSACTION_ABORTABLE,

@@ -42,7 +42,8 @@ struct Cluster {
 impl Peers for Engines {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
         let lag = self.lag_start.borrow().map(|start| start.elapsed());
-        // On a busy machine, node 3 may lose its controller before it asks. Then it sends greetings, which have no parts.
+        // On a busy machine, node 3 may lose its controller before it asks. Then it sends greetings, which have no
+        // parts.
         let is_lost = message.parts.is_empty() && lag > Some(ClusterOptions::default().election_timeout);
         let asks = message.parts.iter().any(|part| part.ends_with(br#""read_index""#));
         if name == "quorum-raft" && (asks || is_lost) {
@@ -61,7 +62,8 @@ impl Peers for Engines {
 }
 
 impl Cluster {
-    /// The first `with_kafka` nodes register a Kafka address. No node is taken for dead or slow, however busy the machine is.
+    /// The first `with_kafka` nodes register a Kafka address. No node is taken for dead or slow, however busy the
+    /// machine is.
     async fn start(with_kafka: usize) -> Self {
         let mut cluster = Self { engines: Arc::default(), brokers: Vec::new() };
         let never = 100 * LONG.as_millis() as u64;
@@ -124,7 +126,8 @@ impl Cluster {
         self.brokers[node - 1].engine.close().await.expect("it closes");
     }
 
-    /// Waits until node 1 describes the partitions of `t` so: leader, epoch, replicas, in-sync replicas, offline replicas.
+    /// Waits until node 1 describes the partitions of `t` so: leader, epoch, replicas, in-sync replicas, offline
+    /// replicas.
     async fn wait_for(&self, expected: &[&str]) {
         let mut client = self.client(1).await;
         let wait = Wait::within(LONG);

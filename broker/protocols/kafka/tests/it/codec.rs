@@ -1,5 +1,5 @@
-//! Every version of every message is read as it was written; and the decoder on hostile bytes. Not here: the comparison with other
-//! implementations (`broker/testing/oracles`).
+//! Every version of every message is read as it was written; and the decoder on hostile bytes. Not here: the comparison
+//! with other implementations (`broker/testing/oracles`).
 
 use std::fmt::Debug;
 

@@ -219,7 +219,8 @@ async fn scram_does_not_reveal_whether_a_user_exists() {
     assert!(seen[2] == seen[3] && seen[3] != seen[4]);
 }
 
-/// Kafka CVE-2022-34917. Each client declares a frame and sends no more of it. So a broker that reads it does not close in time.
+/// Kafka CVE-2022-34917. Each client declares a frame and sends no more of it. So a broker that reads it does not close
+/// in time.
 #[tokio::test]
 async fn a_large_frame_before_the_login_is_rejected_by_its_first_bytes() {
     let broker = start(&["a"]).await.with_options(|options| options.read_timeout = Duration::from_hours(1));

@@ -82,7 +82,8 @@ impl Plan {
         self.list_downloads();
     }
 
-    /// Gives each trial the time that it had left at the backup. No call could fail since then, so that time proves nothing.
+    /// Gives each trial the time that it had left at the backup. No call could fail since then, so that time proves
+    /// nothing.
     pub(super) fn continue_trials(&mut self, now: Timestamp) {
         for OpenTrial { module, remaining_ms, .. } in &self.report.trials {
             if let Some(trial) =

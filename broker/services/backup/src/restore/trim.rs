@@ -1,7 +1,7 @@
 //! Ends the objects of a partition at the cut of a backup, where an upload has gone beyond it.
 //!
-//! It writes at most one object and a manifest, and deletes nothing. Their names have the version of the backup's row, so the old
-//! cluster sweeps them only after a floor that also stops the restore.
+//! It writes at most one object and a manifest, and deletes nothing. Their names have the version of the backup's row,
+//! so the old cluster sweeps them only after a floor that also stops the restore.
 
 use std::ops::Range;
 
@@ -34,7 +34,8 @@ impl Trim {
         all
     }
 
-    /// The key of the object that [`write`](Self::write) reads. None also if the manifest is bad, which the check reports.
+    /// The key of the object that [`write`](Self::write) reads. None also if the manifest is bad, which the check
+    /// reports.
     pub(super) async fn last_key(&self, store: &Store) -> Result<Option<String>, StoreError> {
         let tier = store.tier(self.topic, self.partition);
         match self.last_object(&tier).await {

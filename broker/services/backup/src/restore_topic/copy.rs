@@ -135,8 +135,8 @@ impl<'a> TopicCopy<'a> {
         Ok(())
     }
 
-    /// The log gets no producer and no transaction. These producers may still run, and their first batches for the new topic must
-    /// not look like repeats.
+    /// The log gets no producer and no transaction. These producers may still run, and their first batches for the new
+    /// topic must not look like repeats.
     async fn write_log(
         &self,
         logs: &RestoredLogs,

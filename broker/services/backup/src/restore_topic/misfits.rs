@@ -41,7 +41,8 @@ pub(super) fn warnings(image: &Image, misfits: &[(ProcessorName, Misfit)]) -> im
     names.into_iter().filter_map(|name| Some(format!("{name} does not fit: {}", image.restore_warning(&name)?)))
 }
 
-/// The positions in a deleted topic are gone. So only its state, or else its sink, shows whether a processor has read anything.
+/// The positions in a deleted topic are gone. So only its state, or else its sink, shows whether a processor has read
+/// anything.
 async fn has_results(engine: &EngineHandle, image: &Image, name: &ProcessorName, spec: &ProcessorSpec) -> bool {
     let names = if spec.has_state() { StateLayout::topic_names(name).to_vec() } else { vec![spec.sink.clone()] };
     let topics: Vec<_> = names.iter().filter_map(|name| image.topics.get(name)).collect();

@@ -24,7 +24,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The requested backup, or the newest one with records of the topic, or else the newest one in which it has a tier.
+    /// The requested backup, or the newest one with records of the topic, or else the newest one in which it has a
+    /// tier.
     pub(super) async fn find(
         store: &Store,
         ownership: &Ownership,
@@ -110,8 +111,8 @@ impl Source {
         self.topic.rows().filter_map(|(partition, _)| self.row(partition)).map(|row| row.bytes).sum()
     }
 
-    /// Producers often create a deleted topic again, and the newest backup then has their new topic. The last backup before each
-    /// deletion shows whether that has happened.
+    /// Producers often create a deleted topic again, and the newest backup then has their new topic. The last backup
+    /// before each deletion shows whether that has happened.
     async fn warn_of_namesake(
         &mut self,
         store: &Store,

@@ -1,4 +1,5 @@
-//! Processors and queries after a restore: they give the results of a cluster that stopped at the backup, or say why not.
+//! Processors and queries after a restore: they give the results of a cluster that stopped at the backup, or say why
+//! not.
 
 mod chains;
 mod complete;

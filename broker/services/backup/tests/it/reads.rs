@@ -1,4 +1,5 @@
-//! Reads of records that only the store has: by every kind of reader, while the store fails, and while the cluster changes.
+//! Reads of records that only the store has: by every kind of reader, while the store fails, and while the cluster
+//! changes.
 
 mod failovers;
 mod outages;

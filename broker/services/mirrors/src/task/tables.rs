@@ -1,5 +1,5 @@
-//! The tables of one attempt of a mirror's task: their topics, the causes of their copies and their failures, and the records with
-//! which a commit describes them. Their descriptions never change within an attempt.
+//! The tables of one attempt of a mirror's task: their topics, the causes of their copies and their failures, and the
+//! records with which a commit describes them. Their descriptions never change within an attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -10,8 +10,8 @@ use crate::node_reports::{LogName, VersionName};
 use crate::service::ProcessorService;
 
 impl ProcessorService {
-    /// Lines of the log of a version (none: of the active one) from number `from` on. A line is missing if `who` may not read the
-    /// topics whose records the module had when it wrote the line.
+    /// Lines of the log of a version (none: of the active one) from number `from` on. A line is missing if `who` may
+    /// not read the topics whose records the module had when it wrote the line.
     #[boxed]
     pub async fn module_logs(
         &self,

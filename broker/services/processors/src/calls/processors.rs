@@ -33,8 +33,8 @@ impl ProcessorService {
     /// document, and whether the processor is new. The same document again restarts a processor that stopped because of
     /// a record.
     ///
-    /// The caller and the owner both need to read the sources and modules, and to write to the sink, the topic for late records and
-    /// that for dead letters. All changes of processors continue if the future is dropped.
+    /// The caller and the owner both need to read the sources and modules, and to write to the sink, the topic for late
+    /// records and that for dead letters. All changes of processors continue if the future is dropped.
     #[boxed]
     pub async fn put_processor(
         &self,
@@ -64,9 +64,9 @@ impl ProcessorService {
         self.processors.check(who, spec).await.map(drop)
     }
 
-    /// Makes the change of a statement that was planned with the image `known`, and returns when the tasks have followed. Returns
-    /// false, and changes nothing, if the statement must be planned again with a newer image. The processors need the permissions
-    /// that they need elsewhere.
+    /// Makes the change of a statement that was planned with the image `known`, and returns when the tasks have
+    /// followed. Returns false, and changes nothing, if the statement must be planned again with a newer image. The
+    /// processors need the permissions that they need elsewhere.
     #[boxed]
     pub async fn apply_statement(
         &self,
@@ -81,8 +81,8 @@ impl ProcessorService {
         self.processors.apply_statement(who, known, change).await
     }
 
-    /// Waits until the processors that write these topics have committed the effect of all earlier records, also through other
-    /// processors. It checks no permission.
+    /// Waits until the processors that write these topics have committed the effect of all earlier records, also
+    /// through other processors. It checks no permission.
     ///
     /// # Errors
     /// The processor that is behind: after `wait`, or at once if it is paused or has failed.
@@ -95,15 +95,16 @@ impl ProcessorService {
         self.processors.wait_for_writers(topics, wait).await
     }
 
-    /// A processor that is paused or has failed while it has records to process, and whose results reach these topics. It waits for no
-    /// processor, and checks no permission.
+    /// A processor that is paused or has failed while it has records to process, and whose results reach these topics.
+    /// It waits for no processor, and checks no permission.
     #[boxed]
     pub async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
         self.processors.find_stopped_writer(topics).await
     }
 
-    /// What the result in a topic lacks: the records that its writers and the processors before them have not used. The caller has
-    /// checked that `who` may see the topic. The details of a cause need the permission to read the sources of its processor.
+    /// What the result in a topic lacks: the records that its writers and the processors before them have not used. The
+    /// caller has checked that `who` may see the topic. The details of a cause need the permission to read the sources
+    /// of its processor.
     #[boxed]
     pub async fn topic_omissions(&self, who: &Principal, topic: &TopicName, freshness: Freshness) -> Vec<Omission> {
         self.selected_omissions(who, topic, None, freshness).await
@@ -201,14 +202,15 @@ impl ProcessorService {
         Ok(self.for_reader(who, info, Freshness::Latest).await)
     }
 
-    /// What becomes of the lag in a description. It asks other nodes only if there is a lag, and waits for two seconds at most.
+    /// What becomes of the lag in a description. It asks other nodes only if there is a lag, and waits for two seconds
+    /// at most.
     #[boxed]
     pub async fn processor_forecast(&self, info: &ProcessorInfo) -> Forecast {
         self.processors.forecast(info).await
     }
 
-    /// The lags of the processors whose group this node coordinates, for metrics. It asks each leader once, and waits for a second
-    /// at most.
+    /// The lags of the processors whose group this node coordinates, for metrics. It asks each leader once, and waits
+    /// for a second at most.
     #[boxed]
     pub async fn processor_lags(&self) -> Vec<(ProcessorName, Lag)> {
         self.processors.lags_here().await
@@ -227,8 +229,8 @@ impl ProcessorService {
         Ok(self.for_reader(who, self.processors.pause(who, name, paused).await?, Freshness::Latest).await)
     }
 
-    /// Lets a processor run with the permissions of another principal, or of `operator`. Returns when the tasks have followed. If
-    /// the new owner lacks a permission, the processor stops and reports that.
+    /// Lets a processor run with the permissions of another principal, or of `operator`. Returns when the tasks have
+    /// followed. If the new owner lacks a permission, the processor stops and reports that.
     ///
     /// # Errors
     /// See [`ProcessorError`]; [`ProcessorError::Document`] at `/owner` if there is no such principal.
@@ -286,8 +288,8 @@ impl ProcessorService {
         self.processors.query(name, query).await
     }
 
-    /// Lines of a processor's log, starting with number `from`: errors, rejected and late records, and what its modules log. A
-    /// line is missing if `who` may not read the topics whose records it may contain.
+    /// Lines of a processor's log, starting with number `from`: errors, rejected and late records, and what its modules
+    /// log. A line is missing if `who` may not read the topics whose records it may contain.
     #[boxed]
     pub async fn processor_logs(
         &self,
@@ -303,8 +305,8 @@ impl ProcessorService {
         Ok(self.reports.log(who, LogName::Processor(name.clone()), from, lines_max).await?)
     }
 
-    /// Runs a document on stored records, and stores nothing. So `who` needs only to read its sources and modules. After
-    /// the last record, stream time moves to `until`.
+    /// Runs a document on stored records, and stores nothing. So `who` needs only to read its sources and modules.
+    /// After the last record, stream time moves to `until`.
     #[boxed]
     pub async fn dry_run_processor(
         &self,
@@ -418,7 +420,8 @@ impl ProcessorService {
         Ok(check_sources(&image.spec, &|operation, resource| self.engine.access().authorize(who, operation, resource))?)
     }
 
-    /// Adds the omissions to a description, and removes what `who` may not know: reasons and warnings may quote records.
+    /// Adds the omissions to a description, and removes what `who` may not know: reasons and warnings may quote
+    /// records.
     async fn for_reader(&self, who: &Principal, mut info: ProcessorInfo, freshness: Freshness) -> ProcessorInfo {
         info.rebuild = self.rebuild_status(who, &info.name);
         info.omissions = self.processor_omissions(who, &info.name, freshness).await;
@@ -444,8 +447,8 @@ impl ProcessorService {
         info
     }
 
-    /// Also gets the newest metadata for a change, and for a name that this node does not know. A change applies to all stages of
-    /// a query, so it needs the permission for each.
+    /// Also gets the newest metadata for a change, and for a name that this node does not know. A change applies to all
+    /// stages of a query, so it needs the permission for each.
     async fn authorize_processor(
         &self,
         who: &Principal,

@@ -15,8 +15,9 @@ use crate::service::ProcessorService;
 use crate::types::ProcessorInfo;
 
 impl ProcessorService {
-    /// Checks the permissions for a rebuild, and returns what it would do to each result. It changes nothing. `changes` were planned
-    /// with `known`. They have all queries that write or read a result, each after those whose result it reads.
+    /// Checks the permissions for a rebuild, and returns what it would do to each result. It changes nothing. `changes`
+    /// were planned with `known`. They have all queries that write or read a result, each after those whose result it
+    /// reads.
     #[boxed]
     pub async fn assess_rebuild(
         &self,
@@ -27,8 +28,8 @@ impl ProcessorService {
         self.processors.assess_rebuild(who, known, changes).await
     }
 
-    /// Stores that rebuild, which then runs by itself. Topics and schemas are created now, and all else at its end. Returns false,
-    /// and changes nothing, if it must be planned again with a newer image.
+    /// Stores that rebuild, which then runs by itself. Topics and schemas are created now, and all else at its end.
+    /// Returns false, and changes nothing, if it must be planned again with a newer image.
     #[boxed]
     pub async fn start_rebuild(
         &self,
@@ -59,8 +60,8 @@ impl ProcessorService {
         self.processors.propose_if(who, command, None, |_| true).await.map(drop)
     }
 
-    /// The running or failed rebuild of a processor that `who` may see. Its message can quote the records of any of its queries, so
-    /// it is only for the user who has started it, and for operators.
+    /// The running or failed rebuild of a processor that `who` may see. Its message can quote the records of any of its
+    /// queries, so it is only for the user who has started it, and for operators.
     pub fn rebuild_status(&self, who: &Principal, name: &ProcessorName) -> Option<RebuildStatus> {
         let image = self.engine.image();
         let rebuild = image.last_rebuild_of(name)?;

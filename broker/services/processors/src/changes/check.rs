@@ -28,9 +28,9 @@ const OUTPUTS_ONLY_WITHOUT_STATE: &str = "only the main steps of a processor wit
 const RULES_ONLY_FOR_PROCESSORS: &str =
     "only the modules of a processor have rules: run this step in a processor, and deliver the records of its sink";
 
-/// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry run needs
-/// no permission for the outputs, so they count as existing if `who` may not see them. So do `new_topics`, which are created together
-/// with the processor.
+/// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry
+/// run needs no permission for the outputs, so they count as existing if `who` may not see them. So do `new_topics`,
+/// which are created together with the processor.
 pub(crate) async fn check(
     engine: &EngineHandle,
     who: &Principal,

@@ -1,10 +1,11 @@
 //! Changes of processors.
 //!
-//! A change is one command to the metadata; then its caller waits until the runners of all live nodes have followed it. Each change
-//! continues if the future of the caller is dropped. What it does after the command may come late, or never.
+//! A change is one command to the metadata; then its caller waits until the runners of all live nodes have followed it.
+//! Each change continues if the future of the caller is dropped. What it does after the command may come late, or
+//! never.
 //!
-//! The stages of a query are paused, resumed, reset, deleted and given to another owner together. Their documents are changed in
-//! `statements`.
+//! The stages of a query are paused, resumed, reset, deleted and given to another owner together. Their documents are
+//! changed in `statements`.
 //!
 //! The changes are in one file because they share the way in which a command is proposed and followed.
 
@@ -248,8 +249,8 @@ impl Processors {
         self.propose_if(who, command, None, |image| stages.iter().all(|stage| is_unchanged(known, image, stage))).await
     }
 
-    /// Notifies the runners of this node. With `retries`, a stage that is as in `known` starts again if it has failed. Returns the
-    /// stages, each with whether that applies to it.
+    /// Notifies the runners of this node. With `retries`, a stage that is as in `known` starts again if it has failed.
+    /// Returns the stages, each with whether that applies to it.
     pub(super) fn notify_stages(
         self: &Arc<Self>,
         known: &Image,
@@ -392,7 +393,8 @@ pub(crate) fn delete_command(known: &Image, name: ProcessorName, keep_state: boo
     Command::ResetPositions { name, reset, with: Some(Box::new(delete)) }.with_result_updates(updates)
 }
 
-/// Ends the tasks of processors that were deleted since `known`, and deletes their positions unless `keep_state` is set.
+/// Ends the tasks of processors that were deleted since `known`, and deletes their positions unless `keep_state` is
+/// set.
 pub(crate) async fn finish_deletion(
     mut processors: Arc<Processors>,
     known: &Image,
@@ -437,7 +439,8 @@ fn refuse_stage(image: &Image, name: &ProcessorName) -> Result<(), ProcessorErro
     }
 }
 
-/// Whether no command has changed a processor between two images. Equal values are not enough: it may have run meanwhile.
+/// Whether no command has changed a processor between two images. Equal values are not enough: it may have run
+/// meanwhile.
 pub(super) fn is_unchanged(known: &Image, now: &Image, name: &ProcessorName) -> bool {
     let [known, now] = [known, now].map(|image| {
         (image.processors.get(name).map(Arc::as_ptr), image.states.get(name).map(Arc::as_ptr), image.reset_epoch(name))

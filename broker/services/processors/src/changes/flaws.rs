@@ -1,5 +1,5 @@
-//! What the creation, the replacement or the reset of a persistent query leaves wrong in its result. The updates are stored in the same
-//! command as the change. Not here: the warnings of readers (`status::omissions`).
+//! What the creation, the replacement or the reset of a persistent query leaves wrong in its result. The updates are
+//! stored in the same command as the change. Not here: the warnings of readers (`status::omissions`).
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,8 @@ struct Target<'a> {
     updates: ResultUpdates,
 }
 
-/// The updates for a statement that creates or replaces a query. `declared` is the new declaration of its result, if it has one.
+/// The updates for a statement that creates or replaces a query. `declared` is the new declaration of its result, if it
+/// has one.
 #[boxed]
 pub async fn statement_updates(
     engine: &EngineHandle,
@@ -146,7 +147,8 @@ pub(crate) fn update_commands(image: &Image, updates: &[(TopicName, ResultUpdate
     known.cloned().map(|(topic, update)| Command::MarkResult { topic, update }).collect()
 }
 
-/// What the author of a change must know about the result of the query with this last stage, when the updates are stored.
+/// What the author of a change must know about the result of the query with this last stage, when the updates are
+/// stored.
 pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName, ResultUpdate)]) -> Vec<String> {
     let Some(QuerySpec { writes: name, .. }) = &last.sql.query else { return Vec::new() };
     let mut flaws: BTreeSet<&Flaw> = image.flaws_of(&last.sink).collect();
@@ -296,7 +298,8 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// The stream gets rows a second time. If it has lost the first ones, the results that are made from it still have them.
+    /// The stream gets rows a second time. If it has lost the first ones, the results that are made from it still have
+    /// them.
     async fn repeat_rows(&mut self) {
         let Self { engine, image, topic, .. } = *self;
         if self.has_rows {

@@ -1,5 +1,5 @@
-//! Where a processor begins: with its first document, and after a reset. With state, each beginning is a new generation of
-//! that state, which fixes the number of its operator tasks.
+//! Where a processor begins: with its first document, and after a reset. With state, each beginning is a new generation
+//! of that state, which fixes the number of its operator tasks.
 
 use std::sync::Arc;
 
@@ -209,8 +209,9 @@ impl Processors {
         Ok(ResetOutcome { tasks: tasks.collect(), discarded_entries: entries.sum(), warnings: Vec::new() })
     }
 
-    /// The start of each partition of the existing sources: the `kept` position, or else `start`, or else that of the document.
-    /// A table begins with its first record. So does the topic of an earlier stage, which has no entries here.
+    /// The start of each partition of the existing sources: the `kept` position, or else `start`, or else that of the
+    /// document. A table begins with its first record. So does the topic of an earlier stage, which has no entries
+    /// here.
     async fn starts(
         &self,
         owner: &Principal,
@@ -275,7 +276,8 @@ fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
     let Some(properties) = properties_of(spec).filter(|properties| properties.routing == Routing::ByGroup) else {
         return false;
     };
-    // SQL decodes keys, so records with different bytes as their key can belong to one group. Only a regroup task can share time.
+    // SQL decodes keys, so records with different bytes as their key can belong to one group. Only a regroup task can
+    // share time.
     if spec.has_sql() || properties.stream_time == StreamTime::Shared {
         return task_count == 1;
     }

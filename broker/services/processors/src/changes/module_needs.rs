@@ -1,5 +1,5 @@
-//! What processors need of a module besides its world and config, when a version is activated or deleted. Not here: the migration of
-//! their state (`version_check`).
+//! What processors need of a module besides its world and config, when a version is activated or deleted. Not here: the
+//! migration of their state (`version_check`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,8 @@ use crate::steps::rules::{RulesEnd, RulesError, RulesReader, WithRules};
 const RULES_READ_TIME_MAX: Duration = Duration::from_secs(30);
 
 impl Processors {
-    /// Rejects a version with which a processor would fail. A processor that also fails with the active version is no obstacle.
+    /// Rejects a version with which a processor would fail. A processor that also fails with the active version is no
+    /// obstacle.
     pub(crate) async fn check_activation(
         &self,
         who: &Principal,
@@ -47,7 +48,8 @@ impl Processors {
         Ok(())
     }
 
-    /// Rejects the deletion of a version whose state a processor has not migrated yet, for example because it is paused.
+    /// Rejects the deletion of a version whose state a processor has not migrated yet, for example because it is
+    /// paused.
     pub(crate) async fn check_deletion(&self, module: &ModuleRef, digest: ModuleDigest) -> Result<(), ModuleError> {
         let image = self.engine.image();
         let mut by = Vec::new();
@@ -112,7 +114,8 @@ impl Processors {
         Ok(())
     }
 
-    /// Starts the version with the present rules, as the processor would. A module gets no rules that the owner may no longer read.
+    /// Starts the version with the present rules, as the processor would. A module gets no rules that the owner may no
+    /// longer read.
     async fn try_rules<E: FromModule + ?Sized>(
         &self,
         processor: &ProcessorImage,

@@ -1,4 +1,5 @@
-//! Compares the documents of a stored query with newly planned ones. The names of the stages and the statement's text do not count.
+//! Compares the documents of a stored query with newly planned ones. The names of the stages and the statement's text
+//! do not count.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! What cannot change while a rebuild runs: its end would undo the change, or give a new query both the old and the new rows.
+//! What cannot change while a rebuild runs: its end would undo the change, or give a new query both the old and the new
+//! rows.
 
 use levada_metadata::{Command, Image, ProcessorSpec, Rebuild, RebuildChange, ResultUpdate};
 use levada_model::{ModuleName, ProcessorName, TopicName};

@@ -1,5 +1,5 @@
-//! What one statement of SQL changes: its topic, its schemas, its declaration and its processors, in one command to the metadata. Not here: what
-//! a statement means, and the permissions for its name (`levada_queries`).
+//! What one statement of SQL changes: its topic, its schemas, its declaration and its processors, in one command to the
+//! metadata. Not here: what a statement means, and the permissions for its name (`levada_queries`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ pub struct StatementChange {
     pub result_updates: Vec<(TopicName, ResultUpdate)>,
     /// A topic that the caller deletes afterwards.
     pub deleted_topic: Option<TopicName>,
-    /// The names that its plan has looked up, in lower case. A change of any other name does not hold it back, because one principal
-    /// could otherwise make the statements of all others start again for ever.
+    /// The names that its plan has looked up, in lower case. A change of any other name does not hold it back, because
+    /// one principal could otherwise make the statements of all others start again for ever.
     pub used_names: BTreeSet<String>,
 }
 

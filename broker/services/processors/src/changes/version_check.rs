@@ -1,5 +1,5 @@
-//! The test whether another version of an aggregator's module can take over the state of a processor. It comes before the version
-//! is activated, or named in a document. Not here: the migration itself (`tasks::operator`).
+//! The test whether another version of an aggregator's module can take over the state of a processor. It comes before
+//! the version is activated, or named in a document. Not here: the migration itself (`tasks::operator`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Converts the operator of a document, with the fields beside it: groups, windows and time. Not here: the field of each kind (`kinds`).
+//! Converts the operator of a document, with the fields beside it: groups, windows and time. Not here: the field of
+//! each kind (`kinds`).
 
 use levada_api::{EmitWord, GroupBy, ProcessorDocument, ProcessorWindow, SinkKeyWord};
 use levada_metadata::{EmitSpec, OperatorSpec, SinkKey, WindowShape, WindowSpec};
@@ -71,7 +72,8 @@ fn check_combination(document: &ProcessorDocument, fields: &[&dyn KindField], er
     }
 }
 
-/// Checks the names that sources have, and that no two sources share a name. A source without one has the name of its topic.
+/// Checks the names that sources have, and that no two sources share a name. A source without one has the name of its
+/// topic.
 fn check_source_names(document: &ProcessorDocument, errors: &mut Errors) {
     for (index, source) in document.sources.iter().enumerate() {
         let Some(name) = &source.name else { continue };

@@ -1,6 +1,8 @@
-//! The permissions that a processor's document needs. A processor has those that its owner has now, found by the owner's name.
+//! The permissions that a processor's document needs. A processor has those that its owner has now, found by the
+//! owner's name.
 //!
-//! The stages of a query use the topics between them without a grant. Each needs to read all sources of the query instead.
+//! The stages of a query use the topics between them without a grant. Each needs to read all sources of the query
+//! instead.
 
 use std::sync::Arc;
 
@@ -25,7 +27,8 @@ pub(crate) fn check_inputs(spec: &ProcessorSpec, check: Check<'_>) -> Result<(),
     spec.modules().try_for_each(|module| check(Operation::Read, Resource::Module(&module.name)))
 }
 
-/// Checks an attempt to store a document in place of the processor `old`. The caller and the owner both need all its permissions.
+/// Checks an attempt to store a document in place of the processor `old`. The caller and the owner both need all its
+/// permissions.
 pub(crate) fn authorize_put(
     engine: &EngineHandle,
     who: &Principal,

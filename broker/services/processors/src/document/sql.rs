@@ -1,4 +1,5 @@
-//! Converts the fields of a document that have SQL, and reads them again. Not here: the field of its operator (`kinds`).
+//! Converts the fields of a document that have SQL, and reads them again. Not here: the field of its operator
+//! (`kinds`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorTime, RowKindWord, SinkRow};
 use levada_metadata::{AfterSpec, DocumentFeature, InputSpec, ProcessorSpec, SqlSpec};

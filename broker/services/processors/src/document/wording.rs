@@ -1,9 +1,10 @@
-//! Messages in the words of the user's interface. Tasks use those of a document, and findings are stored with them. A user of SQL
-//! has written no document, so the messages of a query get the words of SQL when they are shown.
+//! Messages in the words of the user's interface. Tasks use those of a document, and findings are stored with them. A
+//! user of SQL has written no document, so the messages of a query get the words of SQL when they are shown.
 
 use levada_metadata::ProcessorSpec;
 
-/// Each phrase about a document or a processor, and the same about a query. A single word could be the name of a column.
+/// Each phrase about a document or a processor, and the same about a query. A single word could be the name of a
+/// column.
 const SQL_PHRASES: [(&str, &str); 9] = [
     ("raise grace_ms", "raise GRACE PERIOD"),
     ("set shared_time or idle_ms", "set SHARED_TIME or IDLE"),

@@ -1,5 +1,6 @@
-//! Explains a window: it reads the records between the window's offsets again, lists those that belong to it, and computes its
-//! value once more. It uses the present steps, modules and rules, so the values can differ after a change of them.
+//! Explains a window: it reads the records between the window's offsets again, lists those that belong to it, and
+//! computes its value once more. It uses the present steps, modules and rules, so the values can differ after a change
+//! of them.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ struct Replay {
     explanation: Explanation,
 }
 
-/// Explains the committed value of the window with this start. Of two sessions with the same start, it takes the later one.
+/// Explains the committed value of the window with this start. Of two sessions with the same start, it takes the later
+/// one.
 pub(crate) async fn explain_window(
     engine: &EngineHandle,
     processors: &Processors,
@@ -153,7 +155,8 @@ impl Replay {
     }
 }
 
-/// The versions that a task used for a range of offsets, and the aggregator that computes the value now. Each one is listed once.
+/// The versions that a task used for a range of offsets, and the aggregator that computes the value now. Each one is
+/// listed once.
 fn modules_between(used: &[UsedModule], offsets: RangeInclusive<Offset>) -> Vec<(ModuleName, ModuleDigest)> {
     let mut modules = Vec::new();
     for (index, version) in used.iter().enumerate() {

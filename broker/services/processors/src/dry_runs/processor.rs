@@ -1,6 +1,7 @@
-//! Dry runs of processors' documents on stored records. They run [in memory](MemoryRun), as queries do. There are as many operators
-//! as a new processor has tasks, and they get the records in the order in which a regroup task writes them. So the same records are
-//! late. `idle_ms` has no effect here, and the wall clock does not jump to the present: only records and `until` move stream time.
+//! Dry runs of processors' documents on stored records. They run [in memory](MemoryRun), as queries do. There are as
+//! many operators as a new processor has tasks, and they get the records in the order in which a regroup task writes
+//! them. So the same records are late. `idle_ms` has no effect here, and the wall clock does not jump to the present:
+//! only records and `until` move stream time.
 
 use levada_api::RulesByTopic;
 use levada_engine::{EngineHandle, FetchError, ModuleUser};
@@ -35,7 +36,8 @@ pub(crate) struct Span {
     pub(crate) until: Option<Timestamp>,
 }
 
-/// Runs a document that was checked. A document to compare with gets the same records, and today's rules without the changes.
+/// Runs a document that was checked. A document to compare with gets the same records, and today's rules without the
+/// changes.
 pub(crate) async fn dry_run_processor(
     engine: &EngineHandle,
     slices: &Slices,

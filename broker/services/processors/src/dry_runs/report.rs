@@ -108,7 +108,8 @@ impl Report {
         logs.extend(page.lines.into_iter().map(|line| (module.clone(), line.level, line.message)));
     }
 
-    /// The result with only the rows whose timestamp, record or output differs in `other`. The sinks may be different topics.
+    /// The result with only the rows whose timestamp, record or output differs in `other`. The sinks may be different
+    /// topics.
     pub(super) fn compare(mut self, mut other: Self) -> ProcessorDryRun {
         let mut pairs: BTreeMap<(RowId, usize), [Option<DryRunRow>; 2]> = BTreeMap::new();
         for (side, report) in [&mut self, &mut other].into_iter().enumerate() {

@@ -1,5 +1,5 @@
-//! Gives the modules of a document their rules for one run in memory: today's rules, perhaps with changes to try. The rules become
-//! part of the configs, so they stay the same during the run.
+//! Gives the modules of a document their rules for one run in memory: today's rules, perhaps with changes to try. The
+//! rules become part of the configs, so they stay the same during the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ struct RunRules<'a> {
 }
 
 impl Documents {
-    /// Gives `compared` today's rules, and `tried` the same rules after the changes. The changes may mend rules that cannot be used
-    /// today. The caller has checked that `who` may read the rules.
+    /// Gives `compared` today's rules, and `tried` the same rules after the changes. The changes may mend rules that
+    /// cannot be used today. The caller has checked that `who` may read the rules.
     pub(super) async fn with_rules(
         engine: &EngineHandle,
         who: &Principal,

@@ -1,5 +1,5 @@
-//! The memory of all dry runs together. Each one has limits for its input, its windows and its results, so a limit for their
-//! number is a limit for their memory.
+//! The memory of all dry runs together. Each one has limits for its input, its windows and its results, so a limit for
+//! their number is a limit for their memory.
 
 use std::time::Duration;
 

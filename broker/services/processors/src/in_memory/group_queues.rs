@@ -1,5 +1,5 @@
-//! The rows that wait for the groups of a query's `GROUP BY`, with a queue for each input. They are merged as all other outputs
-//! are, because some aggregates depend on the order. Not here: the groups (`groups`).
+//! The rows that wait for the groups of a query's `GROUP BY`, with a queue for each input. They are merged as all other
+//! outputs are, because some aggregates depend on the order. Not here: the groups (`groups`).
 
 use std::ops::Range;
 use std::sync::Arc;

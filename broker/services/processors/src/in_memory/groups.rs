@@ -1,5 +1,5 @@
-//! The groups of a query's `GROUP BY` without a window. Nothing is undone or stored, so their accumulators need no encoding, and
-//! a record costs one look-up in a hash table. Not here: the order of the rows (`group_queues`).
+//! The groups of a query's `GROUP BY` without a window. Nothing is undone or stored, so their accumulators need no
+//! encoding, and a record costs one look-up in a hash table. Not here: the order of the rows (`group_queues`).
 
 mod changes;
 mod kept;
@@ -101,8 +101,8 @@ impl Groups {
         }
     }
 
-    /// As [`add`](Self::add), after the groups have given their rows: each row also gives the change of its group. It takes only the
-    /// first rows if their changes are large, and notes their number in the outcome.
+    /// As [`add`](Self::add), after the groups have given their rows: each row also gives the change of its group. It
+    /// takes only the first rows if their changes are large, and notes their number in the outcome.
     pub(super) fn change<'a>(
         &mut self,
         sql: &SqlAggregator,
@@ -174,8 +174,8 @@ impl Groups {
         added
     }
 
-    /// Finds the groups of most rows, and brings them into the CPU's cache. A look-up reads three places of memory, each after the
-    /// one before. In stages, the CPU waits for those of all rows at the same time.
+    /// Finds the groups of most rows, and brings them into the CPU's cache. A look-up reads three places of memory,
+    /// each after the one before. In stages, the CPU waits for those of all rows at the same time.
     fn find_ahead(&self, rows: &[KeyedRow<'_>]) -> [Option<usize>; ROWS_AHEAD] {
         let mut hashes = [0; ROWS_AHEAD];
         let mut places = [None; ROWS_AHEAD];

@@ -1,4 +1,5 @@
-//! The outputs of the steps on their way to the operator of a run in memory: a queue for each input, and their merge by time.
+//! The outputs of the steps on their way to the operator of a run in memory: a queue for each input, and their merge by
+//! time.
 
 use std::sync::Arc;
 

@@ -51,7 +51,8 @@ impl MemoryRun {
         counts.skipped + counts.errors
     }
 
-    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and one record.
+    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and
+    /// one record.
     pub fn warnings(&self) -> Vec<(String, String)> {
         let mut warnings = Vec::new();
         if self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_passed_writer()) {

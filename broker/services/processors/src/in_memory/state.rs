@@ -37,7 +37,8 @@ pub(super) struct State {
     merged: Merged,
     size: SliceSize,
     pub(super) clock: StageClock<Instant>,
-    /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no result.
+    /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no
+    /// result.
     pub(super) held_bytes_max: usize,
     /// The present at the start of the round, if event times may be [those of pages](crate::PageTimes).
     pub(super) page_times_max: Option<Timestamp>,
@@ -84,7 +85,8 @@ impl State {
         }
     }
 
-    /// Whether the next job is too little work for a slice. The state of a table computes nothing, so its work follows from the outputs.
+    /// Whether the next job is too little work for a slice. The state of a table computes nothing, so its work follows
+    /// from the outputs.
     pub(super) fn has_brief_job(&self) -> bool {
         matches!(self.operator_plan.options, OperatorOptions::Table { .. })
             && self.waiting_bytes() <= 2 * BRIEF_BYTES_MAX

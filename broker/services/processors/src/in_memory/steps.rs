@@ -58,7 +58,8 @@ impl Steps {
         self.size.0
     }
 
-    /// Takes the first records of the batches, perhaps none, and runs the steps. After an error, the batches are unchanged.
+    /// Takes the first records of the batches, perhaps none, and runs the steps. After an error, the batches are
+    /// unchanged.
     pub(crate) async fn run_next(
         &mut self,
         slices: &Slices,

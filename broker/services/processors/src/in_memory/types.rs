@@ -16,7 +16,8 @@ pub enum RunMode {
         /// Whether an aggregate without records has a row.
         has_one_row: bool,
     },
-    /// Any number of rounds. After the first one, a running aggregate or a join of tables gives its current rows, and then changes.
+    /// Any number of rounds. After the first one, a running aggregate or a join of tables gives its current rows, and
+    /// then changes.
     Push,
     /// One round, with the rows that a new processor would write. Its modules have their own instances.
     DryRun {

@@ -1,5 +1,5 @@
-//! The field `aggregate`, and what its three kinds share: a built-in aggregate (`built_in`), a module (`module`) and the aggregates
-//! of SQL (`sql_aggregate`).
+//! The field `aggregate`, and what its three kinds share: a built-in aggregate (`built_in`), a module (`module`) and
+//! the aggregates of SQL (`sql_aggregate`).
 
 use levada_api::{ProcessorAggregate, ProcessorDocument, SqlAggregate};
 use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape};

@@ -24,7 +24,8 @@ pub(crate) trait KindField {
     /// The form that the metadata store; none if an error was added.
     fn convert(&self, document: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorKind>;
 
-    /// What the state depends on, besides the fields that the metadata compare themselves. The list is stored, so its order must stay.
+    /// What the state depends on, besides the fields that the metadata compare themselves. The list is stored, so its
+    /// order must stay.
     fn fixed_parts(&self, document: &ProcessorDocument) -> Vec<FixedPart>;
 }
 

@@ -1,5 +1,5 @@
-//! The properties in which kinds of operators differ. Tasks and runs in memory decide by these properties. Only code that needs a
-//! part of one kind, such as the sides of a join or the pointer of a sum, asks for the kind.
+//! The properties in which kinds of operators differ. Tasks and runs in memory decide by these properties. Only code
+//! that needs a part of one kind, such as the sides of a join or the pointer of a sum, asks for the kind.
 
 use levada_metadata::OperatorSpec;
 
@@ -7,14 +7,16 @@ use levada_metadata::OperatorSpec;
 #[derive(Clone, Copy)]
 pub(crate) struct OperatorProperties {
     pub(crate) input: OperatorInput,
-    /// For the time of a record that has its group. The sides of a join and the rows of a table get theirs in the steps before.
+    /// For the time of a record that has its group. The sides of a join and the rows of a table get theirs in the steps
+    /// before.
     pub(crate) time_use: TimeUse,
     pub(crate) routing: Routing,
     pub(crate) stream_time: StreamTime,
     /// Whether it reads in rounds, each of which waits for the processors that write its sources.
     pub(crate) has_rounds: bool,
     pub(crate) results: ResultMeaning,
-    /// Whether users can read the entries of its state. Regrouped records then name the versions of their steps' modules.
+    /// Whether users can read the entries of its state. Regrouped records then name the versions of their steps'
+    /// modules.
     pub(crate) has_entries: bool,
     /// Whether a push query gets one row for each key of the history, and then the changes.
     pub(crate) collects_history: bool,
@@ -66,9 +68,11 @@ pub(crate) enum StreamTime {
     Closes,
     /// Some rows appear only when stream time advances.
     GivesRows,
-    /// As [`GivesRows`](Self::GivesRows). The records of each task advance the stream time of all tasks, through a regroup task.
+    /// As [`GivesRows`](Self::GivesRows). The records of each task advance the stream time of all tasks, through a
+    /// regroup task.
     Shared,
-    /// As [`GivesRows`](Self::GivesRows). When all stored records are read, stream time is the present, and never later.
+    /// As [`GivesRows`](Self::GivesRows). When all stored records are read, stream time is the present, and never
+    /// later.
     WallClock,
 }
 

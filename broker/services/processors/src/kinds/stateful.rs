@@ -1,5 +1,5 @@
-//! A stateful module: it has a state and a timer for each group key, and emits records. Not here: how it gets its events
-//! (`levada_streams`), and how its records are stored (`tasks::operator`).
+//! A stateful module: it has a state and a timer for each group key, and emits records. Not here: how it gets its
+//! events (`levada_streams`), and how its records are stored (`tasks::operator`).
 
 use levada_api::{ClockWord, ProcessorDocument, ProcessorStateful};
 use levada_extension::TopicAliases;

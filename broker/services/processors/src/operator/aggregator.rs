@@ -1,5 +1,5 @@
-//! The aggregator of a document: a built-in one, a module, or the aggregates of an SQL query, which may call a module. A stateful
-//! module stands in the same place.
+//! The aggregator of a document: a built-in one, a module, or the aggregates of an SQL query, which may call a module.
+//! A stateful module stands in the same place.
 
 use std::sync::{Arc, OnceLock};
 
@@ -126,7 +126,8 @@ impl AggregatorSource {
         Ok(loaded)
     }
 
-    /// The aggregator with a new instance of this version of its module. Only a stateful module can get another config. Blocks.
+    /// The aggregator with a new instance of this version of its module. Only a stateful module can get another config.
+    /// Blocks.
     pub(crate) fn with_version(
         &self,
         version: &dyn ModuleVersion,
@@ -150,7 +151,8 @@ impl AggregatorSource {
         if let Some(SqlPlan::Aggregates(plan)) = &self.plan { Some(plan) } else { None }
     }
 
-    /// Prepares it for queries of the state. Those of a stateful module make no call, so they need not wait for the host.
+    /// Prepares it for queries of the state. Those of a stateful module make no call, so they need not wait for the
+    /// host.
     pub(crate) fn keep_only_for_queries(&mut self) {
         self.module.take_if(|module| matches!(**module, OperatorModule::Stateful(..)));
     }
@@ -196,7 +198,8 @@ impl LoadedAggregator {
         self.version.as_ref().map(|(version, _)| version)
     }
 
-    /// The same with the current rules of its module. Before this call they are empty, which is enough to read or test the state.
+    /// The same with the current rules of its module. Before this call they are empty, which is enough to read or test
+    /// the state.
     pub(crate) async fn with_current_rules(mut self, engine: &EngineHandle) -> Result<Self, RulesError> {
         if let (Some(rules), Some((version, user))) = (&self.source.rules, &self.version) {
             self.with_rules = Some(Box::pin(rules.current(engine, user, version, self.trial.as_deref())).await?);
@@ -256,8 +259,8 @@ impl LoadedAggregator {
         }
     }
 
-    /// Counts the expressions that have failed since the last call. `used` has the outputs that the operator has taken. Without any,
-    /// a warning names the record `last`.
+    /// Counts the expressions that have failed since the last call. `used` has the outputs that the operator has taken.
+    /// Without any, a warning names the record `last`.
     pub(crate) fn count_faults(&self, used: &[Output], last: &RecordLocation, locate: Locate<'_>, counts: &mut Counts) {
         let of_over = self.over.get().map(|over| over.take_faults());
         let Some(faults) = of_over.or_else(|| self.sql().map(SqlAggregator::take_faults)) else { return };

@@ -1,4 +1,5 @@
-//! The records that a stateful module emits, for a task and for a dry run. Not here: how they are stored (`tasks::operator`).
+//! The records that a stateful module emits, for a task and for a dry run. Not here: how they are stored
+//! (`tasks::operator`).
 
 use levada_engine::{RecordLocation, keep_stored};
 use levada_metadata::ProcessorSpec;

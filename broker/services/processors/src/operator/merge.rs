@@ -60,8 +60,9 @@ impl<T: Queued> Queue<T> {
     }
 }
 
-/// Takes records in the order of time, until a partition must be read again. With equal times, the right side of a join is first.
-/// `take` gets the index of a queue, and the outputs of one input. Returns whether a record waits for the next round.
+/// Takes records in the order of time, until a partition must be read again. With equal times, the right side of a join
+/// is first. `take` gets the index of a queue, and the outputs of one input. Returns whether a record waits for the
+/// next round.
 pub(crate) fn merge_by_time<T: Queued>(queues: &mut [Queue<T>], take: &mut dyn FnMut(usize, &[T])) -> bool {
     let mut heads: BinaryHeap<_> = queues.iter().enumerate().filter_map(|(index, queue)| queue.head(index)).collect();
     let mut is_blocked = false;

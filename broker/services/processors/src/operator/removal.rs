@@ -46,7 +46,8 @@ pub(crate) async fn lacks_remove(
     }
 }
 
-/// Removes a row from a new accumulator. A call without rows shows nothing, because the SDKs look for `remove` only when they have one.
+/// Removes a row from a new accumulator. A call without rows shows nothing, because the SDKs look for `remove` only
+/// when they have one.
 fn remove_null(aggregator: &dyn Aggregator, topic: TopicName, moment: Moment) -> Result<(), ModuleCallError> {
     let record = Record { value: Some(Bytes::from_static(b"null")), ..Record::default() };
     let section = CallSection::unstored(topic, PartitionIndex(0), &[(moment.time, record)]);

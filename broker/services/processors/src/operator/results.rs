@@ -1,5 +1,5 @@
-//! The results of an operator as records: the rows of an aggregate, joined rows, and the changes of a table. Not here: the steps
-//! that follow (`pipeline`), and how they are stored (`tasks::operator`).
+//! The results of an operator as records: the rows of an aggregate, joined rows, and the changes of a table. Not here:
+//! the steps that follow (`pipeline`), and how they are stored (`tasks::operator`).
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, SectionWriter};

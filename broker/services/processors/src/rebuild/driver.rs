@@ -1,5 +1,5 @@
-//! Takes the steps of a rebuild. Each node has a driver for it, which works while its node is the controller. Each step can be
-//! repeated from its start, so a driver needs nothing from the one before it.
+//! Takes the steps of a rebuild. Each node has a driver for it, which works while its node is the controller. Each step
+//! can be repeated from its start, so a driver needs nothing from the one before it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -148,7 +148,8 @@ impl Driver {
     /// Waits for the shadows, judges their rows, and returns the topics that lack records.
     async fn build(&self, rebuild: &Rebuild) -> Result<Vec<TopicName>, Halt> {
         let mut report_at = Instant::now() + REPORT_INTERVAL;
-        // The second round has the records that arrived during the first. So little is left for the time in which readers wait.
+        // The second round has the records that arrived during the first. So little is left for the time in which
+        // readers wait.
         for _ in 0..2 {
             let mut wait = wait_for_shadows(rebuild);
             let mut backoff = CHECK_BACKOFF;

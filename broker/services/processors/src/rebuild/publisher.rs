@@ -1,7 +1,9 @@
-//! Copies the rows of the hidden topics to the real ones, and moves the positions of the shadows with them. All tasks are stopped.
+//! Copies the rows of the hidden topics to the real ones, and moves the positions of the shadows with them. All tasks
+//! are stopped.
 //!
-//! A *cut* is an offset of a hidden partition at which a shadow has stopped, or the end. The publisher notes the real offset of each
-//! cut. It commits these notes with the rows, so the next publisher continues where this one has stopped.
+//! A *cut* is an offset of a hidden partition at which a shadow has stopped, or the end. The publisher notes the real
+//! offset of each cut. It commits these notes with the rows, so the next publisher continues where this one has
+//! stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -63,7 +65,8 @@ struct Target<'a> {
 struct Progress {
     /// The real offset after the old rows.
     old_end: Offset,
-    /// Whether another writer has added to the old rows, or the hidden partition is damaged. After the publishing, no record shows that.
+    /// Whether another writer has added to the old rows, or the hidden partition is damaged. After the publishing, no
+    /// record shows that.
     lacks_records: bool,
     /// The next hidden offset to copy.
     next: Offset,
@@ -189,7 +192,8 @@ impl<'a> Publisher<'a> {
         })
     }
 
-    /// A table gets its differences up to the first cut. All later records are copied, because a shadow still needs them.
+    /// A table gets its differences up to the first cut. All later records are copied, because a shadow still needs
+    /// them.
     async fn publish_partition(
         &mut self,
         result: &RebuiltResult,

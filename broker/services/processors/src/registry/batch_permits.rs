@@ -1,7 +1,7 @@
 //! How many batches the processors of a node work on at once. The limits bound their memory.
 //!
-//! A task keeps its permit while it waits for a module, which may loop. So processors without modules have a pool of their own, and
-//! one batch of each processor with modules needs no permit that the further batches of others can take.
+//! A task keeps its permit while it waits for a module, which may loop. So processors without modules have a pool of
+//! their own, and one batch of each processor with modules needs no permit that the further batches of others can take.
 
 use std::sync::Arc;
 

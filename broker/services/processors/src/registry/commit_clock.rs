@@ -1,5 +1,5 @@
-//! The moments at which the tasks of a node commit together, and the node's budget for early commits. Not here: which moment a task
-//! takes (`tasks::task::commit_pace`).
+//! The moments at which the tasks of a node commit together, and the node's budget for early commits. Not here: which
+//! moment a task takes (`tasks::task::commit_pace`).
 
 use std::sync::OnceLock;
 use std::time::Duration;

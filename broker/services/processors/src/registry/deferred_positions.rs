@@ -1,5 +1,5 @@
-//! Lets a request make the tasks of a processor commit their deferred positions. Not here: when a task defers its position
-//! (`tasks::task::commit_pace`).
+//! Lets a request make the tasks of a processor commit their deferred positions. Not here: when a task defers its
+//! position (`tasks::task::commit_pace`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Lets a backup hold the tasks of this node for a moment, and keep what it needs until it is stored.
 //!
-//! A task *works* from its first write up to its commit. A hold makes the tasks commit and wait. When none works any more, the hold
-//! *closes*: no task can begin to work. Not here: the steps of a backup, and their time limits (`backups`).
+//! A task *works* from its first write up to its commit. A hold makes the tasks commit and wait. When none works any
+//! more, the hold *closes*: no task can begin to work. Not here: the steps of a backup, and their time limits
+//! (`backups`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -25,7 +26,8 @@ pub(crate) struct Holds {
     is_holding: WatchedValue<bool>,
 }
 
-/// Says that a task has fenced its predecessors, and knows the outcome of all its transactions. Without a task, it stands for a deletion.
+/// Says that a task has fenced its predecessors, and knows the outcome of all its transactions. Without a task, it
+/// stands for a deletion.
 pub(crate) struct Ticket {
     holds: Arc<Holds>,
     number: u64,
@@ -141,8 +143,8 @@ impl Ticket {
         self.is_working
     }
 
-    /// Comes before each write. It waits while a hold is closed, but not before: the task may have permits that a working task
-    /// needs for its commit.
+    /// Comes before each write. It waits while a hold is closed, but not before: the task may have permits that a
+    /// working task needs for its commit.
     pub(crate) async fn begin_work(&mut self) {
         let state = &self.holds.state;
         let number = self.number;

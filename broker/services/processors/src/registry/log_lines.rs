@@ -1,4 +1,5 @@
-//! The log of a processor: its newest lines, in memory. It is for people; counts and dead letters are the durable record.
+//! The log of a processor: its newest lines, in memory. It is for people; counts and dead letters are the durable
+//! record.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The processors on this node: their runners, and what all their tasks share. Not here: how runners start (`runner::follow`).
+//! The processors on this node: their runners, and what all their tasks share. Not here: how runners start
+//! (`runner::follow`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -166,8 +167,8 @@ impl Processors {
         shadow.map(|running| running.control.clone())
     }
 
-    /// Removes the runner of a processor that was deleted; called by the runner before it ends. Returns false if the processor
-    /// was created again: then the runner must continue.
+    /// Removes the runner of a processor that was deleted; called by the runner before it ends. Returns false if the
+    /// processor was created again: then the runner must continue.
     pub(crate) fn remove(&self, name: &ProcessorName) -> bool {
         let mut registry = self.registry.lock();
         let is_deleted = !self.engine.image().processors.contains_key(name);

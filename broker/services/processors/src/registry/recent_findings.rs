@@ -1,4 +1,5 @@
-//! The findings of each processor as its coordinator last reported them, and the faults that the statement of a query shows.
+//! The findings of each processor as its coordinator last reported them, and the faults that the statement of a query
+//! shows.
 //! Not here: who asks, and when (`status::omissions`).
 
 use std::collections::BTreeMap;

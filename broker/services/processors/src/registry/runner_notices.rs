@@ -1,5 +1,5 @@
-//! What the runners of one processor on different nodes report to each other. Not here: its document and whether it is paused,
-//! which the metadata deliver.
+//! What the runners of one processor on different nodes report to each other. Not here: its document and whether it is
+//! paused, which the metadata deliver.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,8 +66,8 @@ impl NotifyRunner {
 }
 
 impl Processors {
-    /// Makes the runners match the metadata. Returns the change that the runner of this processor has to follow; none if it has
-    /// ended. With `retries`, a processor that has failed starts again, although it was not changed.
+    /// Makes the runners match the metadata. Returns the change that the runner of this processor has to follow; none
+    /// if it has ended. With `retries`, a processor that has failed starts again, although it was not changed.
     pub(crate) fn notify(self: &Arc<Self>, name: &ProcessorName, retries: bool) -> Option<(Arc<Control>, u64)> {
         self.follow_image();
         let control = self.control(name)?;
@@ -101,8 +101,8 @@ impl Processors {
     }
 }
 
-/// Notifies the runners of all live nodes, and waits until their tasks have followed. With `retries`, failed tasks of the other nodes
-/// start again. Keeps no engine alive while it waits for this node's tasks.
+/// Notifies the runners of all live nodes, and waits until their tasks have followed. With `retries`, failed tasks of
+/// the other nodes start again. Keeps no engine alive while it waits for this node's tasks.
 pub(crate) async fn followed(
     mut processors: Arc<Processors>,
     name: ProcessorName,

@@ -11,8 +11,9 @@ use crate::registry::control::Control;
 use crate::registry::processors::{Processors, Running};
 
 impl Processors {
-    /// Makes the runners match the metadata, if there is a runtime: starts the missing ones, and notifies those whose processor
-    /// was changed, moved or deleted, and all if the permissions have changed. Returns true, since runners retry by themselves.
+    /// Makes the runners match the metadata, if there is a runtime: starts the missing ones, and notifies those whose
+    /// processor was changed, moved or deleted, and all if the permissions have changed. Returns true, since runners
+    /// retry by themselves.
     pub(crate) fn follow_image(self: &Arc<Self>) -> bool {
         let mut registry = self.registry.lock();
         let Ok(runtime) = Handle::try_current() else { return true };

@@ -1,4 +1,5 @@
-//! What this node does for the windows of each task, beside running the task: it is a standby, frees their memory, or drops them.
+//! What this node does for the windows of each task, beside running the task: it is a standby, frees their memory, or
+//! drops them.
 
 use std::sync::{Arc, Weak};
 

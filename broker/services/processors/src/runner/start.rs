@@ -1,6 +1,6 @@
-//! Which tasks a processor has. Without an aggregate: one for each partition of its sources. With one: a fixed number of window
-//! tasks, and a regroup task before them unless each group is in the right partition of the source. A materialized view
-//! has one.
+//! Which tasks a processor has. Without an aggregate: one for each partition of its sources. With one: a fixed number
+//! of window tasks, and a regroup task before them unless each group is in the right partition of the source. A
+//! materialized view has one.
 
 use std::sync::Arc;
 
@@ -89,7 +89,8 @@ impl Runner {
         runs_here(processors, definition, definition.reader_of(partition)) && !self.running.contains(&partition)
     }
 
-    /// Aborts the transactions that a dead node has left of tasks that do not run, so that no reader waits for their timeout.
+    /// Aborts the transactions that a dead node has left of tasks that do not run, so that no reader waits for their
+    /// timeout.
     async fn fence_stopped(&mut self, processors: &Processors, definition: &Definition) -> Result<(), Halt> {
         if processors.engine.image().was_always_alone() {
             return Ok(());
@@ -226,8 +227,8 @@ impl Runner {
         Ok(stores)
     }
 
-    /// Changes to regrouped records. One command stops the operator tasks of all nodes. Then the node of the first task fences them,
-    /// and a second command stores their positions, at which the regroup task begins.
+    /// Changes to regrouped records. One command stops the operator tasks of all nodes. Then the node of the first task
+    /// fences them, and a second command stores their positions, at which the regroup task begins.
     async fn regroup(
         &mut self,
         processors: &Arc<Processors>,

@@ -1,7 +1,8 @@
-//! When the state of a task or a standby leaves memory, and when its file gets a checkpoint. Not here: how much memory each may
-//! keep (`memory`), and what a checkpoint writes (`levada_streams`).
+//! When the state of a task or a standby leaves memory, and when its file gets a checkpoint. Not here: how much memory
+//! each may keep (`memory`), and what a checkpoint writes (`levada_streams`).
 //!
-//! A checkpoint takes seconds. So it never runs beside uncommitted changes, whose transaction would keep readers of the sink waiting.
+//! A checkpoint takes seconds. So it never runs beside uncommitted changes, whose transaction would keep readers of the
+//! sink waiting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,8 +43,8 @@ impl Store {
     /// Frees the memory that it must give up, and writes a checkpoint if one is due.
     ///
     /// # Errors
-    /// [`Halt::Restart`] if the file has failed before, so that the state must be restored. [`Halt::Backoff`] for a new failure,
-    /// and if the disk has no room.
+    /// [`Halt::Restart`] if the file has failed before, so that the state must be restored. [`Halt::Backoff`] for a new
+    /// failure, and if the disk has no room.
     pub(crate) async fn tidy(self: &Arc<Self>, engine: &EngineHandle, load: Load) -> Result<Rest, Halt> {
         let Some(mut state) = self.lock_any().await else { return Ok(Rest::Nothing) };
         if let Some(error) = state.operator.file_failure() {

@@ -1,5 +1,5 @@
-//! The folder with the state files of a node, one for each task or standby whose state does not fit into memory. Not here: when a
-//! file is written (`checkpoints`), and what it contains (`levada_streams`).
+//! The folder with the state files of a node, one for each task or standby whose state does not fit into memory. Not
+//! here: when a file is written (`checkpoints`), and what it contains (`levada_streams`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -59,7 +59,8 @@ impl StateFiles {
         Ok(self.note_open(log, file))
     }
 
-    /// Checks that the disk has room for a checkpoint of about this size. One that fills the disk would stop the whole node.
+    /// Checks that the disk has room for a checkpoint of about this size. One that fills the disk would stop the whole
+    /// node.
     pub(super) fn check_room(&self, engine: &EngineHandle, bytes: u64) -> Result<(), FileError> {
         let space = self.storage.space(self.folder.parent().expect("it is in the data directory"));
         let is_too_small = space.is_ok_and(|space| space.total_bytes > 0 && space.free_bytes < bytes);
@@ -71,8 +72,8 @@ impl StateFiles {
         remove_file(&*self.storage, &self.folder.join(name_of(log)));
     }
 
-    /// Removes the files that no task or standby of this node can need. A replica that is not in sync keeps its file, since each
-    /// replica is out of sync after a restart.
+    /// Removes the files that no task or standby of this node can need. A replica that is not in sync keeps its file,
+    /// since each replica is out of sync after a restart.
     pub(crate) fn remove_unused(&self, engine: &EngineHandle) {
         let mut names: BTreeSet<_> = self.storage.list(&self.folder).unwrap_or_default().into_iter().collect();
         names.retain(|name| name.ends_with(EXTENSION));

@@ -1,8 +1,9 @@
-//! The limit for the memory of all windows of a node, and who must give up memory near it. Not here: how (`checkpoints`).
+//! The limit for the memory of all windows of a node, and who must give up memory near it. Not here: how
+//! (`checkpoints`).
 //!
-//! Each owner has an equal share, which its processors divide, and their tasks divide that again. Near the limit, a task frees what
-//! it uses above its share. Standbys have no share: they use what the tasks leave. Turns and uncommitted changes cannot be freed, so
-//! each has a small part of the limit.
+//! Each owner has an equal share, which its processors divide, and their tasks divide that again. Near the limit, a
+//! task frees what it uses above its share. Standbys have no share: they use what the tasks leave. Turns and
+//! uncommitted changes cannot be freed, so each has a small part of the limit.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,8 +26,8 @@ const SHORT_PERCENT: u64 = 70;
 const TARGET_PERCENT: u64 = 60;
 /// The part of the limit by which the standbys together size their checkpoints and caches.
 const STANDBYS_PERCENT: u64 = 30;
-/// Below the limit, the change log must have grown by this part of the memory that a checkpoint frees. Above the limit, even a
-/// checkpoint is due that mostly writes unchanged parts again.
+/// Below the limit, the change log must have grown by this part of the memory that a checkpoint frees. Above the limit,
+/// even a checkpoint is due that mostly writes unchanged parts again.
 const CHANGED_DIVISOR: u64 = 16;
 /// The change log after a checkpoint stays below this part of the limit.
 const UNSAVED_LOG_DIVISOR: u64 = 4;
@@ -109,15 +110,16 @@ impl MemoryShare {
         Self { all, owner, tasks: Total::default(), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
     }
 
-    /// The number of changed windows at which a turn ends. Large turns are faster, so few tasks divide all permits among them.
+    /// The number of changed windows at which a turn ends. Large turns are faster, so few tasks divide all permits
+    /// among them.
     pub(crate) fn turn_windows_max(&self) -> usize {
         let tasks = usize::try_from(self.tasks.count()).unwrap_or(usize::MAX).clamp(1, PROCESSOR_BATCHES_EACH_MAX);
         let windows = self.all.windows_per_permit().saturating_mul(PROCESSOR_BATCHES_EACH_MAX / tasks);
         windows.clamp(TURN_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
     }
 
-    /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than their
-    /// part, fewer tasks take turns at once.
+    /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than
+    /// their part, fewer tasks take turns at once.
     pub(crate) async fn reserve_turn(&self, windows: Windows) -> SemaphorePermit<'_> {
         let of_record = match windows {
             Windows::None | Windows::Session { .. } | Windows::Timers { .. } => 1,
@@ -184,8 +186,9 @@ impl MemoryUse {
         }
     }
 
-    /// Whether memory is worth a checkpoint that frees `unsaved_bytes`, after `log_bytes` of changes. A checkpoint writes about a
-    /// page for each key, so it must be large. It also writes whole groups: one huge group must not cause one after each commit.
+    /// Whether memory is worth a checkpoint that frees `unsaved_bytes`, after `log_bytes` of changes. A checkpoint
+    /// writes about a page for each key, so it must be large. It also writes whole groups: one huge group must not
+    /// cause one after each commit.
     pub(super) fn needs_checkpoint(&self, unsaved_bytes: u64, log_bytes: u64, group_bytes: u64) -> bool {
         let is_above_limit = self.share.all.used_bytes() >= self.limit_with(group_bytes);
         self.excess_bytes() > 0
@@ -215,8 +218,8 @@ impl MemoryUse {
         usize::try_from((self.share_bytes() / 16).min(FILE_CACHE_BYTES_MAX)).expect("it is small")
     }
 
-    /// The limit by which checkpoints are due, if the largest group has this size. A group that is worth a checkpoint by itself
-    /// returns with its next record, and may be larger than the memory.
+    /// The limit by which checkpoints are due, if the largest group has this size. A group that is worth a checkpoint
+    /// by itself returns with its next record, and may be larger than the memory.
     fn limit_with(&self, group_bytes: u64) -> u64 {
         if group_bytes > self.share_bytes() / 2 { self.group_bytes_max() } else { self.share.all.limit_bytes }
     }

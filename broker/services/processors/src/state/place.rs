@@ -1,5 +1,5 @@
-//! The commit of a change log at which a copy of the state is: the windows in memory, or a state file. Not here: the check of a
-//! place against the log (`tasks::operator`).
+//! The commit of a change log at which a copy of the state is: the windows in memory, or a state file. Not here: the
+//! check of a place against the log (`tasks::operator`).
 
 use levada_engine::PartitionHandle;
 use levada_model::{LeaderEpoch, Offset, TopicId};
@@ -14,7 +14,8 @@ pub(crate) struct Place {
     pub(crate) offset: Offset,
     /// An epoch in which the log had the block.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// The checksum of the block, which begins with its number. A log that was cut or restored can have another block at the offset.
+    /// The checksum of the block, which begins with its number. A log that was cut or restored can have another block
+    /// at the offset.
     pub(crate) checksum: u32,
     /// As it was committed.
     pub(crate) note: Note,

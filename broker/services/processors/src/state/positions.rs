@@ -1,12 +1,12 @@
 //! The positions of tasks as committed offsets of the processor's group.
 //!
-//! For an operator task they are only for display: its position is in its change log. A regroup task tags its positions with the
-//! id of the topic that it writes, so that those of an earlier generation or of operator tasks do not count.
+//! For an operator task they are only for display: its position is in its change log. A regroup task tags its positions
+//! with the id of the topic that it writes, so that those of an earlier generation or of operator tasks do not count.
 //!
 //! The table of a stream-table join has a second position, which is in the metadata of the first.
 //!
-//! The metadata also have the counts of the partition, so that these survive a restart, and any node can read them. They quote
-//! records, so no client gets them.
+//! The metadata also have the counts of the partition, so that these survive a restart, and any node can read them.
+//! They quote records, so no client gets them.
 //!
 //! A reset or deletion is one command, which raises the reset epoch. Positions of an earlier epoch do not count either.
 
@@ -33,8 +33,8 @@ pub(crate) struct Position {
     /// For the table of a stream-table join: the next record to copy.
     #[serde(skip)]
     pub(crate) next_copy: Option<Offset>,
-    /// For a regroup task with shared time: that time when the position last moved. Unlike `stream_time`, it counts only the records
-    /// that advance the stream time of operator tasks.
+    /// For a regroup task with shared time: that time when the position last moved. Unlike `stream_time`, it counts
+    /// only the records that advance the stream time of operator tasks.
     #[serde(skip)]
     pub(crate) shared_time: Option<Timestamp>,
 }
@@ -113,8 +113,8 @@ pub(crate) fn commits_counts(engine: &EngineHandle) -> bool {
     engine.image().nodes.has(Feature::CommittedCounts)
 }
 
-/// The counts that were committed with the position in a partition, as those of the present document. Steps may have changed with
-/// the document, so their counts are then empty.
+/// The counts that were committed with the position in a partition, as those of the present document. Steps may have
+/// changed with the document, so their counts are then empty.
 pub(crate) fn committed_counts(
     committed: &BTreeMap<TopicPartition, Committed>,
     definition: &Definition,

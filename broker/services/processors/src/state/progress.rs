@@ -59,7 +59,8 @@ pub(crate) struct ViewProgress {
 }
 
 impl Report {
-    /// Continues the counts that were committed with the position, if it has any. Without counts of steps, those in memory stay.
+    /// Continues the counts that were committed with the position, if it has any. Without counts of steps, those in
+    /// memory stay.
     pub(crate) fn continue_counts(&mut self, committed: Option<Counts>) {
         let Some(mut counts) = committed else { return };
         if counts.steps_out.is_empty() {

@@ -1,5 +1,6 @@
-//! The state of a processor's operator tasks. It outlives the tasks: a pause, a failure or a new document stops only the
-//! reading, and queries continue. Not here: its durable copy (`tasks::operator`), and when it moves to its file (`checkpoints`).
+//! The state of a processor's operator tasks. It outlives the tasks: a pause, a failure or a new document stops only
+//! the reading, and queries continue. Not here: its durable copy (`tasks::operator`), and when it moves to its file
+//! (`checkpoints`).
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -402,7 +403,8 @@ impl OperatorState {
         !self.is_migrating && self.operator.file_failure().is_none()
     }
 
-    /// Takes the offset before which the change log can be deleted. A file must first have a checkpoint after that offset.
+    /// Takes the offset before which the change log can be deleted. A file must first have a checkpoint after that
+    /// offset.
     pub(crate) fn take_swept(&mut self) -> Option<Offset> {
         self.swept.take_if(|before| self.saved.as_ref().is_none_or(|saved| saved.offset >= Some(*before)))
     }

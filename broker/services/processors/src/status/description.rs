@@ -1,5 +1,5 @@
-//! The description of processors. A position is shown only when the outputs before it can be read: a lag of 0 in all tasks means
-//! that the sink is complete.
+//! The description of processors. A position is shown only when the outputs before it can be read: a lag of 0 in all
+//! tasks means that the sink is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -203,8 +203,8 @@ impl Processors {
         totals.iter().filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()
     }
 
-    /// Asks all live nodes, whose tasks first commit their deferred positions. The processor has failed if it has on one node, and is
-    /// paused if it is on all.
+    /// Asks all live nodes, whose tasks first commit their deferred positions. The processor has failed if it has on
+    /// one node, and is paused if it is on all.
     pub(crate) async fn gather(&self, definition: &Definition) -> ClusterReport {
         self.gather_with(definition, Deferred::Commit).await
     }
@@ -277,7 +277,8 @@ impl Processors {
         Some(RunnerReport { state, reports: reports.collect(), waiting, standbys: standbys.collect(), rules_fault })
     }
 
-    /// All partitions that a processor reads, each with its committed position and with an end that was read after that.
+    /// All partitions that a processor reads, each with its committed position and with an end that was read after
+    /// that.
     pub(crate) async fn committed_reports(
         &self,
         definition: &Definition,

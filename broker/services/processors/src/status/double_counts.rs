@@ -1,5 +1,5 @@
-//! Warnings about results that count a record more than once, as far as the metadata show it: an aggregate over the updates of
-//! another one, and a processor whose state an election has taken.
+//! Warnings about results that count a record more than once, as far as the metadata show it: an aggregate over the
+//! updates of another one, and a processor whose state an election has taken.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The lag of processors with its forecast. Both come from the positions in a processor's group, as those of any other group do.
+//! The lag of processors with its forecast. Both come from the positions in a processor's group, as those of any other
+//! group do.
 
 use levada_engine::{Forecast, Lag, Reading};
 use levada_metadata::Image;

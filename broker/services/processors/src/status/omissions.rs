@@ -1,8 +1,9 @@
-//! The records that a result lacks, for everyone who reads it: those that were late, skipped, failed or lost in the processors that
-//! write its topic, and in the processors before these.
+//! The records that a result lacks, for everyone who reads it: those that were late, skipped, failed or lost in the
+//! processors that write its topic, and in the processors before these.
 //!
-//! Each task commits its counts with its position. So one call to the coordinator of a processor's group has them all, from any
-//! node, whether the tasks run or not. Not here: how they are stored (`positions`), and their causes (`findings`).
+//! Each task commits its counts with its position. So one call to the coordinator of a processor's group has them all,
+//! from any node, whether the tasks run or not. Not here: how they are stored (`positions`), and their causes
+//! (`findings`).
 
 mod join_rules;
 pub(crate) mod rebuilds;
@@ -60,8 +61,9 @@ struct WrittenResult<'a> {
 }
 
 impl Processors {
-    /// What the result of these processors lacks, which all write `topic`, or else have one sink. Causes and records are only for
-    /// a principal that may read the sources of the processor that has omitted them. Others get the numbers.
+    /// What the result of these processors lacks, which all write `topic`, or else have one sink. Causes and records
+    /// are only for a principal that may read the sources of the processor that has omitted them. Others get the
+    /// numbers.
     pub(crate) async fn omissions(
         &self,
         who: &Principal,
@@ -146,7 +148,8 @@ impl Processors {
         }
     }
 
-    /// What changes of queries have left wrong in a result, and in the sources of `all`, the processors that lead to it.
+    /// What changes of queries have left wrong in a result, and in the sources of `all`, the processors that lead to
+    /// it.
     fn describe_flaws(
         &self,
         who: &Principal,

@@ -1,5 +1,5 @@
-//! What a processor answers while it runs or is stopped: the committed values of its windows, from the nodes that have them, and
-//! this node's lines of its log.
+//! What a processor answers while it runs or is stopped: the committed values of its windows, from the nodes that have
+//! them, and this node's lines of its log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The wait for the *writers* of topics: the processors whose sink or output they are. After it, the topics show the effect of everything
-//! that was stored before it began, however many processors are in between.
+//! The wait for the *writers* of topics: the processors whose sink or output they are. After it, the topics show the
+//! effect of everything that was stored before it began, however many processors are in between.
 //!
 //! A writer's tasks can be on any node, and they move. So the wait asks for their committed positions again and again.
 
@@ -219,7 +219,8 @@ impl WriterLag {
     }
 }
 
-/// These processors and all whose results reach them. Each comes before its own writers, so the first one is of `names`.
+/// These processors and all whose results reach them. Each comes before its own writers, so the first one is of
+/// `names`.
 pub(super) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
     let mut writers = Vec::new();
     let mut seen = BTreeSet::new();

@@ -78,7 +78,8 @@ impl Counts {
         }
     }
 
-    /// Notes the keys of the records that [`add_batch`](Self::add_batch) has counted with a flaw. `batch` has them as they are stored.
+    /// Notes the keys of the records that [`add_batch`](Self::add_batch) has counted with a flaw. `batch` has them as
+    /// they are stored.
     pub(crate) fn note_keys(&mut self, judged: &BatchOutcome, batch: &CallBatch, done: &Range<Offset>) {
         for Flaw { cause, offsets, .. } in judged.flaws.values().chain(&judged.faults) {
             let mut records = batch.records().flatten().peekable();
@@ -91,8 +92,8 @@ impl Counts {
         self.findings.limit_keys();
     }
 
-    /// A finding for the dead letters that have none, because an earlier release has counted them. `errors` cannot tell: it also
-    /// counts each further failure of a window.
+    /// A finding for the dead letters that have none, because an earlier release has counted them. `errors` cannot
+    /// tell: it also counts each further failure of a window.
     pub(crate) fn missing_findings(&self, change_log: &TopicName) -> Findings {
         let known = self
             .findings

@@ -1,5 +1,5 @@
-//! Gives the steps of a source the JSON of keys and values that have a schema, and notes for their outputs what is unchanged. Not
-//! here: how a part is decoded (`levada_schema_registry`).
+//! Gives the steps of a source the JSON of keys and values that have a schema, and notes for their outputs what is
+//! unchanged. Not here: how a part is decoded (`levada_schema_registry`).
 
 use std::sync::Arc;
 

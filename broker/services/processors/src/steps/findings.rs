@@ -1,5 +1,5 @@
-//! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here: which
-//! causes there are (`scan/flaws`, `operator`), and how the readers of its result learn of them (`omissions`).
+//! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here:
+//! which causes there are (`scan/flaws`, `operator`), and how the readers of its result learn of them (`omissions`).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,12 +48,13 @@ pub(crate) struct Findings {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct OmittedKeys {
     keys: BTreeSet<String>,
-    /// The number of these records. If the findings have more, a key is unknown. So a cause that notes no keys warns all readers.
+    /// The number of these records. If the findings have more, a key is unknown. So a cause that notes no keys warns
+    /// all readers.
     count: u64,
 }
 
-/// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is shown wherever
-/// the result is read.
+/// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is
+/// shown wherever the result is read.
 const FATES: [(&str, Fate); 7] = [
     ("late", Fate::Late),
     ("skipped", Fate::Skipped),
@@ -204,7 +205,8 @@ impl Findings {
         self.causes.values_mut().for_each(|finding| finding.last_at = now);
     }
 
-    /// Makes them the findings for this version. The causes of another version end, and only the numbers of its omitted records stay.
+    /// Makes them the findings for this version. The causes of another version end, and only the numbers of its omitted
+    /// records stay.
     pub(crate) fn move_to(&mut self, version: u64) {
         if std::mem::replace(&mut self.version, version) == version {
             return;

@@ -1,4 +1,5 @@
-//! What happens between the steps of one of a document's `inputs` and the `row` that reads their rows, and before the steps `after`.
+//! What happens between the steps of one of a document's `inputs` and the `row` that reads their rows, and before the
+//! steps `after`.
 
 use std::io::Write;
 
@@ -21,7 +22,8 @@ pub(super) enum Keys {
     Kept,
     /// It reads a table, and the input with this index is a table too. Each key gets the index in front.
     Prefixed(usize),
-    /// It reads a table, and the input with this index is a stream. The key of a row is the index and the place of its record.
+    /// It reads a table, and the input with this index is a stream. The key of a row is the index and the place of its
+    /// record.
     Numbered(usize),
 }
 

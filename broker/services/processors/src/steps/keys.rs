@@ -1,7 +1,8 @@
-//! What the outputs of the steps are to an operator: their group and their role. Also the changes that a `table` writes for
-//! an aggregate that subtracts.
+//! What the outputs of the steps are to an operator: their group and their role. Also the changes that a `table` writes
+//! for an aggregate that subtracts.
 //!
-//! A group is text, but the key of a table can be any bytes. Such a key is in hexadecimal, after a prefix that no usual key has.
+//! A group is text, but the key of a table can be any bytes. Such a key is in hexadecimal, after a prefix that no usual
+//! key has.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ pub(super) enum Keying {
     Referrer,
 }
 
-/// The first step of an aggregate or a rank that subtracts. A change becomes its old row, then its new one, each with its group.
+/// The first step of an aggregate or a rank that subtracts. A change becomes its old row, then its new one, each with
+/// its group.
 pub(crate) enum Changes {
     /// With the indexes of the group's columns in the pointers.
     OfGroups(JsonPointers, Vec<usize>),

@@ -1,5 +1,5 @@
-//! The outcome of a processor's steps for a batch. Everything names the offset of its input, so that a task can use the first
-//! part of a batch and count exactly that.
+//! The outcome of a processor's steps for a batch. Everything names the offset of its input, so that a task can use the
+//! first part of a batch and count exactly that.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -91,7 +91,8 @@ pub(crate) struct Output {
     /// The timestamp of its input in the log.
     pub(crate) stored_at: Timestamp,
     pub(crate) record: Record,
-    /// The same with the stored bytes of the parts that were decoded and are unchanged, if it has any and a task may write them.
+    /// The same with the stored bytes of the parts that were decoded and are unchanged, if it has any and a task may
+    /// write them.
     pub(crate) stored: Option<Box<Record>>,
     /// Its index in the [named outputs](levada_metadata::ProcessorSpec::named_outputs); none for the sink.
     pub(crate) to: Option<u8>,
@@ -104,7 +105,8 @@ pub(crate) struct Output {
     pub(crate) origin: Option<Bytes>,
 }
 
-/// What an output is to the operator; see [`Role`](levada_streams::Role). The numbers are part of the format of regrouped records.
+/// What an output is to the operator; see [`Role`](levada_streams::Role). The numbers are part of the format of
+/// regrouped records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowRole {
     Row = 0,

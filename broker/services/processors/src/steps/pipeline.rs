@@ -1,8 +1,8 @@
 //! The steps of a processor, run on a batch of records. If one of them is a module, they run in one job on a thread of
 //! the host. Such a job processes as many of the first records as its time slice allows.
 //!
-//! The steps have no effects, so a batch that fails can be processed again in parts. Not here: what each step does (`branch`),
-//! and what happens to records that fail (`batches`).
+//! The steps have no effects, so a batch that fails can be processed again in parts. Not here: what each step does
+//! (`branch`), and what happens to records that fail (`batches`).
 
 mod branch;
 mod build;
@@ -90,7 +90,8 @@ impl Pipeline {
         self.decoding.is_none() && matches!(&self.branches[..], [only] if only.stages.is_empty())
     }
 
-    /// The size of the next read. Slow steps use only the first records of a read, and the task must read the others again.
+    /// The size of the next read. Slow steps use only the first records of a read, and the task must read the others
+    /// again.
     pub(crate) fn read_bytes_max(&self) -> usize {
         self.read_bytes_max.load(Ordering::Relaxed)
     }
@@ -121,8 +122,8 @@ impl Pipeline {
         self.modules().map(|step| step.extension.module()).zip(&versions.steps)
     }
 
-    /// The active versions of the modules, with their current rules. A caller reads its records first, so that they see all older
-    /// rules.
+    /// The active versions of the modules, with their current rules. A caller reads its records first, so that they see
+    /// all older rules.
     ///
     /// # Errors
     /// Why one cannot be used now.
@@ -175,7 +176,8 @@ impl Pipeline {
         }
     }
 
-    /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module, else on all.
+    /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module,
+    /// else on all.
     pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<Versions>, batch: CallBatch) -> StepResult {
         let this = self.clone();
         let records = batch.record_count();
@@ -200,8 +202,8 @@ impl Pipeline {
         result.unwrap_or_else(|busy| StepResult { records, judged: Err(StepError::Busy(busy.reason)) })
     }
 
-    /// Takes the first records of the batches, and runs the steps. A batch that fails is processed again in parts, and a record
-    /// that fails alone is rejected after so many attempts.
+    /// Takes the first records of the batches, and runs the steps. A batch that fails is processed again in parts, and
+    /// a record that fails alone is rejected after so many attempts.
     ///
     /// # Errors
     /// Why a module cannot be called now.
@@ -244,7 +246,8 @@ impl Pipeline {
         Ok(None)
     }
 
-    /// The same for all records of a batch, which may have no section. None if the outputs have more than `bytes_max` bytes.
+    /// The same for all records of a batch, which may have no section. None if the outputs have more than `bytes_max`
+    /// bytes.
     pub(crate) async fn run_all(
         self: &Arc<Self>,
         versions: &Arc<Versions>,
@@ -387,7 +390,8 @@ impl Pipeline {
 }
 
 impl Versions {
-    /// A module that cannot ask for the seeds of records gets a new seed for each read, and keeps it for all parts of the read.
+    /// A module that cannot ask for the seeds of records gets a new seed for each read, and keeps it for all parts of
+    /// the read.
     fn for_read(self: &Arc<Self>, input: &Input) -> Arc<Self> {
         let mut versions = self.clone();
         for (index, version) in self.steps.iter().enumerate() {

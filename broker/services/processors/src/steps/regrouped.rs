@@ -1,4 +1,5 @@
-//! The records of the topic `__processor.NAME.groups`, as `broker/docs/internals/formats/processor-groups.md` describes them.
+//! The records of the topic `__processor.NAME.groups`, as `broker/docs/internals/formats/processor-groups.md` describes
+//! them.
 
 use bytes::{Buf, BufMut, Bytes};
 use levada_engine::RecordLocation;
@@ -74,7 +75,8 @@ impl Output {
         Some((RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset }, stored_at))
     }
 
-    /// The versions that made this regrouped record and the following ones of its partition; none if they have not changed.
+    /// The versions that made this regrouped record and the following ones of its partition; none if they have not
+    /// changed.
     pub(crate) fn step_versions(&self) -> Option<Vec<StepVersion>> {
         let origin = OriginHeader::decode(self.origin.as_ref()?).filter(|origin| !origin.modules.is_empty())?;
         serde_json::from_slice(origin.modules).ok()
@@ -85,8 +87,9 @@ impl Output {
         self.origin.as_ref().is_some_and(|origin| origin[0] & IS_HELD != 0)
     }
 
-    /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp, it is the
-    /// stored one, so that one wrong clock makes no other record late. For a regrouped record, this was decided before.
+    /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp,
+    /// it is the stored one, so that one wrong clock makes no other record late. For a regrouped record, this was
+    /// decided before.
     pub(crate) fn advances_to(&self, ahead_ms: i64) -> Timestamp {
         match self.origin.as_deref().and_then(OriginHeader::decode) {
             Some(origin) if origin.flags & IS_AHEAD != 0 && origin.stored_at.0 >= 0 => origin.stored_at,

@@ -1,4 +1,5 @@
-//! Computes the routes of stored records. They are decoded as for the steps of a query, so that both see the same column.
+//! Computes the routes of stored records. They are decoded as for the steps of a query, so that both see the same
+//! column.
 
 use std::sync::Arc;
 

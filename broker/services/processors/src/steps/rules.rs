@@ -1,8 +1,9 @@
-//! A module that has its rules from a topic. Each change of the rules gives the module a new config, and so new instances.
+//! A module that has its rules from a topic. Each change of the rules gives the module a new config, and so new
+//! instances.
 //!
-//! A task asks for the rules after it has read its records, and gets all rules that were acknowledged before it asked. So a record
-//! sees each rule that is older than the record. Not here: the form of the config (`rules_config`), and the pause of a processor
-//! whose rules cannot be used (`tasks::task::rules_check`).
+//! A task asks for the rules after it has read its records, and gets all rules that were acknowledged before it asked.
+//! So a record sees each rule that is older than the record. Not here: the form of the config (`rules_config`), and the
+//! pause of a processor whose rules cannot be used (`tasks::task::rules_check`).
 
 mod reader;
 
@@ -20,7 +21,8 @@ pub(crate) use reader::{RulesEnd, RulesError, RulesReader, keeps_rules};
 
 /// How long a task reads rules in one turn. It continues in the next turn.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);
-/// How long the rejection of the same rules by the same version counts. The cause can be a time limit, which an operator may raise.
+/// How long the rejection of the same rules by the same version counts. The cause can be a time limit, which an
+/// operator may raise.
 const REJECTION_TIME: Duration = Duration::from_secs(10);
 
 /// The rules of one step or stateful module, for all tasks that share its pipeline or plan.

@@ -1,5 +1,5 @@
-//! The built-in steps. All that read the same value share one scan of its JSON: the timestamp, filters, new keys, the group key
-//! and the aggregate's number. A record is copied out of its batch only if it passes.
+//! The built-in steps. All that read the same value share one scan of its JSON: the timestamp, filters, new keys, the
+//! group key and the aggregate's number. A record is copied out of its batch only if it passes.
 
 mod flaws;
 

@@ -1,8 +1,8 @@
-//! The CPU time of SQL. Its work is cut into slices, which a [`Scheduler`] runs on few cores. So it leaves all threads that serve requests to
-//! producers and consumers.
+//! The CPU time of SQL. Its work is cut into slices, which a [`Scheduler`] runs on few cores. So it leaves all threads
+//! that serve requests to producers and consumers.
 //!
-//! Callers choose so few records that a slice is short. One that is not gives up its core between two steps, and continues after the
-//! others. A slice ends there if its caller is gone.
+//! Callers choose so few records that a slice is short. One that is not gives up its core between two steps, and
+//! continues after the others. A slice ends there if its caller is gone.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use tokio::task::coop::consume_budget;
 
 /// About how long a processor's task works on one batch. It has more to do for each batch than a query has.
 pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
-/// Work on so few bytes of records begins on the calling thread. The switch to another thread would cost more than the work.
+/// Work on so few bytes of records begins on the calling thread. The switch to another thread would cost more than the
+/// work.
 pub(crate) const BRIEF_BYTES_MAX: usize = 16 << 10;
 /// A brief slice ends there after this time, and begins again under the scheduler.
 pub(crate) const BRIEF_TIME_MAX: Duration = Duration::from_micros(500);
@@ -48,12 +49,14 @@ impl Slices {
         &self.who
     }
 
-    /// Runs a slice when the scheduler has a core for it. If the future is dropped, the slice ends at its next [cancellation point](levada_model::cancellation_point).
+    /// Runs a slice when the scheduler has a core for it. If the future is dropped, the slice ends at its next
+    /// [cancellation point](levada_model::cancellation_point).
     pub async fn run<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Send + 'static) -> T {
         self.scheduler.run(&self.who, slice).await
     }
 
-    /// The same for a slice that is usually brief. A clone begins on the calling thread, so the slice must have no effects.
+    /// The same for a slice that is usually brief. A clone begins on the calling thread, so the slice must have no
+    /// effects.
     pub async fn run_brief<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Clone + Send + 'static) -> T {
         if !is_simulated() && !self.scheduler.is_driving() {
             consume_budget().await;

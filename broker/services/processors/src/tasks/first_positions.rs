@@ -1,4 +1,5 @@
-//! Commits the positions at which the tasks of a processor begin. Not here: the form of a position (`state::positions`).
+//! Commits the positions at which the tasks of a processor begin. Not here: the form of a position
+//! (`state::positions`).
 
 use std::sync::Arc;
 
@@ -15,8 +16,8 @@ use crate::state::positions::Position;
 use crate::task_error::Halt;
 
 impl Processors {
-    /// Commits the first position in each partition of a source that has none: that of the metadata, or else `start` in a new
-    /// source. Partitions that were added later begin at their start. Of several nodes, the first one decides.
+    /// Commits the first position in each partition of a source that has none: that of the metadata, or else `start` in
+    /// a new source. Partitions that were added later begin at their start. Of several nodes, the first one decides.
     ///
     /// This call comes before the commits of a task, so that the coordinator knows the reset epoch.
     pub(crate) async fn begin_positions(

@@ -1,5 +1,5 @@
-//! The task of a processor without an aggregate: it writes the outputs of the steps for one partition to the sink, or to the
-//! topics that they name.
+//! The task of a processor without an aggregate: it writes the outputs of the steps for one partition to the sink, or
+//! to the topics that they name.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
@@ -116,8 +116,8 @@ impl SinkTimes {
     }
 }
 
-/// Moves the position to a portion of outputs, and stores it. Records that the sink refuses are treated like records that a module
-/// rejects. Returns the records on which the sink's validator fails.
+/// Moves the position to a portion of outputs, and stores it. Records that the sink refuses are treated like records
+/// that a module rejects. Returns the records on which the sink's validator fails.
 async fn store(
     task: &mut Task,
     processors: &Processors,
@@ -184,7 +184,8 @@ fn outputs_for<'a>(plan: &Plan, topic: &Topic, outputs: &[&'a Output]) -> Vec<&'
     all.filter(|output| output_topic(&plan.spec, output.to.map(usize::from)) == topic.name()).collect()
 }
 
-/// Stores the records for a named output. One that the topic refuses fails alone, because others of its input may be stored.
+/// Stores the records for a named output. One that the topic refuses fails alone, because others of its input may be
+/// stored.
 async fn store_named(
     task: &mut Task,
     processors: &Processors,
@@ -243,7 +244,8 @@ fn origins(task: &Task, batch: &Batch, outputs: &[&Output]) -> Origins {
     Origins::Records { all: outputs.iter().map(|output| inputs.get(&output.offset).cloned()).collect(), may_move }
 }
 
-/// A copy of a field can give the same JSON with another branch of a union. So a sink that encodes does not get the stored value.
+/// A copy of a field can give the same JSON with another branch of a union. So a sink that encodes does not get the
+/// stored value.
 fn record_for_sink(plan: &Plan, output: &Output) -> Record {
     let mut record = output.as_stored().clone();
     if output.stored.is_some()

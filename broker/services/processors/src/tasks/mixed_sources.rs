@@ -1,5 +1,5 @@
-//! Which sources are *mixed*: their writers put records out of order, although the writers' input is sorted by time. The metadata
-//! say so. Not here: how stream time waits for these writers (`levada_streams`).
+//! Which sources are *mixed*: their writers put records out of order, although the writers' input is sorted by time.
+//! The metadata say so. Not here: how stream time waits for these writers (`levada_streams`).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -66,7 +66,8 @@ pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
     false
 }
 
-/// Whether a query wrote a stream on this topic, and was terminated. Only its name is left, which begins with that of the stream.
+/// Whether a query wrote a stream on this topic, and was terminated. Only its name is left, which begins with that of
+/// the stream.
 fn had_query(image: &Image, topic: &TopicName) -> bool {
     let deleted = image.resets.keys().filter(|name| !image.processors.contains_key(name)).map(ProcessorName::as_str);
     let streams = deleted.map(|name| name.rsplit_once(".insert-").map_or(name, |(stream, _)| stream));
@@ -74,7 +75,8 @@ fn had_query(image: &Image, topic: &TopicName) -> bool {
     declared.any(|text| from_text::<Declaration>(text).is_some_and(|stream| stream.topic == topic.as_str()))
 }
 
-/// Whether each partition of a processor's sink has the rows of one task, in the order of their times if the sources are sorted.
+/// Whether each partition of a processor's sink has the rows of one task, in the order of their times if the sources
+/// are sorted.
 fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
     let spec = &image.processors[name].spec;
     // `INSERT INTO` adds its rows to other records.
@@ -85,8 +87,8 @@ fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
         let topics = spec.sources.iter().filter_map(|source| image.topics.get(&source.topic));
         return topics.map(|topic| topic.partitions.len()).sum::<usize>() <= 1;
     };
-    // A window gives its final row when it closes, and so do a timer and a record of an outer join of streams. A row that keeps its
-    // own time may have waited for its partner.
+    // A window gives its final row when it closes, and so do a timer and a record of an outer join of streams. A row
+    // that keeps its own time may have waited for its partner.
     let join = join_of(spec).filter(|join| !join.keeps_left_time);
     let is_prompt =
         join.is_some_and(|join| join.kind == JoinKindWord::Inner || join.right.row.kind == RowKindWord::Table);

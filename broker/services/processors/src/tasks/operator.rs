@@ -1,6 +1,8 @@
-//! The task that gives one partition to an operator of any kind: a partition of the source, or of the regrouped records.
+//! The task that gives one partition to an operator of any kind: a partition of the source, or of the regrouped
+//! records.
 //! Not here: what the operator does (`levada_streams`), one call of it (`fold`), its commits (`change_log`), its start
-//! (`restore`, `migration`), its rows (`output`), what fails (`failures`), and how its stream time advances without records (`clocks`).
+//! (`restore`, `migration`), its rows (`output`), what fails (`failures`), and how its stream time advances without
+//! records (`clocks`).
 
 mod change_log;
 mod clocks;
@@ -203,8 +205,8 @@ impl OperatorTask {
         }
     }
 
-    /// Checks the groups of the first batch, and waits until the other tasks have done so. If one of them finds a group of this
-    /// task, stream time must not have advanced yet: the stored records of that group would all be late.
+    /// Checks the groups of the first batch, and waits until the other tasks have done so. If one of them finds a group
+    /// of this task, stream time must not have advanced yet: the stored records of that group would all be late.
     async fn take_first_turn(
         &mut self,
         task: &mut Task,
@@ -323,8 +325,8 @@ impl OperatorTask {
         Ok(next)
     }
 
-    /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the newest
-    /// windows can be explained.
+    /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the
+    /// newest windows can be explained.
     async fn delete_read_records(&self, Source { partition, position, .. }: &Source, processors: &Processors) {
         let start = partition.log_start();
         let segments = partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES;

@@ -1,14 +1,14 @@
-//! The task that reads all partitions of a processor's sources, runs the steps, and writes each record to the partition of its
-//! group in an internal topic.
+//! The task that reads all partitions of a processor's sources, runs the steps, and writes each record to the partition
+//! of its group in an internal topic.
 //!
-//! The task always takes the record with the earliest time among the next records of all partitions, so that reading history makes no
-//! record late. All positions are in its one transaction, so an abort repeats all partitions together. No record waits for an empty
-//! partition; one that cannot be read stops the task. The steps of the partitions run at the same time (`read_ahead`). A
-//! [`RoundClock`] decides how far the task reads, and [`TaskClock`] when new records advance stream time. `rounds`, `stream_time` and
-//! `writer_check` do the I/O for these clocks.
+//! The task always takes the record with the earliest time among the next records of all partitions, so that reading
+//! history makes no record late. All positions are in its one transaction, so an abort repeats all partitions together.
+//! No record waits for an empty partition; one that cannot be read stops the task. The steps of the partitions run at
+//! the same time (`read_ahead`). A [`RoundClock`] decides how far the task reads, and [`TaskClock`] when new records
+//! advance stream time. `rounds`, `stream_time` and `writer_check` do the I/O for these clocks.
 //!
-//! The table of a stream-table join is read twice. Its *copy* is at the end before each merge, so that a record of the stream
-//! finds the first row of its key, also if that row is later.
+//! The table of a stream-table join is read twice. Its *copy* is at the end before each merge, so that a record of the
+//! stream finds the first row of its key, also if that row is later.
 
 mod output;
 mod rounds;
@@ -134,7 +134,8 @@ impl RegroupTask {
         }
     }
 
-    /// Starts the jobs for the next batches of the sources from `first` on. Returns the first source that must wait for its job.
+    /// Starts the jobs for the next batches of the sources from `first` on. Returns the first source that must wait for
+    /// its job.
     fn read_ahead(&self, task: &mut Task, processors: &Processors, first: usize) -> usize {
         let count = self.source_count;
         let waiting = (first..count).find(|source| {
@@ -144,7 +145,8 @@ impl RegroupTask {
         waiting.unwrap_or(count)
     }
 
-    /// Copies the next batch of each partition of the table that is not at its end. Returns the turn if the merge must wait.
+    /// Copies the next batch of each partition of the table that is not at its end. Returns the turn if the merge must
+    /// wait.
     async fn copy_table(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
         let copies = &task.sources[self.source_count..];
         let ends = self
@@ -186,7 +188,8 @@ impl RegroupTask {
         }
     }
 
-    /// Writes the earliest records of the batches, and moves the positions. Returns whether a record waits for the next round.
+    /// Writes the earliest records of the batches, and moves the positions. Returns whether a record waits for the next
+    /// round.
     async fn write_earliest(&mut self, task: &mut Task, processors: &Processors) -> Result<bool, Halt> {
         let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
         let names_versions = self.operator_plan.properties.has_entries;
@@ -291,7 +294,8 @@ impl Work for RegroupTask {
                 full.index()
             )));
         }
-        // If unread records filled a storage quota, the tasks that read and delete them would wait too. These keep some segments.
+        // If unread records filled a storage quota, the tasks that read and delete them would wait too. These keep some
+        // segments.
         let room = processors.engine.room_for_state(&task.plan.definition.name)? / u64::from(self.layout.task_count);
         let bytes_max = room.max(4 * limits::PROCESSOR_SEGMENT_BYTES);
         if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {

@@ -1,8 +1,8 @@
-//! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a turn does
-//! (`forward`, `regroup`, `operator`).
+//! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a
+//! turn does (`forward`, `regroup`, `operator`).
 //!
-//! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
-//! reason. While it waits, it keeps no engine alive.
+//! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports
+//! the reason. While it waits, it keeps no engine alive.
 //!
 //! The file is long because it has the whole loop of a task: turns, commits and waits share its state.
 
@@ -93,7 +93,8 @@ pub(crate) struct Task {
     pub(crate) sources: Vec<Source>,
     pub(crate) session: CommitSession,
     pace: CommitPace,
-    /// From the end of a wait until the commit of the records that have ended it, with the number of turns that may still pass.
+    /// From the end of a wait until the commit of the records that have ended it, with the number of turns that may
+    /// still pass.
     expected_commit: Option<(ExpectedCommit, u32)>,
     /// None if no module of the processor has rules.
     next_rules_check: Option<Instant>,
@@ -143,8 +144,8 @@ impl Task {
         end
     }
 
-    /// Sets a source to its committed position. If an unclean election has lost records before it, the source begins at the
-    /// first new record instead.
+    /// Sets a source to its committed position. If an unclean election has lost records before it, the source begins at
+    /// the first new record instead.
     pub(super) async fn begin_at(&mut self, source: usize, committed: Position) -> Result<(), Halt> {
         let source = &mut self.sources[source];
         let topic = source.topic.name();
@@ -207,8 +208,9 @@ impl Task {
         Ok(())
     }
 
-    /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the task must
-    /// stop or commit before that. It first waits for records that come from the store, so that no other task waits for them.
+    /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the
+    /// task must stop or commit before that. It first waits for records that come from the store, so that no other task
+    /// waits for them.
     pub(crate) async fn permits(&self, processors: &Processors) -> Option<BatchPermit> {
         let permits = async {
             for source in &self.sources {

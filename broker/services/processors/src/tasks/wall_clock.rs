@@ -1,11 +1,12 @@
-//! When the stream time of a processor with the wall clock may jump to the present. The task that reads the sources decides it: an
-//! operator task, or the regroup task.
+//! When the stream time of a processor with the wall clock may jump to the present. The task that reads the sources
+//! decides it: an operator task, or the regroup task.
 //!
-//! A *check* notes the present, waits for the writers of the sources, and notes the ends of the sources. When the task has reached
-//! these ends, no record from before that time is unread, in an open transaction, or still on its way through another processor.
+//! A *check* notes the present, waits for the writers of the sources, and notes the ends of the sources. When the task
+//! has reached these ends, no record from before that time is unread, in an open transaction, or still on its way
+//! through another processor.
 //!
-//! The check of mixed sources in [`TaskClock`](levada_streams::TaskClock) has another rule. That check vouches for a time that was
-//! read, so it stops before open transactions, considers the writers' pending rows, and never expires.
+//! The check of mixed sources in [`TaskClock`](levada_streams::TaskClock) has another rule. That check vouches for a
+//! time that was read, so it stops before open transactions, considers the writers' pending rows, and never expires.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ use crate::task_error::Halt;
 
 /// The time between two questions to the writers, and between two turns of an idle task whose check is not complete.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A task that has not reached the ends after this time is behind, and begins another check. Without this allowance, a steady load
-/// would stop the clock: there is always a newer record.
+/// A task that has not reached the ends after this time is behind, and begins another check. Without this allowance, a
+/// steady load would stop the clock: there is always a newer record.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The checks of one task, since its start.
@@ -43,7 +44,8 @@ impl WallClock {
         Self { check: None, asks_at: Instant::now(), lag: None }
     }
 
-    /// Continues the check as far as it can without a wait. If it is complete, returns the time to which stream time may jump.
+    /// Continues the check as far as it can without a wait. If it is complete, returns the time to which stream time
+    /// may jump.
     pub(super) async fn follow(&mut self, task: &Task, processors: &Processors) -> Result<Option<Timestamp>, Halt> {
         self.ask_writers(task, processors).await?;
         let Some(Check::Records { time, ends, noted_at }) = &self.check else { return Ok(None) };

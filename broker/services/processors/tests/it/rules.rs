@@ -87,7 +87,8 @@ async fn seen(engine: &Node) -> String {
     out(engine, "out", 0).await.swap_remove(before)
 }
 
-/// Checks that the idle processor stops with a reason, and processes no record. Then mends the rules, and checks that it continues.
+/// Checks that the idle processor stops with a reason, and processes no record. Then mends the rules, and checks that
+/// it continues.
 async fn assert_stops_until_mended(engine: &Node, text: &str, mend: impl Future<Output = ()>) {
     pass(CHECKS).await;
     let state = info(engine).await.state;

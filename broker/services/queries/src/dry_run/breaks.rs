@@ -1,5 +1,5 @@
-//! The columns of declarations, queries and Iceberg tables that a new schema would break. What the latest version breaks in the
-//! same way is left out, because the new one does not cause it.
+//! The columns of declarations, queries and Iceberg tables that a new schema would break. What the latest version
+//! breaks in the same way is left out, because the new one does not cause it.
 
 use std::collections::HashSet;
 use std::fmt::Display;

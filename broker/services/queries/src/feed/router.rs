@@ -1,11 +1,14 @@
-//! Finds the viewers of a record by the value of one column, so that the work follows the deliveries and not the viewers.
+//! Finds the viewers of a record by the value of one column, so that the work follows the deliveries and not the
+//! viewers.
 //!
-//! A viewer *wants* a record if the record has one of the viewer's values, replaces a row that the viewer may have, or has no route.
-//! The router notes the wanted offsets of each viewer that has *joined*. The viewer skips all other offsets.
+//! A viewer *wants* a record if the record has one of the viewer's values, replaces a row that the viewer may have, or
+//! has no route. The router notes the wanted offsets of each viewer that has *joined*. The viewer skips all other
+//! offsets.
 //!
-//! A viewer *holds* the key of a table's row from when a record with one of its values is routed or read. It releases the key when it
-//! has read a later record without such a value in the same partition. The feed and the viewer are at different offsets, and see the
-//! partitions in different orders. With this rule, the viewer holds at least the keys of its rows in each of these orders.
+//! A viewer *holds* the key of a table's row from when a record with one of its values is routed or read. It releases
+//! the key when it has read a later record without such a value in the same partition. The feed and the viewer are at
+//! different offsets, and see the partitions in different orders. With this rule, the viewer holds at least the keys of
+//! its rows in each of these orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -161,8 +164,8 @@ impl Router {
 
 /// What a viewer does.
 impl Router {
-    /// Moves the positions of a viewer past the offsets that it does not want. Joins it if the tail has all offsets after them.
-    /// Returns whether it has joined.
+    /// Moves the positions of a viewer past the offsets that it does not want. Joins it if the tail has all offsets
+    /// after them. Returns whether it has joined.
     pub(super) fn skip(&mut self, id: SubscriptionId, tail: Option<&Tail>, positions: &mut Positions) -> bool {
         if let Membership::Left(unwanted_until) = &self.viewers[&id].membership {
             for (partition, next) in positions.iter_mut() {
@@ -191,8 +194,8 @@ impl Router {
         true
     }
 
-    /// Removes and returns the first wanted records in some offsets, with the offset after them. None if the viewer has not joined, or
-    /// the tail lacks the first of these records.
+    /// Removes and returns the first wanted records in some offsets, with the offset after them. None if the viewer has
+    /// not joined, or the tail lacks the first of these records.
     pub(super) fn take(
         &mut self,
         id: SubscriptionId,

@@ -82,10 +82,11 @@ impl FeedSubscription {
         self.feed.state.lock().subscription_count > 1
     }
 
-    /// The oldest reads after these positions, up to about `max_bytes`, each with its first offset that counts. If there are none, the
-    /// viewer is woken for the next one. The positions must be in the order of their partitions.
+    /// The oldest reads after these positions, up to about `max_bytes`, each with its first offset that counts. If
+    /// there are none, the viewer is woken for the next one. The positions must be in the order of their partitions.
     ///
-    /// None if the viewer must read the log itself. A read that is older than the subscription is not given, because a schema may have changed.
+    /// None if the viewer must read the log itself. A read that is older than the subscription is not given, because a
+    /// schema may have changed.
     pub fn reads_after(
         &self,
         positions: &[(PartitionIndex, Offset)],
@@ -108,8 +109,9 @@ impl FeedSubscription {
         Some(reads)
     }
 
-    /// The common case of [`reads_after`](Self::reads_after), without an allocation: exactly one whole read follows the positions.
-    /// `take` gets that read while the feed is locked. If it returns something, the read is [counted](Self::count_read).
+    /// The common case of [`reads_after`](Self::reads_after), without an allocation: exactly one whole read follows the
+    /// positions. `take` gets that read while the feed is locked. If it returns something, the read is
+    /// [counted](Self::count_read).
     pub fn take_news<T>(
         &self,
         positions: &[(PartitionIndex, Offset)],
@@ -157,8 +159,9 @@ impl FeedSubscription {
         self.kind != SubscriptionKind::Unrouted
     }
 
-    /// Moves the positions past the offsets that cannot change the query's rows. Returns how far the feed has read each of these
-    /// partitions; the viewer is then woken for the next record that it gets. None if the viewer must watch the log itself.
+    /// Moves the positions past the offsets that cannot change the query's rows. Returns how far the feed has read each
+    /// of these partitions; the viewer is then woken for the next record that it gets. None if the viewer must watch
+    /// the log itself.
     pub(crate) fn skip(&self, positions: &mut Positions) -> Option<Vec<Offset>> {
         let State { tail, routers, .. } = &mut *self.feed.state.lock();
         let is_fed = match self.router(routers) {
@@ -169,7 +172,8 @@ impl FeedSubscription {
         (is_fed && tail.has_partitions_of(positions)).then(|| tail.ends().map(|(_, end)| end).collect())
     }
 
-    /// The first records in some offsets that the query must see, with the offset after them. None if it must read the log itself.
+    /// The first records in some offsets that the query must see, with the offset after them. None if it must read the
+    /// log itself.
     pub(crate) fn read(
         &self,
         partition: PartitionIndex,
@@ -259,7 +263,8 @@ fn router_for<'a>(feed: &Feed, state: &'a mut State, term: &RoutingTerm, who: &P
     state.routers.last_mut()
 }
 
-/// Adds the first reads that are within the offsets and the size. Returns the offset after them; none if there is no such read.
+/// Adds the first reads that are within the offsets and the size. Returns the offset after them; none if there is no
+/// such read.
 fn add_whole_reads(
     tail: &Tail,
     partition: PartitionIndex,

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 /// How long a read stays, if the memory suffices.
 const AGE_MAX: Duration = Duration::from_secs(5);
-/// Most records of one read that go to all routed viewers. Such a record gives only a warning, and one writer of many must not make all
-/// viewers leave the feed.
+/// Most records of one read that go to all routed viewers. Such a record gives only a warning, and one writer of many
+/// must not make all viewers leave the feed.
 const FOR_ALL_MAX: usize = 16;
 /// The memory of a read besides its records: its allocations, and its entries in the tail.
 const READ_OVERHEAD_BYTES: usize = 1 << 10;
@@ -97,8 +97,8 @@ impl FedRead {
         self.fetched.batches.iter().map(|batch| batch.bytes().len()).sum()
     }
 
-    /// What a protocol has made of this read for all viewers, such as its text. Each type has one value, which begins as its default.
-    /// The protocol [counts](super::FeedSubscription::count_form) that memory.
+    /// What a protocol has made of this read for all viewers, such as its text. Each type has one value, which begins
+    /// as its default. The protocol [counts](super::FeedSubscription::count_form) that memory.
     pub fn forms<T: Any + Default + Send + Sync>(&self) -> &T {
         self.forms.get()
     }
@@ -192,7 +192,8 @@ impl Tail {
         self.partitions.retain(|tail| tail.is_in(topic));
     }
 
-    /// The partitions that have records after their ends. The question also makes the leaders on other nodes report to this one.
+    /// The partitions that have records after their ends. The question also makes the leaders on other nodes report to
+    /// this one.
     pub(super) fn ends_with_news(&self) -> Vec<TailEnd> {
         let behind = self.partitions.iter().filter(|tail| tail.partition.lag(tail.end, Isolation::ReadCommitted) > 0);
         behind.map(|tail| TailEnd { partition: tail.partition.clone(), next: tail.end }).collect()
@@ -254,7 +255,8 @@ impl Tail {
         self.partitions.iter().map(PartitionTail::index).eq(positions.iter().map(|(partition, _)| *partition))
     }
 
-    /// The reads that have offsets after these positions, the oldest first. None if the tail lacks some of these offsets.
+    /// The reads that have offsets after these positions, the oldest first. None if the tail lacks some of these
+    /// offsets.
     pub(super) fn reads_after<'a>(
         &'a self,
         positions: &'a Positions,

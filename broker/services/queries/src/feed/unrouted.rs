@@ -1,7 +1,9 @@
-//! The subscriptions that get all records of a topic, and how often the feed wakes them. Not here: the other subscriptions (`router`).
+//! The subscriptions that get all records of a topic, and how often the feed wakes them. Not here: the other
+//! subscriptions (`router`).
 //!
-//! Most of the cost of a delivery is the viewer's task and its write, however many records that write has. So if the writes would fill
-//! the cores, the feed pauses after it has woken many viewers, and they take all records of the pause together.
+//! Most of the cost of a delivery is the viewer's task and its write, however many records that write has. So if the
+//! writes would fill the cores, the feed pauses after it has woken many viewers, and they take all records of the pause
+//! together.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +18,14 @@ use super::router::SubscriptionId;
 
 /// So many subscriptions need no pause.
 const SUBSCRIPTIONS_WITHOUT_PAUSE: usize = 100;
-/// What a wake-up takes of one core's time. It is about twice the real cost, so that half of the cores stay free for other work.
+/// What a wake-up takes of one core's time. It is about twice the real cost, so that half of the cores stay free for
+/// other work.
 const WAKE_TIME: Duration = Duration::from_micros(30);
 /// How far the wake-ups may be ahead of their budget without a pause.
 const BURST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// A pause ends early when its reads have this part (1/N) of the tail's memory, so that the viewers still find them there.
+/// A pause ends early when its reads have this part (1/N) of the tail's memory, so that the viewers still find them
+/// there.
 const TAIL_PART: usize = 4;
 
 /// The time that the cores have for the wake-ups of all feeds of a node.

@@ -1,5 +1,5 @@
-//! The cursor that the holder of a ticket gets: the query's own cursor with numbers of a fixed width, encrypted. So neither its text
-//! nor its length says how many records others have written.
+//! The cursor that the holder of a ticket gets: the query's own cursor with numbers of a fixed width, encrypted. So
+//! neither its text nor its length says how many records others have written.
 
 use bytes::Buf;
 use levada_access::QuerySecret;
@@ -16,7 +16,8 @@ const NEXT_STREAM: u32 = u32::MAX;
 pub(super) struct HolderCursors {
     /// The last position of the query, as its own cursor.
     pub(super) position: Option<String>,
-    /// Counts from a random start. Equal positions get different texts, so a holder does not see whether others have written.
+    /// Counts from a random start. Equal positions get different texts, so a holder does not see whether others have
+    /// written.
     nonce: u128,
 }
 

@@ -1,4 +1,5 @@
-//! Decides which errors the holder of a ticket may read. The text of any other error may quote or count the records of other users.
+//! Decides which errors the holder of a ticket may read. The text of any other error may quote or count the records of
+//! other users.
 
 use crate::error::{QueryCause, QueryError};
 

@@ -55,7 +55,8 @@ pub(super) struct List {
     entries: Vec<Entry>,
     /// The encoded records. Those of one value are spread over the log, and each read of the log takes a whole batch.
     pub(super) copies: Option<Vec<u8>>,
-    /// The records whose timestamps are later than all before them in the block. Only the versions of a table need them.
+    /// The records whose timestamps are later than all before them in the block. Only the versions of a table need
+    /// them.
     pub(super) peaks: Vec<(Offset, Timestamp)>,
 }
 
@@ -164,7 +165,8 @@ impl Blocks {
         self.0.capacity() * size_of::<Block>() + 2 * bytes_max - lists_room - copies_room
     }
 
-    /// For each of some records, in the order of their offsets: whether a record since `start` may come before it with a later timestamp.
+    /// For each of some records, in the order of their offsets: whether a record since `start` may come before it with
+    /// a later timestamp.
     pub(super) fn are_behind(&self, start: Offset, records: &[(Offset, Timestamp)]) -> Vec<bool> {
         let mut are_behind = Vec::with_capacity(records.len());
         let mut next = start;

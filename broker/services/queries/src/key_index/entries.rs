@@ -1,7 +1,8 @@
 //! The table of a key index in memory. It has a hash in place of each key, so its size does not depend on the keys.
 //!
-//! A key has an entry for each partition with one of its records. Within a partition the later offset wins, and between partitions
-//! the later timestamp. With one entry for each key, the result would depend on the order in which the partitions are read.
+//! A key has an entry for each partition with one of its records. Within a partition the later offset wins, and between
+//! partitions the later timestamp. With one entry for each key, the result would depend on the order in which the
+//! partitions are read.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -124,7 +125,8 @@ impl Entries {
         self.table.retain(|entry| entry.partition != partition);
     }
 
-    /// Removes the entries whose records retention or compaction has removed. Both lists have an offset for each partition.
+    /// Removes the entries whose records retention or compaction has removed. Both lists have an offset for each
+    /// partition.
     pub(super) fn remove_gone(&mut self, log_starts: &[Offset], dropped_ends: &[Offset]) {
         self.table.retain(|entry| entry.is_from(log_starts) && (!entry.is_tombstone || entry.is_from(dropped_ends)));
         self.kept = self.table.len();

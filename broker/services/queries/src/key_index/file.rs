@@ -1,5 +1,5 @@
-//! The part of a key index that does not fit in memory. It has three tables: the versions of each key, the key at each offset, and
-//! the candidates for each value of its column.
+//! The part of a key index that does not fit in memory. It has three tables: the versions of each key, the key at each
+//! offset, and the candidates for each value of its column.
 //!
 //! Every function that returns a [`FileError`] blocks. Not here: when entries go to the file (`key_index`).
 
@@ -99,7 +99,8 @@ impl IndexFile {
         if space.total_bytes > 0 && space.free_bytes < bytes { Err(FileError::Full) } else { Ok(()) }
     }
 
-    /// Stores entries that are later than those of the file. Each time the file has doubled, also removes what no view sees.
+    /// Stores entries that are later than those of the file. Each time the file has doubled, also removes what no view
+    /// sees.
     pub(super) fn add(&mut self, entries: &Entries, now: &View, dropped_ends: &[Offset]) -> Result<(), FileError> {
         self.scans.retain(|scan| scan.strong_count() > 0);
         let scans: Vec<_> = self.scans.iter().filter_map(Weak::upgrade).collect();
@@ -117,7 +118,8 @@ impl IndexFile {
         })
     }
 
-    /// Stores the candidates of the entries that were just [added](Self::add). When half of all have lost their place, removes these.
+    /// Stores the candidates of the entries that were just [added](Self::add). When half of all have lost their place,
+    /// removes these.
     pub(super) fn add_candidates(&mut self, candidates: &Candidates, now: &View) -> Result<(), FileError> {
         let new = candidates.iter().len();
         if new == 0 {
@@ -304,7 +306,8 @@ impl Update<'_> {
                 self.gone.push(version.at());
             }
         }
-        // A tombstone that compaction has dropped may still hide a version that a scan keeps, or one that a scan must not see.
+        // A tombstone that compaction has dropped may still hide a version that a scan keeps, or one that a scan must
+        // not see.
         if self.scans.is_empty() || kept.len() == 1 {
             kept.retain(|version| !version.is_tombstone || !self.is_dropped(version));
         }

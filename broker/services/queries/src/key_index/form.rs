@@ -1,5 +1,5 @@
-//! The form in which an index knows the keys of a topic: decoded, so that all versions of a schema give one key, or as stored.
-//! An index may also have a column, a time column, and an order.
+//! The form in which an index knows the keys of a topic: decoded, so that all versions of a schema give one key, or as
+//! stored. An index may also have a column, a time column, and an order.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The key index of one topic: its entries in memory, those in its file, and how far it has read. Not here: the reading (`key_index`).
+//! The key index of one topic: its entries in memory, those in its file, and how far it has read. Not here: the reading
+//! (`key_index`).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The part of an index that finds the rows of a table with windows by a range of times. It makes one value of a row's selector and its
-//! minute, so the lists of a column (`column`) and their file serve a range too.
+//! The part of an index that finds the rows of a table with windows by a range of times. It makes one value of a row's
+//! selector and its minute, so the lists of a column (`column`) and their file serve a range too.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

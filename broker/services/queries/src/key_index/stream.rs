@@ -209,7 +209,8 @@ impl KeyIndexes {
         }
     }
 
-    /// For some versions after a reader's position, in order: whether a record may come before each with a later timestamp.
+    /// For some versions after a reader's position, in order: whether a record may come before each with a later
+    /// timestamp.
     pub(crate) async fn are_behind(
         &self,
         selection: &RecordSelection,

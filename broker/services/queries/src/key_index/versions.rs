@@ -1,6 +1,8 @@
-//! What the file of a key index has for one key, and which of that a look-up or a scan sees. Not here: the file itself (`file`).
+//! What the file of a key index has for one key, and which of that a look-up or a scan sees. Not here: the file itself
+//! (`file`).
 //!
-//! A scan sees the table as it was at its start. So the file keeps a replaced record of a key for as long as a scan sees that record.
+//! A scan sees the table as it was at its start. So the file keeps a replaced record of a key for as long as a scan
+//! sees that record.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! Which changes of the metadata give a live query another plan. A node has many runs, so other changes must cost them nothing.
+//! Which changes of the metadata give a live query another plan. A node has many runs, so other changes must cost them
+//! nothing.
 
 use levada_metadata::Image;
 

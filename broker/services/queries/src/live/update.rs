@@ -24,7 +24,8 @@ use crate::watcher::{SourceRead, Watch};
 const ATTEMPTS_MAX: usize = 4;
 
 impl LiveQuery {
-    /// Computes the query if its result may have changed, and publishes the present version. After an error it may be called again.
+    /// Computes the query if its result may have changed, and publishes the present version. After an error it may be
+    /// called again.
     pub(super) async fn update(&mut self) -> Result<(), QueryCause> {
         let arrived = self.run.arrived();
         if arrived.is_some() && self.version.is_some() {
@@ -269,7 +270,8 @@ impl LiveQuery {
         Ok(sources)
     }
 
-    /// Returns when each topic has a watch and its leaders. So the runs of a topic without a leader do not take all permits.
+    /// Returns when each topic has a watch and its leaders. So the runs of a topic without a leader do not take all
+    /// permits.
     async fn watch_topics(&mut self) -> Result<(), QueryCause> {
         let Self { service, prepared, audience, topics, context, alarm, watches, .. } = self;
         for name in &topics[watches.len()..] {

@@ -53,7 +53,8 @@ pub(crate) struct RowKey(u64);
 pub(crate) struct RowsWriter {
     rows: Rows,
     secret: RandomState,
-    /// Whether the rows show their key, so that a changed row keeps its [`RowKey`]. Otherwise that is a hash of the whole row.
+    /// Whether the rows show their key, so that a changed row keeps its [`RowKey`]. Otherwise that is a hash of the
+    /// whole row.
     shows_key: bool,
     /// For each key in use, how many further rows have had that hash.
     repeats: HashMap<RowKey, u32>,

@@ -1,4 +1,5 @@
-//! The cursor of a push query: for each of its streams the id of the topic, and the next offset of each partition. Clients do not read it.
+//! The cursor of a push query: for each of its streams the id of the topic, and the next offset of each partition.
+//! Clients do not read it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -71,7 +72,8 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// The id of the topic, which each rebuild changes. Otherwise a cursor at the end of the old rows would get all rows again.
+/// The id of the topic, which each rebuild changes. Otherwise a cursor at the end of the old rows would get all rows
+/// again.
 pub(super) fn stream_id(image: &Image, topic: &Topic) -> u128 {
     topic.id().0.as_u128() ^ u128::from(image.rebuilds_of(topic.name()))
 }

@@ -1,5 +1,6 @@
-//! The values of the inner queries that select the customers of a ticket. Each of these runs before the query itself, which is then
-//! planned again with its values. Not here: which inner queries these are (`levada_sql`), and how they run (`start`, `live`).
+//! The values of the inner queries that select the customers of a ticket. Each of these runs before the query itself,
+//! which is then planned again with its values. Not here: which inner queries these are (`levada_sql`), and how they
+//! run (`start`, `live`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

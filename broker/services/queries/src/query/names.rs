@@ -1,5 +1,5 @@
-//! What the names of a push query meant when it was planned. Its run ends when that changes, because it would otherwise look live
-//! while a new query gives other rows. Not here: live queries, which plan again by themselves (`live`).
+//! What the names of a push query meant when it was planned. Its run ends when that changes, because it would otherwise
+//! look live while a new query gives other rows. Not here: live queries, which plan again by themselves (`live`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -165,8 +165,8 @@ fn added_streams(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Arc<[TopicName]> 
         .collect()
 }
 
-/// `terms` has the routing term for each source of each stage. A topic has a selector only if all its reads have the same term.
-/// A query with a token has none, because its user wants to know of each omitted record.
+/// `terms` has the routing term for each source of each stage. A topic has a selector only if all its reads have the
+/// same term. A query with a token has none, because its user wants to know of each omitted record.
 fn selectors(permissions: &Permissions, specs: &[ProcessorSpec], terms: &[Vec<Option<RoutingTerm>>]) -> Selectors {
     let of_topics = permissions.topics.iter().map(|topic| {
         let reads = specs.iter().zip(terms).flat_map(|(spec, terms)| spec.sources.iter().zip(terms));

@@ -21,8 +21,8 @@ impl PartitionPart {
         Self { end: reader.next, noted_end: reader.next, fed_end: None, reader }
     }
 
-    /// Notes the end of the partition: that of the topic's feed, unless the round `must_reach_end`. A partition that its topic no
-    /// longer has ends at the reader's position.
+    /// Notes the end of the partition: that of the topic's feed, unless the round `must_reach_end`. A partition that
+    /// its topic no longer has ends at the reader's position.
     pub(super) fn note_end(&mut self, must_reach_end: bool) -> Result<(), QueryCause> {
         if !self.reader.is_in(&self.reader.topic.state()) {
             self.noted_end = self.reader.next;

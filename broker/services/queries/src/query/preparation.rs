@@ -1,4 +1,5 @@
-//! Plans a `SELECT`, and computes the hashes by which equal requests and equal plans find each other. Not here: its run (`start`).
+//! Plans a `SELECT`, and computes the hashes by which equal requests and equal plans find each other. Not here: its run
+//! (`start`).
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -37,7 +38,8 @@ pub(crate) async fn prepare_once(
     Ok(known.insert(Arc::new(prepare(service, context, statement).await?)).clone())
 }
 
-/// A rebuild can change the columns, so a query that has waited for one is planned again. A live query waits in its run.
+/// A rebuild can change the columns, so a query that has waited for one is planned again. A live query waits in its
+/// run.
 pub(crate) async fn prepare(
     service: &QueryService,
     context: &RequestContext,
@@ -148,8 +150,8 @@ pub(crate) fn outer_hash(service: &QueryService, who: &Principal, prepared: &Pre
     service.indexes.hasher.hash(format!("{rest}{}", prepared.plan_text()).as_bytes())
 }
 
-/// The documents have the parameters, and all that the query uses of declarations. So a replaced declaration gives another hash, as
-/// a new version of a module or a changed topic does.
+/// The documents have the parameters, and all that the query uses of declarations. So a replaced declaration gives
+/// another hash, as a new version of a module or a changed topic does.
 async fn run_hash(service: &QueryService, who: &Principal, prepared: &PreparedQuery, documents: &str) -> KeyHash {
     let mut digests = Vec::new();
     for module in prepared.specs.iter().flat_map(ProcessorSpec::modules) {
@@ -163,8 +165,8 @@ async fn run_hash(service: &QueryService, who: &Principal, prepared: &PreparedQu
     service.indexes.hasher.hash(format!("{rest}{documents}").as_bytes())
 }
 
-/// All that decides what a principal may see, apart from the end of its login. Only viewers with equal ones share a run. So each
-/// viewer gets the warnings that its own permissions allow.
+/// All that decides what a principal may see, apart from the end of its login. Only viewers with equal ones share a
+/// run. So each viewer gets the warnings that its own permissions allow.
 fn scope(who: &Principal) -> serde_json::Value {
     who.read_login(|login| json!([who.as_str(), login.groups, login.ticket_topics, who.acts_for_ticket()]))
 }

@@ -106,7 +106,8 @@ pub(super) struct Source {
     pub(super) begin: Begin,
     /// Where it ends, if it is a table of a mirror in a bounded query.
     pub(super) cut: Option<Cut>,
-    /// After the round of a bounded query, a table that was looked up has all keys of the look-up here, also the missing ones.
+    /// After the round of a bounded query, a table that was looked up has all keys of the look-up here, also the
+    /// missing ones.
     pub(super) selection: RowSelection,
     pub(super) times: Option<TimeSelection>,
     pub(super) order: Option<Box<SourceOrder>>,
@@ -225,7 +226,8 @@ impl Sources {
         streams.map(|(index, source)| (index, &source.topic))
     }
 
-    /// The next records of a part in this round, perhaps none of them; none at its end. After an error it may be called again.
+    /// The next records of a part in this round, perhaps none of them; none at its end. After an error it may be called
+    /// again.
     pub(super) async fn read(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
         match self.ahead.get_mut(&part).and_then(VecDeque::pop_front) {
             Some(batch) => Ok(Some(batch)),

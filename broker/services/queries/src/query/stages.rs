@@ -1,4 +1,5 @@
-//! The stages of a query, connected in memory. The last stage pulls: a stage works only when a later one needs its records.
+//! The stages of a query, connected in memory. The last stage pulls: a stage works only when a later one needs its
+//! records.
 
 mod assembly;
 mod kept;
@@ -141,7 +142,8 @@ impl Stages {
         Ok(())
     }
 
-    /// Does one slice of work. Returns the records that the last stage has given, perhaps none of them; none at the round's end.
+    /// Does one slice of work. Returns the records that the last stage has given, perhaps none of them; none at the
+    /// round's end.
     pub(super) async fn next_rows(&mut self) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
         let mut retry = Retry::new(self.is_push);
         loop {

@@ -1,4 +1,5 @@
-//! Where one viewer is in its run, and what it gets next. Not here: its permissions, and the start of its own run (`lines`).
+//! Where one viewer is in its run, and what it gets next. Not here: its permissions, and the start of its own run
+//! (`lines`).
 
 use std::sync::Arc;
 
@@ -74,7 +75,8 @@ impl Member {
         self.resume_point.progress = progress;
     }
 
-    /// Whether the viewer waits for the run to reach the ends of its topics. It gets no `progress` lines from the run meanwhile.
+    /// Whether the viewer waits for the run to reach the ends of its topics. It gets no `progress` lines from the run
+    /// meanwhile.
     pub(crate) fn is_waiting(&self) -> bool {
         matches!(self.position, Position::Waiting)
     }

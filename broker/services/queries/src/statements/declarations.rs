@@ -1,5 +1,5 @@
-//! `CREATE` and `DROP` of streams and tables. The name N needs the permission for the topic N, and for each topic that differs from
-//! N only by case, so that it cannot hide the topic of another principal.
+//! `CREATE` and `DROP` of streams and tables. The name N needs the permission for the topic N, and for each topic that
+//! differs from N only by case, so that it cannot hide the topic of another principal.
 
 use std::collections::BTreeMap;
 
@@ -139,7 +139,8 @@ impl Attempt<'_> {
         Ok(answer)
     }
 
-    /// Everywhere else, a name without quotes would mean the declaration that differs by case. So it must not make a second one.
+    /// Everywhere else, a name without quotes would mean the declaration that differs by case. So it must not make a
+    /// second one.
     pub(super) fn check_case(&self, name: &TopicName, span: Span) -> Result<(), SqlError> {
         let is_quoted = (span.end - span.start) as usize > name.as_str().len();
         let catalog = self.catalog();
@@ -151,7 +152,8 @@ impl Attempt<'_> {
         Err(SqlError::name_conflict(span, detail))
     }
 
-    /// A declaration wins over a topic whose name differs by case. The error does not name a topic of another principal.
+    /// A declaration wins over a topic whose name differs by case. The error does not name a topic of another
+    /// principal.
     pub(super) fn check_hidden_topics(&self, name: &TopicName, own: &TopicName, span: Span) -> Result<(), SqlError> {
         let others = self.image.topics.keys().filter(|other| *other != name && *other != own);
         let mut hidden = others.filter(|other| differs_only_by_case(other.as_str(), name.as_str()));
@@ -170,7 +172,8 @@ impl Attempt<'_> {
         stages.last().is_some_and(|(last, _)| gives_same_rows(&self.image, last, &stages))
     }
 
-    /// Checks that a replacement leaves no query behind. Queries keep the topic and the formats with which they were created.
+    /// Checks that a replacement leaves no query behind. Queries keep the topic and the formats with which they were
+    /// created.
     fn check_replacement(
         &self,
         name: &TopicName,

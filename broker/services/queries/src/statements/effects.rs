@@ -1,5 +1,5 @@
-//! What a statement does to the definitions and the results that exist: whether it changes anything, and what it leaves wrong. Not
-//! here: the flaws of a query's own result (`levada_processors`).
+//! What a statement does to the definitions and the results that exist: whether it changes anything, and what it leaves
+//! wrong. Not here: the flaws of a query's own result (`levada_processors`).
 
 use levada_api::SqlChange;
 use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultUpdate};

@@ -2,7 +2,8 @@
 //!
 //! A persistent query has the module, the config and the types in its documents, so neither statement changes one.
 //!
-//! A function in JavaScript is a script in the module N. Its declaration names the version, so the same holds for its code.
+//! A function in JavaScript is a script in the module N. Its declaration names the version, so the same holds for its
+//! code.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

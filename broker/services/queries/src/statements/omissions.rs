@@ -1,5 +1,5 @@
-//! The warnings of a statement about the results of other queries and processors that it names. Not here: those that come from the
-//! records themselves (`warnings`).
+//! The warnings of a statement about the results of other queries and processors that it names. Not here: those that
+//! come from the records themselves (`warnings`).
 
 use levada_metadata::QuerySpec;
 use levada_model::{Resource, TopicName};

@@ -193,8 +193,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Whether the owner of a query may still read or write a topic. Otherwise the query has stopped, and must not keep the topic's
-    /// team from changing its streams.
+    /// Whether the owner of a query may still read or write a topic. Otherwise the query has stopped, and must not keep
+    /// the topic's team from changing its streams.
     pub(super) fn may_still(&self, query: &QuerySpec, operation: Operation, topic: &TopicName) -> bool {
         let engine = &self.service.engine;
         let processor = self.image.processors.get(query.name());
@@ -203,7 +203,8 @@ impl Attempt<'_> {
         })
     }
 
-    /// The error for a query that prevents a statement; `relation` is such as "reads orders". It asks only for what the caller can do.
+    /// The error for a query that prevents a statement; `relation` is such as "reads orders". It asks only for what the
+    /// caller can do.
     pub(super) fn in_the_way(&self, query: &QuerySpec, relation: &str, span: Span) -> SqlError {
         let allowed = self.service.engine.check_access(self.who, Operation::Delete, Resource::Processor(query.name()));
         let remedy = if allowed.is_ok() { "TERMINATE it first" } else { "ask an operator to end it" };
@@ -243,8 +244,8 @@ impl Attempt<'_> {
     }
 }
 
-/// The topics between stages have no dead letters of their own. A later stage uses those of the stored topic from which its first
-/// source comes.
+/// The topics between stages have no dead letters of their own. A later stage uses those of the stored topic from which
+/// its first source comes.
 pub(super) fn name_dead_letter_topics(stages: &mut [Stage]) {
     let mut origins = HashMap::new();
     for (index, Stage { document, .. }) in stages.iter_mut().enumerate() {
@@ -325,7 +326,8 @@ fn stage_specs(stages: &[Stage], query: &QuerySpec) -> Result<Vec<Arc<ProcessorS
     Ok(specs)
 }
 
-/// A state does not depend on the guards of calls: they follow from the later steps, and a query of an older release has none.
+/// A state does not depend on the guards of calls: they follow from the later steps, and a query of an older release
+/// has none.
 fn without_guards(mut document: ProcessorDocument) -> ProcessorDocument {
     let mut lists = vec![&mut document.steps];
     lists.extend(document.after.as_mut().map(|after| &mut after.steps));
@@ -341,7 +343,8 @@ fn without_guards(mut document: ProcessorDocument) -> ProcessorDocument {
     document
 }
 
-/// What decides the rows that a stage gives to a join, each with a name that has the index of the stage among those of the join.
+/// What decides the rows that a stage gives to a join, each with a name that has the index of the stage among those of
+/// the join.
 fn rows_before_join(document: &ProcessorDocument, index: usize) -> Vec<(String, String)> {
     if document.join.is_some() && document.after.is_none() && index == 0 {
         return vec![("/sources/steps".to_owned(), json!(document.steps).to_string())];
@@ -357,7 +360,8 @@ fn add_once(names: &mut Vec<TopicName>, name: TopicName) {
     }
 }
 
-/// A state that was built without `decodes_payload` can have keys in base64. With numbers, the new records would miss them.
+/// A state that was built without `decodes_payload` can have keys in base64. With numbers, the new records would miss
+/// them.
 fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec) {
     match (old.operator.as_ref().map(|operator| &operator.kind), &mut document.join, &mut document.row) {
         (Some(OperatorKind::Join { text, .. }), Some(join), _) => {

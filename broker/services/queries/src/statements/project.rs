@@ -1,7 +1,8 @@
 //! Makes the stored definitions equal to those of some files. Not here: how a rebuild runs (`levada_processors`).
 //!
-//! All statements are first planned against a copy of the metadata, which gets the effect of each one. A change that needs no
-//! rebuild then runs as an ordinary statement. The others become one rebuild, and what only follows that waits for the next request.
+//! All statements are first planned against a copy of the metadata, which gets the effect of each one. A change that
+//! needs no rebuild then runs as an ordinary statement. The others become one rebuild, and what only follows that waits
+//! for the next request.
 
 mod assumed;
 mod comparison;
@@ -168,7 +169,8 @@ impl<'a> Attempt<'a> {
 }
 
 impl Comparison<'_> {
-    /// The update for a running query that changes. A new version of its module takes over at once, so the rows will be mixed.
+    /// The update for a running query that changes. A new version of its module takes over at once, so the rows will be
+    /// mixed.
     fn announcement(&self, step: &Step) -> Option<(TopicName, ResultUpdate)> {
         let query = step.query()?;
         let update = match self.changed_module(step) {
@@ -179,8 +181,8 @@ impl Comparison<'_> {
         Some((self.sink_of(query)?.clone(), update))
     }
 
-    /// The updates that end the warnings of results which lack records, if the request accepts that. A rebuild does so by
-    /// itself.
+    /// The updates that end the warnings of results which lack records, if the request accepts that. A rebuild does so
+    /// by itself.
     fn accepted_losses(&self, steps: &[Step]) -> Vec<(TopicName, ResultUpdate)> {
         let updates = steps.iter().filter(|step| !step.is_rebuilt()).filter_map(|step| {
             let query = step.query()?;

@@ -38,8 +38,8 @@ impl Attempt<'_> {
         Ok(prepared)
     }
 
-    /// Adds what the registry's check does not know to its result: which column the subject lacks, and that a field of Protobuf
-    /// must keep its number although another one of the same type could take it.
+    /// Adds what the registry's check does not know to its result: which column the subject lacks, and that a field of
+    /// Protobuf must keep its number although another one of the same type could take it.
     async fn check_columns(
         &self,
         subject: Subject,
@@ -141,7 +141,8 @@ impl Attempt<'_> {
     }
 }
 
-/// A field that has another position in the new type. The position is its number in a message that a statement registers.
+/// A field that has another position in the new type. The position is its number in a message that a statement
+/// registers.
 fn moved_field<'a>(old: &'a Type, new: &Type) -> Option<&'a str> {
     match (old, new) {
         (Type::Array(old), Type::Array(new)) | (Type::Map(old), Type::Map(new)) => moved_field(old, new),

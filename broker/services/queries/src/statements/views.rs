@@ -1,7 +1,7 @@
 //! `CREATE VIEW` and `DROP VIEW`. Not here: how a query reads a view (`levada_sql`).
 //!
-//! A view is stored among the streams and tables, so it shares their names, their permissions and their limits. It grants nothing:
-//! each reader needs its own permissions for the sources.
+//! A view is stored among the streams and tables, so it shares their names, their permissions and their limits. It
+//! grants nothing: each reader needs its own permissions for the sources.
 
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{Feature, Operation, Resource, TopicName};
@@ -70,7 +70,8 @@ impl Attempt<'_> {
         self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
     }
 
-    /// What a statement leaves behind: queries that keep the earlier definition of a view, and views that lose a source.
+    /// What a statement leaves behind: queries that keep the earlier definition of a view, and views that lose a
+    /// source.
     pub(super) fn view_warning(&self, plan: &Plan) -> Option<String> {
         match plan {
             Plan::CreateView(view) if view.if_exists == IfExists::Replace => {
@@ -110,7 +111,8 @@ impl Attempt<'_> {
         })
     }
 
-    /// The persistent queries that read a view, except those that have stopped because their owners may not read its topics.
+    /// The persistent queries that read a view, except those that have stopped because their owners may not read its
+    /// topics.
     fn readers_of_view<'a>(&'a self, name: &'a TopicName) -> impl Iterator<Item = &'a QuerySpec> {
         let readers = self.queries().filter(|query| query.reads.contains(name));
         readers.filter(|query| query.topics.iter().all(|topic| self.may_still(query, Operation::Read, topic)))

@@ -1,5 +1,5 @@
-//! Finds the queries that a change of a topic concerns. A *tag* is the hash of one thing that has changed: a key, a value of a
-//! routing column, or the whole topic. Two things with one tag only cost a computation.
+//! Finds the queries that a change of a topic concerns. A *tag* is the hash of one thing that has changed: a key, a
+//! value of a routing column, or the whole topic. Two things with one tag only cost a computation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};

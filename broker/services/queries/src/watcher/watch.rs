@@ -81,7 +81,8 @@ impl Watch {
         self.began = self.watcher.tags.lock().position();
     }
 
-    /// Waits for the changes of what the computation has read. It sets the alarm if one has come since the computation began.
+    /// Waits for the changes of what the computation has read. It sets the alarm if one has come since the computation
+    /// began.
     pub(crate) fn end_computation(&mut self, reads: &[SourceRead], who: &Principal) {
         let topic = self.watcher.topic.id();
         let mut tags = vec![Tag::EVERYTHING];

@@ -1,4 +1,5 @@
-//! The index of a stream, the look-ups of joins and ranges of windows: against queries that scan, and by the records that they read.
+//! The index of a stream, the look-ups of joins and ranges of windows: against queries that scan, and by the records
+//! that they read.
 
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ async fn declare(node: &Node, partitions: u32) {
     node.sql(DECLARATIONS).await;
 }
 
-/// The sorted rows and warnings, and the number of skipped records. The example in a warning depends on the sizes of the reads.
+/// The sorted rows and warnings, and the number of skipped records. The example in a warning depends on the sizes of
+/// the reads.
 fn result_of(lines: &[Value]) -> Vec<String> {
     let warnings = warnings_of(lines).into_iter().filter_map(|text| text.split(" (").next()).map(str::to_owned);
     let mut result: Vec<_> = rows_of(lines).iter().map(Value::to_string).chain(warnings).collect();

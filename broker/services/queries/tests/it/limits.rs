@@ -162,7 +162,8 @@ fn a_client_that_takes_no_lines_holds_its_query_back_and_no_other() {
     });
 }
 
-/// A slice in the queue. If another one is before it, it keeps its turn until it is dropped, because nothing polls it again.
+/// A slice in the queue. If another one is before it, it keeps its turn until it is dropped, because nothing polls it
+/// again.
 fn queue_slice(node: &Node) -> LocalBoxFuture<'_, ()> {
     let mut slice = async { node.processors.slices(&me()).run(|| ()).await }.boxed_local();
     assert!((&mut slice).now_or_never().is_none());

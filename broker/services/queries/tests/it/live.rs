@@ -1,5 +1,5 @@
-//! Live queries: their versions, what starts a computation, and their limits. Not here: random ones (`seeded`), and those of
-//! tickets (`tickets::live`).
+//! Live queries: their versions, what starts a computation, and their limits. Not here: random ones (`seeded`), and
+//! those of tickets (`tickets::live`).
 
 mod savings;
 mod seeded;

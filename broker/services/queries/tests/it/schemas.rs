@@ -21,7 +21,8 @@ fn avro(fields: &[(&str, Value)]) -> String {
     json!({"type": "record", "name": "R", "fields": fields}).to_string()
 }
 
-/// Encodes keys and values with these schemas, and stores them. An empty key is none, and an empty value is a tombstone.
+/// Encodes keys and values with these schemas, and stores them. An empty key is none, and an empty value is a
+/// tombstone.
 async fn encode(node: &Node, topic: &str, ids: [Option<SchemaId>; 2], records: &[(&str, &str)]) {
     let all = ids.map(|id| id.map(|id| SchemaChoice { id: Some(id), message: None }));
     let request = ProduceRequest {

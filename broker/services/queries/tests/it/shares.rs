@@ -14,7 +14,8 @@ use tokio::time::timeout;
 
 use crate::support::{Node, Subscription, on_one_node, record_at, rows_of, sql_request};
 
-/// A node with the stream `s` and the module `m`, which takes a second for each record. Both principals may do everything with them.
+/// A node with the stream `s` and the module `m`, which takes a second for each record. Both principals may do
+/// everything with them.
 async fn prepare(node: &Node) -> [Principal; 2] {
     node.sql("CREATE STREAM s (n INT); INSERT INTO s VALUES (1)").await;
     let wasm = module(&["transform"], json!({ "us_a_record": 1_000_000 }));
@@ -45,8 +46,8 @@ async fn take_one(node: &Node, who: &Principal, sql: &str, name: &str) -> Result
     node.queries.run(who, sql_request(&sql.replace('$', name))).await.map(Some).map_err(|error| error.to_string())
 }
 
-/// Stores copies of a declaration, a function and a module for the operator, so that only 8 of each are left. One command for all is
-/// much faster than their statements.
+/// Stores copies of a declaration, a function and a module for the operator, so that only 8 of each are left. One
+/// command for all is much faster than their statements.
 async fn fill_limits(node: &Node) {
     let engine = node.processors.engine();
     let operator = Principal::operator();

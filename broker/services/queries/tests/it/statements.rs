@@ -1,4 +1,5 @@
-//! The statements that are no queries: declarations, functions, writes, lists, persistent queries, and their permissions.
+//! The statements that are no queries: declarations, functions, writes, lists, persistent queries, and their
+//! permissions.
 
 mod declarations;
 mod effects;

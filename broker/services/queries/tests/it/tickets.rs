@@ -1,4 +1,5 @@
-//! The named queries of tickets in a cluster, and in time. Not here: their routes and frames (the tests of `levada-http`).
+//! The named queries of tickets in a cluster, and in time. Not here: their routes and frames (the tests of
+//! `levada-http`).
 
 mod live;
 mod neighbours;

@@ -155,7 +155,8 @@ fn the_secret_and_the_headers_are_kept_and_reach_no_response_log_or_backup() {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_max_level(Level::TRACE).with_writer(move || writer.clone());
-    // With only one subscriber, `tracing` lets the thread that first reaches an event disable it, also the thread of another test.
+    // With only one subscriber, `tracing` lets the thread that first reaches an event disable it, also the thread of
+    // another test.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _log = tracing::subscriber::set_default(subscriber.finish());
     simulate(1, async {
@@ -264,7 +265,8 @@ fn the_bodies_count_for_the_quota_of_the_owner() {
     });
 }
 
-/// The first call uses all module time of the owner, so the other records wait in their step, as for a module that loops.
+/// The first call uses all module time of the owner, so the other records wait in their step, as for a module that
+/// loops.
 #[test]
 fn records_that_wait_for_a_step_do_not_call_its_module_after_the_webhook_has_changed() {
     for ending in ["delete", "put", "revoke"] {

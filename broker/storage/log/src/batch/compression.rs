@@ -1,7 +1,8 @@
 //! The four codecs of a batch's records, with Kafka's framing of snappy, each bounded when it unpacks.
 //!
 //! Nothing here allocates by a size that a stream declares: output grows with what truly comes out. The exceptions are
-//! bounded by constants: a zstd window, of which only the unpacked bytes are touched, and an LZ4 block (4 MiB by its format).
+//! bounded by constants: a zstd window, of which only the unpacked bytes are touched, and an LZ4 block (4 MiB by its
+//! format).
 
 mod lz4;
 mod snappy;
@@ -85,7 +86,8 @@ impl Codec {
         Ok(unpacked)
     }
 
-    /// Unpacks `packed` in pieces, at most `limit_bytes`. `packed` is in memory: its `fill_buf` returns all that is left.
+    /// Unpacks `packed` in pieces, at most `limit_bytes`. `packed` is in memory: its `fill_buf` returns all that is
+    /// left.
     pub(super) fn unpacker<'a>(
         self,
         mut packed: impl BufRead + Send + Sync + 'a,

@@ -1,4 +1,5 @@
-//! The 61-byte header of a batch: its fields, its attribute bits and its rules. Not here: the CRC, and writing a header (`checked`).
+//! The 61-byte header of a batch: its fields, its attribute bits and its rules. Not here: the CRC, and writing a header
+//! (`checked`).
 
 use bytes::Buf;
 use levada_model::{
@@ -88,7 +89,8 @@ pub enum BatchError {
 }
 
 impl BatchHeader {
-    /// Decodes and checks the header at the start of `bytes` (structure only; the CRC is [`Batch::parse`](super::Batch::parse)'s).
+    /// Decodes and checks the header at the start of `bytes` (structure only; the CRC is
+    /// [`Batch::parse`](super::Batch::parse)'s).
     ///
     /// # Errors
     /// When there are fewer than [`HEADER_BYTES`], or a field is impossible. Zeros are never a batch (magic).

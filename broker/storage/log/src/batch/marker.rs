@@ -81,16 +81,16 @@ impl Marker {
 }
 
 impl Batch {
-    /// The marker in a control batch; none in another batch, and none in a control batch that is no end of a transaction
-    /// (Kafka has others, and a newer version may have other forms).
+    /// The marker in a control batch; none in another batch, and none in a control batch that is no end of a
+    /// transaction (Kafka has others, and a newer version may have other forms).
     pub fn control(&self) -> Option<Marker> {
         marker(self.header(), &self.bytes()[HEADER_BYTES..])
     }
 }
 
 impl BatchBuf {
-    /// A gap batch: a control batch without a producer, which moves a Kafka consumer past offsets without records. It is
-    /// never stored. Its one record looks like a commit marker, and has the last offset.
+    /// A gap batch: a control batch without a producer, which moves a Kafka consumer past offsets without records. It
+    /// is never stored. Its one record looks like a commit marker, and has the last offset.
     pub fn gap(last_offset_delta: i32, now: Timestamp) -> Self {
         let mut builder = BatchBuilder::new(NewBatch { control: true, ..NewBatch::default() }, KEY_BYTES + VALUE_BYTES);
         builder.first_delta = last_offset_delta.try_into().expect("a gap has an offset");

@@ -115,8 +115,8 @@ impl Batch {
 impl BatchBuf {
     /// Walks all records as they came (offsets count from 0) and checks that their number, offsets (dense from 0) and
     /// lengths are as in the header, that nothing is left over, and that they have at most `unpacked_bytes_max`;
-    /// shows each record to `each` for further checks. This is for batches that came from a client: what only compaction
-    /// makes (a batch without records, or with a delete horizon) is rejected.
+    /// shows each record to `each` for further checks. This is for batches that came from a client: what only
+    /// compaction makes (a batch without records, or with a delete horizon) is rejected.
     ///
     /// # Errors
     /// At the first record that is wrong, or the first error of `each`.
@@ -168,8 +168,8 @@ impl BatchBuf {
 }
 
 impl Records {
-    /// Moves to the first record at or after `offset`, or stops when about so many bytes were unpacked; returns whether it
-    /// is there. An error on the way is the next item.
+    /// Moves to the first record at or after `offset`, or stops when about so many bytes were unpacked; returns whether
+    /// it is there. An error on the way is the next item.
     pub fn seek(&mut self, offset: Offset, unpacked_bytes_max: usize) -> bool {
         let Self { walk, source, failed } = self;
         let until = source.unpacked_bytes().saturating_add(unpacked_bytes_max);
@@ -235,8 +235,8 @@ impl Iterator for Records {
     }
 }
 
-/// Records that are unpacked as a walk reaches them. Only the piece with the next record is in memory, and what was taken
-/// out of earlier pieces.
+/// Records that are unpacked as a walk reaches them. Only the piece with the next record is in memory, and what was
+/// taken out of earlier pieces.
 #[derive(Debug)]
 pub(super) struct Unpacking<'a> {
     unpacker: Unpacker<'a>,
@@ -260,8 +260,8 @@ impl<'a> Unpacking<'a> {
         Ok(Self { unpacker, piece: Bytes::new(), has_more: true, room_bytes })
     }
 
-    /// Unpacks until the next record of the walk is complete; after the last record, until it is known whether any bytes
-    /// follow. Returns the bytes in which the walk continues.
+    /// Unpacks until the next record of the walk is complete; after the last record, until it is known whether any
+    /// bytes follow. Returns the bytes in which the walk continues.
     pub(super) fn load_next(&mut self, walk: &mut Walk) -> Result<&Bytes, CompressionError> {
         let left = &self.piece[walk.position..];
         if self.has_more && left.len() < walk.next_bytes(left) {
@@ -307,7 +307,8 @@ pub(super) struct Walk {
     /// The smallest offset delta that the next record may have: offsets rise.
     least_delta: u32,
     ended: bool,
-    /// Only the batches of clients have a limit. The broker adds headers to records, and must read all that it has stored.
+    /// Only the batches of clients have a limit. The broker adds headers to records, and must read all that it has
+    /// stored.
     headers_max: usize,
 }
 
@@ -341,8 +342,8 @@ impl Walk {
         (!std::mem::replace(&mut self.ended, true)).then_some(Err(error))
     }
 
-    /// How many of these bytes, from its position on, the walk needs to continue: the next record with its length, or one
-    /// byte after the last record.
+    /// How many of these bytes, from its position on, the walk needs to continue: the next record with its length, or
+    /// one byte after the last record.
     fn next_bytes(&self, bytes: &[u8]) -> usize {
         if self.index == self.header.record_count {
             return 1;

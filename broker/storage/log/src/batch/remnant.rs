@@ -100,7 +100,8 @@ pub(crate) fn emptied(of: &BatchHeader) -> Batch {
 }
 
 impl Batch {
-    /// If it has no records, and holds `from` after its first offset: a batch that covers only the offsets from there on.
+    /// If it has no records, and holds `from` after its first offset: a batch that covers only the offsets from there
+    /// on.
     pub fn cover_from(&self, from: Offset) -> Option<Self> {
         let header = self.header();
         let skipped = u32::try_from(from.0.checked_sub(header.base_offset.0)?).ok()?;

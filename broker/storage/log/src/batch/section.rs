@@ -9,8 +9,8 @@ use super::compression::Codec;
 use super::records::{Unpacking, Walk};
 use super::{Batch, BatchBuf, BatchHeader, HEADER_BYTES, RecordsError};
 
-/// Records that follow one another in a batch: varint lengths, key, value, headers (KIP-98), with the deltas that they have
-/// in the batch.
+/// Records that follow one another in a batch: varint lengths, key, value, headers (KIP-98), with the deltas that they
+/// have in the batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordSection {
     pub records: Bytes,
@@ -21,8 +21,8 @@ pub struct RecordSection {
 
 impl Batch {
     /// The records whose offsets are in a range. If the batch is not packed, they are the batch's own bytes. If it is
-    /// packed, the first record is returned whatever its size, and others as long as all have at most `unpacked_bytes_max`
-    /// together. Records are read only to find where the section begins and ends.
+    /// packed, the first record is returned whatever its size, and others as long as all have at most
+    /// `unpacked_bytes_max` together. Records are read only to find where the section begins and ends.
     ///
     /// # Errors
     /// When they cannot be unpacked, or one that is read is malformed.

@@ -18,7 +18,8 @@ pub(super) const CHECKPOINT: &str = "checkpoint";
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVCP");
 const VERSION: u16 = 1;
-/// The roll tag of a log with unsynced rolls. It is a version and no flag, because older programs must not recover such a log.
+/// The roll tag of a log with unsynced rolls. It is a version and no flag, because older programs must not recover such
+/// a log.
 const ROLL_TAG_VERSION: u16 = 2;
 const SLOT_BYTES: usize = 512;
 /// Slots lie in blocks of their own, so that no torn block takes both.
@@ -28,8 +29,8 @@ const CRC_AT: usize = SLOT_BYTES - 4;
 const COMPACTION_AT: usize = CRC_AT - 16;
 /// Zeros here were left by an older program: the log's partition is not known.
 const IDENTITY_AT: usize = COMPACTION_AT - LogIdentity::BYTES - 4;
-/// Three offsets, each plus one. Zeros here were left by an older program: they are not known. Where that wrote more epochs
-/// than [`EPOCHS_MAX`], these are here.
+/// Three offsets, each plus one. Zeros here were left by an older program: they are not known. Where that wrote more
+/// epochs than [`EPOCHS_MAX`], these are here.
 const OFFSETS_AT: usize = IDENTITY_AT - 3 * 8;
 const NO_BATCH: u32 = 0;
 const NO_HORIZON: i64 = 0;
@@ -158,8 +159,8 @@ impl CheckpointFile {
         self.is_start_unsure
     }
 
-    /// Whether the epochs that were read are all of the log: an epoch is durable here before its first batch is written. Only
-    /// where a slot is damaged a newer one may be missing.
+    /// Whether the epochs that were read are all of the log: an epoch is durable here before its first batch is
+    /// written. Only where a slot is damaged a newer one may be missing.
     pub(super) fn has_all_epochs(&self) -> bool {
         self.has_all_epochs
     }
@@ -191,7 +192,8 @@ impl CheckpointFile {
         Ok(())
     }
 
-    /// The first half of [`save`](Self::save). The caller syncs the file, and writes no other checkpoint before the second half.
+    /// The first half of [`save`](Self::save). The caller syncs the file, and writes no other checkpoint before the
+    /// second half.
     pub(super) fn begin_save(
         &mut self,
         storage: &dyn Storage,
@@ -347,7 +349,8 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     Ok(Some((sequence, checkpoint)))
 }
 
-/// Reads the next of the offsets; none if it is not known, or if an older program wrote so many epochs that they lie here.
+/// Reads the next of the offsets; none if it is not known, or if an older program wrote so many epochs that they lie
+/// here.
 fn take_offset(offset_bytes: &mut &[u8], epoch_count: usize) -> Option<Offset> {
     let offset = offset_bytes.get_u64().checked_sub(1)?;
     if epoch_count <= EPOCHS_MAX { Some(Offset(offset)) } else { None }

@@ -1,4 +1,5 @@
-//! How long a check of a log's bytes counts. Not here: which bytes were checked (`index`), and who relies on it (`file_range`).
+//! How long a check of a log's bytes counts. Not here: which bytes were checked (`index`), and who relies on it
+//! (`file_range`).
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -100,8 +100,8 @@ pub enum CompactionError {
     /// The file system failed while the pass wrote its own files. They were removed, and the pass may be retried.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A segment is damaged; a new copy of the rest would hide that. A retry fails too, until the file is restored, the log
-    /// start is moved past the damage, or the loss is accepted ([`CompactionPlan::accept_loss`]).
+    /// A segment is damaged; a new copy of the rest would hide that. A retry fails too, until the file is restored, the
+    /// log start is moved past the damage, or the loss is accepted ([`CompactionPlan::accept_loss`]).
     #[error("offsets {} to {} are damaged", .0.from, .0.to)]
     Damaged(Damage),
     /// The caller has stopped it.
@@ -157,8 +157,8 @@ pub enum UncompactedReason {
 }
 
 impl CompactionPlan {
-    /// The pass gives up damaged records instead of failing. Their offsets stay marked as lost, and readers still get the
-    /// gap.
+    /// The pass gives up damaged records instead of failing. Their offsets stay marked as lost, and readers still get
+    /// the gap.
     #[must_use]
     pub fn accept_loss(self) -> Self {
         Self { accepts_loss: true, ..self }
@@ -171,8 +171,8 @@ impl CompactionPlan {
         Self { deletions_kept_from: offset, ..self }
     }
 
-    /// Whether the pass has to mark the damage as lost; below the log start nothing is lost. An error if the loss is not
-    /// accepted.
+    /// Whether the pass has to mark the damage as lost; below the log start nothing is lost. An error if the loss is
+    /// not accepted.
     fn check_damage(&self, damage: Damage) -> Result<bool, CompactionError> {
         let log_start = self.state.log_start();
         if damage.to <= log_start || self.accepts_loss {
@@ -183,8 +183,8 @@ impl CompactionPlan {
         Err(CompactionError::Damaged(damage))
     }
 
-    /// Reads the segments and writes what stays of them beside the log. This takes long and blocks. Appends and reads continue
-    /// meanwhile. Set `stop` to end it early.
+    /// Reads the segments and writes what stays of them beside the log. This takes long and blocks. Appends and reads
+    /// continue meanwhile. Set `stop` to end it early.
     ///
     /// # Errors
     /// See [`CompactionError`]; nothing of the log was changed, and what was written is removed.
@@ -239,9 +239,9 @@ impl LogReader {
         Ok(Some(Cleanable::now(state, &options, now, bound.min(state.durable_stable()))?.summary(state)))
     }
 
-    /// The offset after the last tombstone or marker that compaction has removed because its time was over, here or in the log
-    /// that this one began from. A replica that ends below it, and above the log start, must start over: it may keep a
-    /// record that a removed tombstone has deleted, or a transaction whose marker was removed.
+    /// The offset after the last tombstone or marker that compaction has removed because its time was over, here or in
+    /// the log that this one began from. A replica that ends below it, and above the log start, must start over: it may
+    /// keep a record that a removed tombstone has deleted, or a transaction whose marker was removed.
     pub fn dropped_end(&self) -> Offset {
         self.state().compaction().dropped_end
     }

@@ -74,9 +74,9 @@ impl Epochs {
 }
 
 impl LogReader {
-    /// The newest epoch of the log that is not newer than `epoch`, and the offset after its last batch; none if no such epoch is
-    /// known. It may end at or below the log start. So a leader finds where a follower's log diverges from its own (KIP-101,
-    /// KIP-279, KIP-320).
+    /// The newest epoch of the log that is not newer than `epoch`, and the offset after its last batch; none if no such
+    /// epoch is known. It may end at or below the log start. So a leader finds where a follower's log diverges from its
+    /// own (KIP-101, KIP-279, KIP-320).
     ///
     /// # Errors
     /// When the file system fails.
@@ -108,8 +108,8 @@ impl LogReader {
         Ok(found.map(|found| (found, low.min(end))))
     }
 
-    /// A batch that marks the first offsets of the damage as lost, so that a follower can copy the log beyond them. It has the
-    /// epoch of the batch before it, if its own is not known any more.
+    /// A batch that marks the first offsets of the damage as lost, so that a follower can copy the log beyond them. It
+    /// has the epoch of the batch before it, if its own is not known any more.
     pub fn cover_damage(&self, damage: Damage, epoch_before: LeaderEpoch) -> Batch {
         let epochs = self.state().epochs();
         let to = epochs.end_of(damage.from).map_or(damage.to, |end| end.min(damage.to));

@@ -48,8 +48,8 @@ pub enum AppendError {
         /// The newest epoch of the log.
         current: LeaderEpoch,
     },
-    /// The producer has a transaction open here, and the batch is not of it: it is not transactional, or of a newer epoch
-    /// (Kafka's INVALID_TXN_STATE).
+    /// The producer has a transaction open here, and the batch is not of it: it is not transactional, or of a newer
+    /// epoch (Kafka's INVALID_TXN_STATE).
     #[error("producer {producer_id} has a transaction open since offset {first_offset}")]
     TransactionOpen {
         producer_id: ProducerId,

@@ -1,4 +1,5 @@
-//! How large and how old the parts of a log are, and how far retention would move its start. Not here: the removal (`writer`).
+//! How large and how old the parts of a log are, and how far retention would move its start. Not here: the removal
+//! (`writer`).
 
 use std::sync::Arc;
 
@@ -37,13 +38,14 @@ impl LogReader {
         self.state().appends.lock().meter.clone()
     }
 
-    /// When the last batch was written; none if that was before the log was opened, and in an older segment. Does not block.
+    /// When the last batch was written; none if that was before the log was opened, and in an older segment. Does not
+    /// block.
     pub fn last_append(&self) -> Option<Timestamp> {
         self.state().appends.lock().span.map(|span| span.last)
     }
 
-    /// The segments from the one that holds `from` up to the active one, and the first append to that, or `now` if it is empty.
-    /// It reads the index of each sealed segment once.
+    /// The segments from the one that holds `from` up to the active one, and the first append to that, or `now` if it
+    /// is empty. It reads the index of each sealed segment once.
     ///
     /// # Errors
     /// When the file system fails.
@@ -84,8 +86,8 @@ impl LogReader {
         })
     }
 
-    /// The first and the last append of the segments that hold the offsets from `from` on and below `to`. The last one of the
-    /// active segment is `now`.
+    /// The first and the last append of the segments that hold the offsets from `from` on and below `to`. The last one
+    /// of the active segment is `now`.
     ///
     /// # Errors
     /// When `from` is below the log start, or the file system fails.
@@ -101,8 +103,8 @@ impl LogReader {
         })
     }
 
-    /// How far these limits move the log start, if at all: to the end of a sealed segment, and never beyond `removable_end`. Only
-    /// the bytes from `counted_from` on count.
+    /// How far these limits move the log start, if at all: to the end of a sealed segment, and never beyond
+    /// `removable_end`. Only the bytes from `counted_from` on count.
     ///
     /// # Errors
     /// When the file system fails.

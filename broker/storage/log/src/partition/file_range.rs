@@ -1,8 +1,8 @@
 //! Batches that a client may get straight from their file, without a check.
 //!
-//! This process must have written or checked them within the last minute. The index notes that time for each stretch of *plain*
-//! batches: those that every reader gets as they are. Not here: whether the page cache has the bytes, and how they are sent
-//! (`levada_sendfile`).
+//! This process must have written or checked them within the last minute. The index notes that time for each stretch of
+//! *plain* batches: those that every reader gets as they are. Not here: whether the page cache has the bytes, and how
+//! they are sent (`levada_sendfile`).
 
 use std::io;
 use std::ops::Range;
@@ -33,8 +33,8 @@ pub struct FileRange {
 }
 
 impl LogReader {
-    /// Where the batches lie that [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if they are large enough
-    /// and need no check. It never waits for the disk.
+    /// Where the batches lie that [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if they are
+    /// large enough and need no check. It never waits for the disk.
     pub fn find_checked(&self, from: Offset, max_bytes: usize, bound: Offset, now: Timestamp) -> Option<FileRange> {
         let state = self.state();
         state.checks.set_time(now);
@@ -88,8 +88,8 @@ impl FileRange {
         self.end.offset
     }
 
-    /// Makes all bytes of the log need a new check. Call this if the page cache has lost some: they come back from the disk, and the
-    /// system reads ahead.
+    /// Makes all bytes of the log need a new check. Call this if the page cache has lost some: they come back from the
+    /// disk, and the system reads ahead.
     pub fn forget_checks(&self) {
         self.state.checks.forget();
     }

@@ -1,5 +1,5 @@
-//! The partition that a log belongs to. The checkpoint and the indexes name it, and it is compared before an opening changes
-//! anything. A directory or segment of another partition is rejected, since its batches are valid too.
+//! The partition that a log belongs to. The checkpoint and the indexes name it, and it is compared before an opening
+//! changes anything. A directory or segment of another partition is rejected, since its batches are valid too.
 //!
 //! Format: `broker/docs/internals/formats/log-directory.md`. Not here: what is done with a partition that is rejected.
 
@@ -79,8 +79,8 @@ impl Origin {
         bytes
     }
 
-    /// The origin at the front of `bytes`, of the segment that begins at `base_offset`, and the bytes after it; none if no
-    /// valid one is there.
+    /// The origin at the front of `bytes`, of the segment that begins at `base_offset`, and the bytes after it; none if
+    /// no valid one is there.
     pub(super) fn parse(bytes: &[u8], base_offset: Offset) -> Option<(Self, &[u8])> {
         let (chunk, rest) = bytes.split_at_checked(ORIGIN_BYTES)?;
         let (mut body, mut stored) = chunk.split_at(ORIGIN_BYTES - CRC_BYTES);
@@ -108,8 +108,8 @@ pub(super) fn first_crc(file: &dyn File) -> io::Result<Option<u32>> {
     Ok(Batch::parse(&mut Bytes::from(bytes)).ok().map(|batch| batch.header().crc))
 }
 
-/// Compares the partition that the directory's files name with the one that is to be opened. Returns the segments without a
-/// name, which an older program wrote. Changes nothing.
+/// Compares the partition that the directory's files name with the one that is to be opened. Returns the segments
+/// without a name, which an older program wrote. Changes nothing.
 pub(super) fn check(
     state: &State,
     listing: &Listing,
@@ -160,8 +160,8 @@ fn compare_first_crc(file: &dyn File, expected: u32) -> io::Result<FirstBatch> {
     Ok(if is_other { FirstBatch::Other } else { FirstBatch::Unknown })
 }
 
-/// Writes the origin in front of the index of a sealed segment that an older program wrote. An index can be built again, so
-/// it is no error if it is missing or cannot be written.
+/// Writes the origin in front of the index of a sealed segment that an older program wrote. An index can be built
+/// again, so it is no error if it is missing or cannot be written.
 pub(super) fn record(state: &State, segment: &Segment) {
     if let Err(error) = write_origin(state, segment) {
         tracing::debug!(%error, "the partition could not be written to the index of a segment");

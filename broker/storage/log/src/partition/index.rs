@@ -62,8 +62,8 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Reads the file's valid chunks for the segment that begins at `base_offset`, whose log has `log_bytes`. Everything
-    /// after the first invalid chunk is ignored, and so is a file of another partition.
+    /// Reads the file's valid chunks for the segment that begins at `base_offset`, whose log has `log_bytes`.
+    /// Everything after the first invalid chunk is ignored, and so is a file of another partition.
     pub(super) fn read(
         file: &dyn File,
         identity: Option<LogIdentity>,
@@ -165,7 +165,8 @@ impl Index {
         Some((stretch.start, end))
     }
 
-    /// Removes the last stretch that was read from the file, and returns its start, so that its batches can be noted again.
+    /// Removes the last stretch that was read from the file, and returns its start, so that its batches can be noted
+    /// again.
     pub(super) fn pop(&mut self) -> Option<BatchBoundary> {
         let last = self.stretches.pop()?;
         self.written = self.written.min(self.stretches.len());
@@ -192,8 +193,8 @@ impl Index {
         self.span
     }
 
-    /// The stretches that are not in the file yet as one chunk, after a chunk with what is new about transactions. In a new file
-    /// the origin comes first. From now on they count as written. None if there are none.
+    /// The stretches that are not in the file yet as one chunk, after a chunk with what is new about transactions. In a
+    /// new file the origin comes first. From now on they count as written. None if there are none.
     pub(super) fn next_chunk(
         &mut self,
         origin: Option<Origin>,
@@ -221,7 +222,8 @@ impl Index {
         Some(IndexChunk { position, bytes })
     }
 
-    /// Reads the chunk at the front of `bytes`, of either kind, and returns the bytes after it; none if it is not valid.
+    /// Reads the chunk at the front of `bytes`, of either kind, and returns the bytes after it; none if it is not
+    /// valid.
     fn take_any_chunk<'a>(&mut self, bytes: &'a [u8], base_offset: Offset, log_bytes: u64) -> Option<&'a [u8]> {
         if bytes.starts_with(&aborted::MAGIC.to_be_bytes()) {
             let (chunk, rest) = aborted::Chunk::parse(bytes, base_offset, log_bytes)?;
@@ -265,8 +267,8 @@ impl Index {
             }
             stretches.push(Stretch { start: BatchBoundary { position, offset }, max_timestamp, checked_at: UNCHECKED });
         }
-        // A chunk continues after the last stretch, or replaces what is known from its first stretch on: after a restart the
-        // writer begins at an older one.
+        // A chunk continues after the last stretch, or replaces what is known from its first stretch on: after a
+        // restart the writer begins at an older one.
         let first = stretches.first()?.start;
         match self.stretches.iter().position(|known| known.start == first) {
             Some(index) => self.stretches.truncate(index),

@@ -1,8 +1,8 @@
 //! The journal: one file in which the logs of a data directory make small appends durable with one sync.
 //!
-//! An entry is a copy of bytes that were written to a segment and not synced. Before a log with entries is cut, recovered or
-//! removed, the journal is emptied: all its segments are synced, and then its entries are void. So a replay writes only bytes that
-//! belong where it writes them (`broker/docs/internals/design/log.md#the-journal`).
+//! An entry is a copy of bytes that were written to a segment and not synced. Before a log with entries is cut,
+//! recovered or removed, the journal is emptied: all its segments are synced, and then its entries are void. So a
+//! replay writes only bytes that belong where it writes them (`broker/docs/internals/design/log.md#the-journal`).
 //!
 //! Not here: its bytes (`format`), the replay (`replay`), entries whose log cannot be opened (`waiting`), a log's part
 //! (`writer::journaling`), and which appends share a sync.
@@ -42,8 +42,8 @@ const SMALL_ROUND_BYTES: u64 = 4 << 10;
 
 /// What a journal needs of the program around it.
 pub trait JournalHost: Send + Sync {
-    /// Durably gives the data directory a format that programs without a journal reject. Returns false if that failed. It is
-    /// called when the file exists, and before its first entry.
+    /// Durably gives the data directory a format that programs without a journal reject. Returns false if that failed.
+    /// It is called when the file exists, and before its first entry.
     fn raise_format(&self) -> bool;
     /// A number that no client can guess.
     fn random(&self) -> u64;
@@ -94,12 +94,14 @@ pub(super) struct NewEntry<'a> {
 }
 
 impl Journal {
-    /// Writes the entries that a crash has left to their segments, and empties the journal. No log may be open. `is_expected` is
-    /// whether the directory has the format of one with a journal. The journal is full at `bytes_max`; at zero it is never ready.
-    /// The names in `data_dir` must be durable. Entries of a log that cannot be opened or found [wait](Self::restore_waiting).
+    /// Writes the entries that a crash has left to their segments, and empties the journal. No log may be open.
+    /// `is_expected` is whether the directory has the format of one with a journal. The journal is full at `bytes_max`;
+    /// at zero it is never ready. The names in `data_dir` must be durable. Entries of a log that cannot be opened or
+    /// found [wait](Self::restore_waiting).
     ///
     /// # Errors
-    /// When the file system fails, or the journal is missing or damaged. It then stays as it is, and the call can be repeated.
+    /// When the file system fails, or the journal is missing or damaged. It then stays as it is, and the call can be
+    /// repeated.
     pub fn open(
         storage: Arc<dyn Storage>,
         data_dir: &Path,
@@ -122,16 +124,18 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Whether an append would probably be accepted without waiting for more than one sync. Else logs sync their own segments.
+    /// Whether an append would probably be accepted without waiting for more than one sync. Else logs sync their own
+    /// segments.
     pub fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Acquire)
     }
 
-    /// Syncs the segments that have entries, and then makes all entries void. Takes no lock of a log, and needs no space. Blocks.
+    /// Syncs the segments that have entries, and then makes all entries void. Takes no lock of a log, and needs no
+    /// space. Blocks.
     ///
     /// # Errors
-    /// When the file system fails, or a sync of one of the segments has ever failed. The entries then stay. It may be tried again
-    /// only if space or a file descriptor was missing.
+    /// When the file system fails, or a sync of one of the segments has ever failed. The entries then stay. It may be
+    /// tried again only if space or a file descriptor was missing.
     pub fn empty(&self) -> Result<(), Arc<StorageError>> {
         self.empty_if(&|writer| writer.is_full || !writer.logs.is_empty())
     }
@@ -144,7 +148,8 @@ impl Journal {
         self.empty_if(&|writer| writer.is_full)
     }
 
-    /// As [`empty`](Self::empty), and durably overwrites all void entries. Then the file has no copy of a removed record.
+    /// As [`empty`](Self::empty), and durably overwrites all void entries. Then the file has no copy of a removed
+    /// record.
     ///
     /// # Errors
     /// As [`empty`](Self::empty).
@@ -168,8 +173,8 @@ impl Journal {
         })
     }
 
-    /// Empties the journal for good. Returns whether it has a file to remove. The caller then durably gives the directory the format
-    /// of one without a journal, and calls [`remove_file`](Self::remove_file).
+    /// Empties the journal for good. Returns whether it has a file to remove. The caller then durably gives the
+    /// directory the format of one without a journal, and calls [`remove_file`](Self::remove_file).
     ///
     /// # Errors
     /// As [`empty`](Self::empty). The next open does the rest.
@@ -195,7 +200,8 @@ impl Journal {
         self.empty_if(&|writer| writer.logs.iter().any(|other| Arc::ptr_eq(other, log)))
     }
 
-    /// Makes the entries durable with one sync. Returns false if it cannot take them now; some may be in the file all the same.
+    /// Makes the entries durable with one sync. Returns false if it cannot take them now; some may be in the file all
+    /// the same.
     pub(super) fn append(&self, entries: &[NewEntry<'_>]) -> Result<bool, Arc<StorageError>> {
         let writer = &mut *self.writer.lock();
         if let Some(failure) = &writer.failure {

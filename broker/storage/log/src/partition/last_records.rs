@@ -56,9 +56,9 @@ struct Stretch<'a> {
 }
 
 impl LogReader {
-    /// The offset of the first of the last `count` records below `bound`, where a batch must end; the log start if there are
-    /// fewer. With `is_committed` aborted records do not count, and the bound must not be beyond the last stable offset.
-    /// Reads about `max_bytes` of the log at most.
+    /// The offset of the first of the last `count` records below `bound`, where a batch must end; the log start if
+    /// there are fewer. With `is_committed` aborted records do not count, and the bound must not be beyond the last
+    /// stable offset. Reads about `max_bytes` of the log at most.
     ///
     /// # Errors
     /// When the file system fails.
@@ -174,7 +174,8 @@ fn skipping(mut records: u64) -> impl FnMut(&Batch) -> Option<Offset> {
         if here == u64::from(header.last_offset_delta) + 1 {
             return Some(header.base_offset.advance(records));
         }
-        // Some records are missing, so only the others show their offsets. If they cannot be read, the reader reports it.
+        // Some records are missing, so only the others show their offsets. If they cannot be read, the reader reports
+        // it.
         let all = batch.records().ok();
         let record = all.and_then(|all| all.map_while(Result::ok).nth(usize::try_from(records).ok()?));
         Some(record.map_or(header.base_offset, |record| record.offset))

@@ -43,8 +43,8 @@ impl LogReader {
 
     /// Reads whole batches from the one that holds `from`, at least one if there is one below `bound`, else at most
     /// `max_bytes` of stored bytes. A batch's CRC is checked; damage is skipped and reported, never served. Batches
-    /// without records are skipped, too. Where compaction has removed records, a batch has fewer records than offsets, perhaps
-    /// none from `from` on.
+    /// without records are skipped, too. Where compaction has removed records, a batch has fewer records than offsets,
+    /// perhaps none from `from` on.
     ///
     /// # Errors
     /// When `from` is below the log start or beyond `bound`, or the file system fails.
@@ -69,8 +69,8 @@ impl LogReader {
     }
 
     /// Reads batches as they are stored, for the log of a follower
-    /// ([`PartitionLog::append_stored`](crate::PartitionLog::append_stored)): also those without records, and those that
-    /// stand for lost ones. It may begin at [`first_stored`](Self::first_stored).
+    /// ([`PartitionLog::append_stored`](crate::PartitionLog::append_stored)): also those without records, and those
+    /// that stand for lost ones. It may begin at [`first_stored`](Self::first_stored).
     ///
     /// # Errors
     /// As [`read`](Self::read).
@@ -156,8 +156,8 @@ impl LogReader {
         self.first_record_since(time, bound, |_, _| Ok(true))
     }
 
-    /// As [`offset_for_time`](Self::offset_for_time), of records that were not aborted. The bound must not be beyond the
-    /// last stable offset.
+    /// As [`offset_for_time`](Self::offset_for_time), of records that were not aborted. The bound must not be beyond
+    /// the last stable offset.
     ///
     /// # Errors
     /// As [`offset_for_time`](Self::offset_for_time).
@@ -272,8 +272,8 @@ impl LogReader {
         }
     }
 
-    /// About where the bytes end that a read needs of a segment, whose walk is at a boundary that the index has returned. The last
-    /// wanted batch may reach further.
+    /// About where the bytes end that a read needs of a segment, whose walk is at a boundary that the index has
+    /// returned. The last wanted batch may reach further.
     fn wanted_end(&self, segment: &Segment, walk: &Walk, gathering: &Gathering) -> u64 {
         // All batches of a stretch begin within this distance from its start.
         let interval = self.state.index_interval_bytes();

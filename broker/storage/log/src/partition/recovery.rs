@@ -1,8 +1,9 @@
 //! Opening a log: what lies in its directory, and where it truly ends.
 //!
 //! Below the recovery point nothing is ever cut: damage is reported, and the log continues after it. At and beyond it
-//! the first byte that is not the next batch ends the log, in whichever segment. Every step can be repeated after a crash in its
-//! middle. Reasons: `broker/docs/internals/formats/log-directory.md`. Not here: the scan of the segments (`tail`).
+//! the first byte that is not the next batch ends the log, in whichever segment. Every step can be repeated after a
+//! crash in its middle. Reasons: `broker/docs/internals/formats/log-directory.md`. Not here: the scan of the segments
+//! (`tail`).
 
 mod tail;
 
@@ -315,7 +316,8 @@ impl Opening<'_> {
         let damaged_from = self.recovery.damage.iter().map(|damage| damage.from).chain(known_damage).min();
         let is_damage_new = damaged_from != known_damage;
         let end = if tail.end.offset < end_least || tail.is_stranded {
-            // Nothing is written after damage in the same file: its end is not known, and an operator may want to read it.
+            // Nothing is written after damage in the same file: its end is not known, and an operator may want to read
+            // it.
             BatchBoundary { position: 0, offset: tail.end.offset.max(end_least) }
         } else {
             tail.end
@@ -393,7 +395,8 @@ impl Opening<'_> {
     }
 
     /// All below is synced: by the checkpoint, by a snapshot (so was what it speaks of), and by the name of the newest
-    /// segment (its predecessor was synced before). After unsynced rolls, only the name of the oldest one proves anything.
+    /// segment (its predecessor was synced before). After unsynced rolls, only the name of the oldest one proves
+    /// anything.
     fn recovery_point(&self, snapshot: Option<Offset>) -> Offset {
         let noted = self.checkpoint.as_ref().map(|checkpoint| checkpoint.recovery_point);
         let segments = &self.listing.segments;

@@ -65,8 +65,8 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// When the newest record was appended, by its own time or the broker's, whichever is later. A timestamp in the future
-    /// does not count.
+    /// When the newest record was appended, by its own time or the broker's, whichever is later. A timestamp in the
+    /// future does not count.
     pub(super) fn newest(&self, now: Timestamp) -> Timestamp {
         let largest = self.largest_timestamp.filter(|largest| *largest <= now);
         largest.map_or(self.last_append, |largest| largest.max(self.last_append))
@@ -211,8 +211,8 @@ impl Segment {
         Ok(Walk::new(file, boundary, limit, extent.next_offset, window_bytes).with_epochs(state.epochs()))
     }
 
-    /// A walk that never waits for the disk, from a boundary at or before `offset`. It reads only one header at first. None unless
-    /// the file is open and the index is loaded.
+    /// A walk that never waits for the disk, from a boundary at or before `offset`. It reads only one header at first.
+    /// None unless the file is open and the index is loaded.
     pub(super) fn cached_walk(&self, state: &State, offset: Offset) -> Option<Walk> {
         let file = self.file.try_lock()?.clone()?;
         let boundary = self.index.try_lock()?.as_ref()?.holding(offset);
@@ -221,7 +221,8 @@ impl Segment {
         Some(Walk::new(file, boundary, extent.bytes?, extent.next_offset, 0).with_epochs(state.epochs()).only_cached())
     }
 
-    /// The last boundary in the index that is at or before both a position and an offset. None unless the index is loaded.
+    /// The last boundary in the index that is at or before both a position and an offset. None unless the index is
+    /// loaded.
     pub(super) fn last_boundary(&self, position: u64, offset: Offset) -> Option<BatchBoundary> {
         self.index.try_lock()?.as_ref()?.last_start(position, offset)
     }
@@ -288,8 +289,8 @@ impl Segment {
 
     /// Builds the index again from the log, since an entry was wrong.
     pub(super) fn rebuild_index(&self, state: &State) -> Result<(), StorageError> {
-        // The long walk runs without the lock, for which the writer would wait; then only what was appended meanwhile is
-        // left to note.
+        // The long walk runs without the lock, for which the writer would wait; then only what was appended meanwhile
+        // is left to note.
         let built = self.build_index(state, Index::default())?;
         let mut index = self.index.lock();
         *index = Some(self.build_index(state, built)?);
@@ -368,7 +369,8 @@ impl Segment {
         Ok(self.read_index(state)?.span())
     }
 
-    /// A batch boundary at or before `offset` that the index file names and the log proves, without reading all of either.
+    /// A batch boundary at or before `offset` that the index file names and the log proves, without reading all of
+    /// either.
     pub(super) fn start_near(&self, state: &State, offset: Offset) -> Result<BatchBoundary, StorageError> {
         match self.read_index(state)?.holding(offset) {
             Some(boundary) if state.plants.trust_index || self.is_proven(state, boundary)? => Ok(boundary),

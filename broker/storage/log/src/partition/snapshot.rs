@@ -1,7 +1,7 @@
 //! The producers' state up to an offset, as a file.
 //!
-//! Format: `broker/docs/internals/formats/log-directory.md`. Not here: what the state means (`producers`), and when a snapshot is
-//! due.
+//! Format: `broker/docs/internals/formats/log-directory.md`. Not here: what the state means (`producers`), and when a
+//! snapshot is due.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -27,8 +27,8 @@ const NO_MARKER: u8 = 0;
 const ABORT: u8 = 1;
 const COMMIT: u8 = 2;
 
-/// Where a follower's log begins that starts over, and what it cannot read from its leader's log: what that remembers of earlier
-/// batches, which transactions began with them, and which tombstones and markers a compaction has removed.
+/// Where a follower's log begins that starts over, and what it cannot read from its leader's log: what that remembers
+/// of earlier batches, which transactions began with them, and which tombstones and markers a compaction has removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSnapshot {
     pub(super) start: Offset,

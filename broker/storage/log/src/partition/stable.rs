@@ -1,7 +1,7 @@
 //! The last stable offset as of any high watermark.
 //!
-//! A transaction keeps it back until its marker lies below the high watermark: a failover or a power cut can take back a
-//! marker above it. So the log remembers the transactions whose markers are above, besides those that are open.
+//! A transaction keeps it back until its marker lies below the high watermark: a failover or a power cut can take back
+//! a marker above it. So the log remembers the transactions whose markers are above, besides those that are open.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -75,9 +75,9 @@ impl Undecided {
 
 impl LogReader {
     /// The last stable offset if the high watermark is `bound`: the first offset of the earliest transaction without a
-    /// marker below `bound`, else `bound`. Never below the log start or beyond the log end. Reads the log if `bound` lies
-    /// below where it ended when it was opened. Below the high watermark that the log knows, transactions that began before
-    /// its first segment do not count.
+    /// marker below `bound`, else `bound`. Never below the log start or beyond the log end. Reads the log if `bound`
+    /// lies below where it ended when it was opened. Below the high watermark that the log knows, transactions that
+    /// began before its first segment do not count.
     ///
     /// # Errors
     /// When the file system fails.
@@ -119,8 +119,8 @@ fn ended_between(
     Ok(all)
 }
 
-/// The transactions that are open at an offset at or before `offset`, which must not lie below the high watermark: snapshots below
-/// that may be gone, and they alone know of transactions that began before the first segment.
+/// The transactions that are open at an offset at or before `offset`, which must not lie below the high watermark:
+/// snapshots below that may be gone, and they alone know of transactions that began before the first segment.
 fn transactions_near(state: &State, segments: &[Arc<Segment>], offset: Offset) -> Result<AbortedIndex, StorageError> {
     let names = state.storage.list(&state.dir).map_err(StorageError::at("list", &state.dir))?;
     let within = segments[0].base_offset()..=offset;

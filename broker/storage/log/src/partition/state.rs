@@ -137,8 +137,8 @@ impl State {
         removed
     }
 
-    /// Continues with the segments that another state of the same directory has found. Readers of an old segment continue
-    /// with the file that they have open, or change to the new segments.
+    /// Continues with the segments that another state of the same directory has found. Readers of an old segment
+    /// continue with the file that they have open, or change to the new segments.
     pub(super) fn adopt(&self, found: &Self) {
         self.with_epochs(|epochs| *epochs = found.epochs());
         let Progress { options, is_planned, .. } = self.compaction();
@@ -184,7 +184,8 @@ impl State {
         open.iter().for_each(|segment| segment.close());
     }
 
-    /// Notes that a socket gets the pages of a segment, up to an offset. Returns false if the segment is being cut or replaced.
+    /// Notes that a socket gets the pages of a segment, up to an offset. Returns false if the segment is being cut or
+    /// replaced.
     pub(super) fn lend(&self, segment: &Segment, end: Offset) -> bool {
         let mut lent_end = self.lent_end.lock();
         *lent_end = end.max(*lent_end);
@@ -253,8 +254,8 @@ impl State {
         self.sync_in_turn(segment.log_path(), || file.sync_data())
     }
 
-    /// Runs a sync that records depend on. The kernel reports a failure to only one of the threads that sync a file, so they take
-    /// turns, and all fail after the first failure.
+    /// Runs a sync that records depend on. The kernel reports a failure to only one of the threads that sync a file, so
+    /// they take turns, and all fail after the first failure.
     pub(super) fn sync_in_turn(&self, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> Result<(), StorageError> {
         let mut has_failed = self.has_sync_failed.lock();
         let synced = if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { sync() };

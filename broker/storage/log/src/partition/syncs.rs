@@ -1,6 +1,7 @@
 //! Syncs that a writer hands out, so that they run while it appends.
 //!
-//! They change nothing but the disk, and use files that are open already. So they do no harm if the log is cut or closed meanwhile.
+//! They change nothing but the disk, and use files that are open already. So they do no harm if the log is cut or
+//! closed meanwhile.
 //! Not here: what the writer concludes from them (`writer`).
 
 use std::ops::Range;

@@ -15,13 +15,15 @@ pub struct LogOptions {
     pub segment_ms: i64,
     /// Remove oldest segments while all hold more; none is unbounded.
     pub retention_bytes: Option<u64>,
-    /// Remove segments whose last append is older, and whose largest timestamp is also older or in the future; none: never.
+    /// Remove segments whose last append is older, and whose largest timestamp is also older or in the future; none:
+    /// never.
     pub retention_ms: Option<i64>,
     /// Forget a producer this long after its last append.
     pub producer_expiration_ms: i64,
     /// Most idempotency keys that are remembered; the oldest go first.
     pub idempotency_keys_max: usize,
-    /// The limit for all logs together on what they remember of producers and idempotency keys; it does not change either.
+    /// The limit for all logs together on what they remember of producers and idempotency keys; it does not change
+    /// either.
     pub producer_memory: ProducerMemory,
     /// Write zeros ahead of small synced groups; off for page-cache topics.
     pub write_ahead_zeros: bool,
@@ -42,14 +44,15 @@ pub struct Marks {
     pub synced_end: Offset,
     /// All before this is synced, or in the journal: a power cut loses nothing of it.
     pub durable_end: Offset,
-    /// The last one that the log was given ([`PartitionLog::raise_high_watermark`](crate::PartitionLog::raise_high_watermark)),
-    /// also before a restart. It may be lower than the one in force.
+    /// The last one that the log was given
+    /// ([`PartitionLog::raise_high_watermark`](crate::PartitionLog::raise_high_watermark)), also before a restart. It
+    /// may be lower than the one in force.
     pub high_watermark: Offset,
     /// The last stable offset of what is written: the first offset of the earliest transaction that is open, else
     /// `log_end`; never below `log_start`. For a high watermark of `log_end` (`page-cache` topics).
     pub last_stable: Offset,
-    /// The same of what is durable: a marker that a power cut could take back ends nothing. At most `durable_end`; for a
-    /// high watermark of `durable_end` (`fsync` topics).
+    /// The same of what is durable: a marker that a power cut could take back ends nothing. At most `durable_end`; for
+    /// a high watermark of `durable_end` (`fsync` topics).
     pub durable_stable: Offset,
 }
 
@@ -64,8 +67,8 @@ pub struct OpenTransaction {
     pub first_offset: Offset,
 }
 
-/// A transaction that was aborted. Its batches are the transactional ones of its producer from its first offset up to its
-/// marker, and no others.
+/// A transaction that was aborted. Its batches are the transactional ones of its producer from its first offset up to
+/// its marker, and no others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AbortedTransaction {
     /// Its first offset here.
@@ -105,8 +108,8 @@ pub struct Recovery {
     pub scanned_bytes: u64,
     /// Bytes cut off after the last valid batch (zeros written ahead do not count).
     pub cut_bytes: u64,
-    /// Records that are lost: damage below the recovery point that the scan found, and the first damage that was known before,
-    /// unless it was repaired. The log continues after them, but it is no copy of the partition any more.
+    /// Records that are lost: damage below the recovery point that the scan found, and the first damage that was known
+    /// before, unless it was repaired. The log continues after them, but it is no copy of the partition any more.
     pub damage: Vec<Damage>,
 }
 
@@ -120,11 +123,12 @@ pub enum SequenceCheck {
     /// [`AppendError::KeyReused`](crate::AppendError::KeyReused).
     Key,
     /// A batch of a transaction that has no sequence of its own: the partition assigns it the next of its producer and
-    /// epoch, which is written into its header. So it is never a repeat, and batches with their own sequences continue after it.
+    /// epoch, which is written into its header. So it is never a repeat, and batches with their own sequences continue
+    /// after it.
     Assigned,
-    /// A batch of a transaction whose client continues its sequences across transactions, as before KIP-890. The first batch of
-    /// a transaction follows the producer's last record. A sequence of an earlier transaction is not a duplicate. If the log knows
-    /// no record of the producer, it accepts any first sequence.
+    /// A batch of a transaction whose client continues its sequences across transactions, as before KIP-890. The first
+    /// batch of a transaction follows the producer's last record. A sequence of an earlier transaction is not a
+    /// duplicate. If the log knows no record of the producer, it accepts any first sequence.
     Continued {
         /// The epoch in which the client started. If the last record is older, the first sequence is 0.
         since: ProducerEpoch,
@@ -199,9 +203,9 @@ pub struct ReadChunk {
     pub gaps: Vec<Damage>,
     /// Where the next read continues.
     pub next_offset: Offset,
-    /// The aborted transactions that may have records among these, by their first offsets; none unless committed records
-    /// were requested ([`LogReader::read_committed`](crate::LogReader::read_committed)). Their batches are still here: see
-    /// [`AbortedTransaction::holds`].
+    /// The aborted transactions that may have records among these, by their first offsets; none unless committed
+    /// records were requested ([`LogReader::read_committed`](crate::LogReader::read_committed)). Their batches are
+    /// still here: see [`AbortedTransaction::holds`].
     pub aborted: Vec<AbortedTransaction>,
 }
 

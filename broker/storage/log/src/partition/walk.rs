@@ -124,12 +124,14 @@ impl Walk {
         self.limit.saturating_sub(self.at.position)
     }
 
-    /// The positions of the last batches that it has returned, as far as they are plain and without damage between them.
+    /// The positions of the last batches that it has returned, as far as they are plain and without damage between
+    /// them.
     pub(super) fn plain_positions(&self) -> Range<u64> {
         self.plain_from..self.at.position
     }
 
-    /// Asks Linux to load the next bytes into the page cache, and does not wait for them. The read that takes them checks them.
+    /// Asks Linux to load the next bytes into the page cache, and does not wait for them. The read that takes them
+    /// checks them.
     #[cfg(target_os = "linux")]
     pub(super) fn read_ahead(&self) {
         use std::num::NonZeroU64;
@@ -200,7 +202,8 @@ impl Walk {
         }))
     }
 
-    /// Skips batches by their headers alone, as long as the boundary after the next one passes a test. None if a header is wrong.
+    /// Skips batches by their headers alone, as long as the boundary after the next one passes a test. None if a header
+    /// is wrong.
     pub(super) fn skip_unchecked(&mut self, passes: impl Fn(BatchBoundary) -> bool) -> Option<()> {
         while self.at.offset < self.end {
             let after = self.after_unchecked()?;
@@ -362,8 +365,8 @@ impl Walk {
         Ok(self.load(position, need)?.map(|start| self.window.bytes().slice(start..)))
     }
 
-    /// Makes the window contain `need` bytes from `position` on, and returns where they begin in it. None if the file ends before.
-    /// Takes no more memory than the file has.
+    /// Makes the window contain `need` bytes from `position` on, and returns where they begin in it. None if the file
+    /// ends before. Takes no more memory than the file has.
     fn load(&mut self, position: u64, need: usize) -> io::Result<Option<usize>> {
         let left = usize::try_from(self.limit.saturating_sub(position)).unwrap_or(usize::MAX);
         if left < need {

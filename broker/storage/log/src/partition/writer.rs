@@ -1,10 +1,11 @@
-//! The writer of a partition's log: its state, its marks and rolls. In files of their own: how a log is opened (`opening`), appends
-//! (`append`), syncs (`syncing`), snapshots and checkpoints (`settle`), retention and other maintenance (`maintenance`), compaction
-//! (`compact`), what a follower removes (`cut`), its part in the journal (`journaling`), and which files are open (`files`).
+//! The writer of a partition's log: its state, its marks and rolls. In files of their own: how a log is opened
+//! (`opening`), appends (`append`), syncs (`syncing`), snapshots and checkpoints (`settle`), retention and other
+//! maintenance (`maintenance`), compaction (`compact`), what a follower removes (`cut`), its part in the journal
+//! (`journaling`), and which files are open (`files`).
 //!
-//! Order is what makes it safe. Data is synced before anything states that it is (recovery point, snapshot, and without the
-//! checkpoint's roll tag a newer segment's name); a log start that has moved is durable before the segments below it go; a leader
-//! epoch is durable before its first batch.
+//! Order is what makes it safe. Data is synced before anything states that it is (recovery point, snapshot, and without
+//! the checkpoint's roll tag a newer segment's name); a log start that has moved is durable before the segments below
+//! it go; a leader epoch is durable before its first batch.
 
 mod append;
 mod compact;
@@ -94,9 +95,9 @@ struct Roll {
 }
 
 impl PartitionLog {
-    /// Opens the log of a partition in `dir`, or creates it there; recovers as `broker/docs/internals/formats/log-directory.md` describes.
-    /// `trust_clean_marker` is whether the directory as a whole was shut down cleanly (the engine consumes that marker
-    /// before it opens any log).
+    /// Opens the log of a partition in `dir`, or creates it there; recovers as
+    /// `broker/docs/internals/formats/log-directory.md` describes. `trust_clean_marker` is whether the directory as a
+    /// whole was shut down cleanly (the engine consumes that marker before it opens any log).
     ///
     /// # Errors
     /// When the file system fails, or an operator has to act, for example because it is the log of another partition.
@@ -128,8 +129,9 @@ impl PartitionLog {
         Self::open_planted(storage, dir, identity, options, now, trust_clean_marker, faults)
     }
 
-    /// Makes a log that was never written begin at `start`, after the offsets of an earlier log of the same partition. A log
-    /// that was written stays as it is. Nothing is on the disk before the first write, so call this after each open.
+    /// Makes a log that was never written begin at `start`, after the offsets of an earlier log of the same partition.
+    /// A log that was written stays as it is. Nothing is on the disk before the first write, so call this after each
+    /// open.
     pub fn begin_at(&mut self, start: Offset) {
         if self.is_on_disk || !self.staged.is_empty() {
             return;
@@ -158,8 +160,8 @@ impl PartitionLog {
         self.options = options;
     }
 
-    /// Sets whether a roll may leave its syncs to a [settlement](Self::continue_settling). Programs that do not know such rolls
-    /// cannot open the log afterwards.
+    /// Sets whether a roll may leave its syncs to a [settlement](Self::continue_settling). Programs that do not know
+    /// such rolls cannot open the log afterwards.
     pub fn allow_unsynced_rolls(&mut self, is_allowed: bool) {
         self.may_roll_unsynced = is_allowed;
     }
@@ -177,8 +179,8 @@ impl PartitionLog {
         }
     }
 
-    /// Sets how far the batches are committed, that is, on as many replicas as the topic promises. At most the log end counts.
-    /// The next checkpoint has it. Markers below it, once they are durable, end their transactions for good.
+    /// Sets how far the batches are committed, that is, on as many replicas as the topic promises. At most the log end
+    /// counts. The next checkpoint has it. Markers below it, once they are durable, end their transactions for good.
     pub fn raise_high_watermark(&mut self, high_watermark: Offset) {
         let high_watermark = high_watermark.min(self.state.log_end()).max(self.state.high_watermark());
         self.state.set_high_watermark(high_watermark);
@@ -186,7 +188,8 @@ impl PartitionLog {
         self.state.with_undecided(|undecided| undecided.forget_below(decided));
     }
 
-    /// The transactions that are open here, by their first offsets: also those whose coordinator may have forgotten them.
+    /// The transactions that are open here, by their first offsets: also those whose coordinator may have forgotten
+    /// them.
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         self.producers.open()
     }
@@ -223,8 +226,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Runs one operation of the writer. After the first failure nothing is retried, since the kernel may have dropped what it
-    /// could not write, and marked it clean.
+    /// Runs one operation of the writer. After the first failure nothing is retried, since the kernel may have dropped
+    /// what it could not write, and marked it clean.
     fn unless_poisoned<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> Result<T, Arc<StorageError>>,
@@ -248,14 +251,15 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Seals the active segment and begins the next. Without the checkpoint's roll tag, the old one is settled first: then the name of a
-    /// segment proves all before it.
+    /// Seals the active segment and begins the next. Without the checkpoint's roll tag, the old one is settled first:
+    /// then the name of a segment proves all before it.
     fn roll(&mut self, snapshot: Option<Vec<u8>>) -> Result<(), Arc<StorageError>> {
         self.spares.clear();
         self.trim_zeros()?;
         if self.can_roll_unsynced() {
             self.begin_settlement(Cause::UnsyncedRoll, snapshot)?;
-            // If its file were closed, a failed write might never be reported. And only its memory has all of its index.
+            // If its file were closed, a failed write might never be reported. And only its memory has all of its
+            // index.
             self.active.segment.pin();
             self.begin_segment()?;
             return Ok(self.keep_spare_for_names()?);

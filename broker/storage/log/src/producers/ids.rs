@@ -1,5 +1,5 @@
-//! The three kinds of producer ids, which differ in their high bits: an id that the broker assigns, the id of an idempotency key,
-//! and the id of a node's own producer.
+//! The three kinds of producer ids, which differ in their high bits: an id that the broker assigns, the id of an
+//! idempotency key, and the id of a node's own producer.
 
 use levada_model::ProducerId;
 

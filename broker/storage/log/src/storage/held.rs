@@ -13,8 +13,8 @@ use rustix::fs::{CWD, OFlags};
 use super::disk::{list_in, open_in};
 use super::{DiskSpace, DiskStorage, File, Storage};
 
-/// [`DiskStorage`], but files below one directory stay in it if the directory is renamed or replaced while it is used. If
-/// the system has no `/proc`, the directory is found by its path.
+/// [`DiskStorage`], but files below one directory stay in it if the directory is renamed or replaced while it is used.
+/// If the system has no `/proc`, the directory is found by its path.
 #[derive(Debug)]
 pub struct HeldStorage {
     path: PathBuf,
@@ -41,7 +41,8 @@ impl HeldStorage {
         }
     }
 
-    /// The same file as a directory and a path in it. The kernel finds that faster, and a start opens thousands of files.
+    /// The same file as a directory and a path in it. The kernel finds that faster, and a start opens thousands of
+    /// files.
     fn split<'a>(&'a self, path: &'a Path) -> (BorrowedFd<'a>, &'a Path) {
         match (&self.held, path.strip_prefix(&self.path)) {
             (Some(held), Ok(rest)) if rest.as_os_str().is_empty() => (CWD, held),

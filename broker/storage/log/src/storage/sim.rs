@@ -134,8 +134,8 @@ impl SimStorage {
         self.0.state.lock().changes_left = Some(changes);
     }
 
-    /// As [`fail_after`](Self::fail_after), but only the writes, lengths and syncs of files below this folder count. The disk
-    /// then stays as it is in the middle of that work, until the test cuts the power.
+    /// As [`fail_after`](Self::fail_after), but only the writes, lengths and syncs of files below this folder count.
+    /// The disk then stays as it is in the middle of that work, until the test cuts the power.
     pub fn fail_after_changes_in(&self, folder: impl Into<PathBuf>, changes: u64) {
         *self.0.countdown.lock() = Some((folder.into(), changes));
     }

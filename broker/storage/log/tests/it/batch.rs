@@ -1,5 +1,5 @@
-//! Record batches: what goes in comes out, what is not a batch is rejected, and nothing that comes in costs more than it
-//! weighs.
+//! Record batches: what goes in comes out, what is not a batch is rejected, and nothing that comes in costs more than
+//! it weighs.
 
 mod corpus;
 mod damage;

@@ -1,5 +1,5 @@
-//! Logs that follow each other as the replicas of a partition do: after any elections, cuts, crashes and compactions they are
-//! equal up to the high watermark.
+//! Logs that follow each other as the replicas of a partition do: after any elections, cuts, crashes and compactions
+//! they are equal up to the high watermark.
 
 mod agreement;
 mod crash;

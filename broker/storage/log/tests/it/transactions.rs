@@ -1,5 +1,5 @@
-//! Transactions in the log: what is open, what was aborted, who is fenced, and that no crash, damage or compaction changes
-//! that.
+//! Transactions in the log: what is open, what was aborted, who is fenced, and that no crash, damage or compaction
+//! changes that.
 
 mod compacting;
 mod crash;

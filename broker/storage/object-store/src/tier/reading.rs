@@ -17,8 +17,8 @@ const AHEAD_BLOCKS: usize = 8;
 /// Footers and pages are loaded for so many further blocks, because the GET of a block needs them.
 const FOOTER_AHEAD_BLOCKS: usize = 2 * AHEAD_BLOCKS;
 
-/// The block with an offset, and the blocks of its object that follow it and were cached. Its reads do no I/O, and their
-/// batches share the bytes of the cache.
+/// The block with an offset, and the blocks of its object that follow it and were cached. Its reads do no I/O, and
+/// their batches share the bytes of the cache.
 pub struct ColdBatches {
     from: Offset,
     footer: Arc<Footer>,
@@ -27,8 +27,8 @@ pub struct ColdBatches {
 }
 
 impl Tier {
-    /// Loads the block with the offset `from`. It is ready at the first poll if all is cached. If it is dropped, the GETs that it
-    /// has started continue. A GET that has failed is not repeated for a second.
+    /// Loads the block with the offset `from`. It is ready at the first poll if all is cached. If it is dropped, the
+    /// GETs that it has started continue. A GET that has failed is not repeated for a second.
     ///
     /// # Errors
     /// Also [`StoreError::Damaged`] if the manifest does not have the offset.
@@ -44,7 +44,8 @@ impl Tier {
         let key = object.block_key(block);
         let bytes = object.block_bytes(block);
         cache.start(Wanted { key, bytes, get: &|| self.block_get(&object, block) });
-        // No state is kept for a reader. It reads in order if it begins an object, or if the block before this one was read.
+        // No state is kept for a reader. It reads in order if it begins an object, or if the block before this one was
+        // read.
         if from == object.entry.base || block > 0 && cache.peek(object.block_key(block - 1)).is_some() {
             self.prefetch(&loaded, &object, block);
         }
@@ -104,8 +105,8 @@ impl Tier {
 }
 
 impl ColdBatches {
-    /// As [`LogReader::read`](levada_log::LogReader::read): whole batches below `bound`, at least one, else at most `max_bytes`.
-    /// Where all loaded batches are without records, the chunk has none, and only advances.
+    /// As [`LogReader::read`](levada_log::LogReader::read): whole batches below `bound`, at least one, else at most
+    /// `max_bytes`. Where all loaded batches are without records, the chunk has none, and only advances.
     pub fn read(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         self.gather(max_bytes, bound, |header| header.record_count > 0)
     }

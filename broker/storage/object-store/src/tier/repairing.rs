@@ -1,6 +1,8 @@
-//! Writes a bad file again under its own name. So no metadata change, and all backups that need the file are whole again.
+//! Writes a bad file again under its own name. So no metadata change, and all backups that need the file are whole
+//! again.
 //!
-//! The new file has the same records as the old one, so a cache may keep either. Not here: where the batches come from (the engine).
+//! The new file has the same records as the old one, so a cache may keep either. Not here: where the batches come from
+//! (the engine).
 
 use std::collections::BTreeMap;
 
@@ -48,7 +50,8 @@ impl From<&Entry> for ManifestFacts {
 }
 
 impl Tier {
-    /// Writes an object again. Returns false, and writes nothing, if the batches do not make the object that the entry describes.
+    /// Writes an object again. Returns false, and writes nothing, if the batches do not make the object that the entry
+    /// describes.
     ///
     /// # Panics
     /// If there is no batch.
@@ -67,7 +70,8 @@ impl Tier {
         self.store.put_again(&self.key_of(&entry.name), pieces).await.map(|()| true)
     }
 
-    /// Writes a manifest or page again. Returns false, and writes nothing, if its objects are not [found](Self::find_listed).
+    /// Writes a manifest or page again. Returns false, and writes nothing, if its objects are not
+    /// [found](Self::find_listed).
     #[boxed]
     pub async fn put_manifest_again(&self, facts: &ManifestFacts) -> Result<bool, StoreError> {
         let Some(objects) = self.find_listed(facts).await? else { return Ok(false) };
@@ -80,8 +84,9 @@ impl Tier {
 
     /// Finds the objects of a bad manifest or page by their footers, oldest first.
     ///
-    /// The directory also has objects that were replaced or never published. So it follows the offsets back from the end until it
-    /// has exactly the known bytes. It returns none if an object is absent, or if it cannot decide between two.
+    /// The directory also has objects that were replaced or never published. So it follows the offsets back from the
+    /// end until it has exactly the known bytes. It returns none if an object is absent, or if it cannot decide between
+    /// two.
     #[boxed]
     pub async fn find_listed(&self, facts: &ManifestFacts) -> Result<Option<Vec<Entry>>, StoreError> {
         let mut by_end = self.read_footers(facts).await?;
@@ -90,7 +95,8 @@ impl Tier {
         let mut bytes = 0;
         while bytes < facts.bytes {
             let Some(mut found) = by_end.remove(&end) else { return Ok(None) };
-            // An upload that was not published is repeated with a later version. Of two copies with one version, either may be swept.
+            // An upload that was not published is repeated with a later version. Of two copies with one version, either
+            // may be swept.
             let (object, footer) = found.pop().expect("an end has an object");
             if found
                 .iter()

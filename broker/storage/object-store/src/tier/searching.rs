@@ -1,4 +1,5 @@
-//! Searches by time and by leader epoch. Each goes from the entries of the manifest to a footer, and only then to blocks.
+//! Searches by time and by leader epoch. Each goes from the entries of the manifest to a footer, and only then to
+//! blocks.
 
 use std::ops::Range;
 
@@ -25,7 +26,8 @@ struct Search {
 }
 
 impl Tier {
-    /// The first record in `within` whose timestamp is `time` or later. With `is_committed`, aborted records do not count.
+    /// The first record in `within` whose timestamp is `time` or later. With `is_committed`, aborted records do not
+    /// count.
     #[boxed]
     pub async fn offset_for_time(
         &self,
@@ -61,8 +63,8 @@ impl Tier {
         Ok(footer.epochs.iter().rfind(|start| start.offset <= offset).map(|start| start.epoch))
     }
 
-    /// The newest epoch that is not newer than `epoch`, and the offset after its last batch; none if all are newer. If that offset
-    /// is the end of the manifest, the epoch may continue in the log.
+    /// The newest epoch that is not newer than `epoch`, and the offset after its last batch; none if all are newer. If
+    /// that offset is the end of the manifest, the epoch may continue in the log.
     #[boxed]
     pub async fn end_of_epoch(
         &self,

@@ -41,8 +41,8 @@ impl Tier {
         Ok(entry)
     }
 
-    /// Writes a manifest with the objects of `previous` and `added`, except those that end at or below `start`. Returns none, and
-    /// writes nothing, if no object is left.
+    /// Writes a manifest with the objects of `previous` and `added`, except those that end at or below `start`. Returns
+    /// none, and writes nothing, if no object is left.
     ///
     /// `added` replaces the objects from its first offset on. If that is at or below `start`, `previous` is not read.
     ///
@@ -96,7 +96,8 @@ impl Tier {
         Ok(manifest)
     }
 
-    /// Drops the objects that end at or below `start`. A page that has some of them is written again, so that they can be swept.
+    /// Drops the objects that end at or below `start`. A page that has some of them is written again, so that they can
+    /// be swept.
     async fn drop_below(&self, version: u64, manifest: &mut Manifest, start: Offset) -> Result<(), StoreError> {
         manifest.objects.retain(|object| object.end > start);
         manifest.pages.retain(|page| page.end > start);

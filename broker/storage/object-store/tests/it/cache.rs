@@ -1,4 +1,5 @@
-//! The cache: shared GETs, prefetching and its limits. The clock is paused, so a time counts only the store's round trips.
+//! The cache: shared GETs, prefetching and its limits. The clock is paused, so a time counts only the store's round
+//! trips.
 
 use std::time::Duration;
 

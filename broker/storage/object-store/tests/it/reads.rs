@@ -45,7 +45,8 @@ async fn a_read_has_whole_batches_of_one_object_within_its_limits() {
     let manifest = partition.publish().await;
     let tier = &partition.tier;
     assert!(replay(tier, &manifest, Offset(0), partition.end()).await.expect("it works") == partition.batches);
-    // From, bytes and bound; then the bases of the batches, the gap, the next offset, and whether the transaction is listed.
+    // From, bytes and bound; then the bases of the batches, the gap, the next offset, and whether the transaction is
+    // listed.
     let cases: [(_, _, _, &[u64], _, _, bool); 10] = [
         (1, 0, 99, &[0], None, 3, false),
         (1, MIB, 99, &[0, 3], None, 5, true),

@@ -1,7 +1,7 @@
 //! What every kind of store must do.
 //!
-//! With `LEVADA_S3_ENDPOINT=http://127.0.0.1:PORT`, the suite also runs on that server. It needs the bucket `levada` there, and the
-//! keys of [`options_for`].
+//! With `LEVADA_S3_ENDPOINT=http://127.0.0.1:PORT`, the suite also runs on that server. It needs the bucket `levada`
+//! there, and the keys of [`options_for`].
 
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};

@@ -1,9 +1,9 @@
 //! Three nodes against one, all on this machine: `cargo bench -p levada-benches -- cluster`.
 //!
-//! Further arguments select among these measurements: alone, produce, failover, standby, idle, partitions. `LEVADA_BENCH_TURNS`
-//! (default 3) says how often a figure is measured. `LEVADA_BENCH_RECORDS` (default 1,000,000, at least 300,000) scales standby, and
-//! `LEVADA_BENCH_PARTITIONS` (default 10,000) the last two.
-//! `LEVADA_BENCH_BEFORE` is an earlier build, with which the first is compared.
+//! Further arguments select among these measurements: alone, produce, failover, standby, idle, partitions.
+//! `LEVADA_BENCH_TURNS` (default 3) says how often a figure is measured. `LEVADA_BENCH_RECORDS` (default 1,000,000, at
+//! least 300,000) scales standby, and `LEVADA_BENCH_PARTITIONS` (default 10,000) the last two. `LEVADA_BENCH_BEFORE` is
+//! an earlier build, with which the first is compared.
 
 mod alone;
 mod nodes;
@@ -47,7 +47,8 @@ pub(crate) fn run() {
     }
 }
 
-/// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another node.
+/// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another
+/// node.
 fn produce(turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
     let [three, one] = in_turns(&LOADS, turns, |(_, flags)| {

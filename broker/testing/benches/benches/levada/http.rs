@@ -1,8 +1,9 @@
 //! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench -p levada-benches -- http`.
 //!
-//! Further arguments select among these measurements: json-one, json-hundred, batches, fsync-one, footprint, aged, memory, readers,
-//! ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls, inlet. `LEVADA_BENCH_SECONDS` (default 1) is the length
-//! of each load, and `LEVADA_BENCH_TURNS` (default 5) how often the two sides take turns.
+//! Further arguments select among these measurements: json-one, json-hundred, batches, fsync-one, footprint, aged,
+//! memory, readers, ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls, inlet.
+//! `LEVADA_BENCH_SECONDS` (default 1) is the length of each load, and `LEVADA_BENCH_TURNS` (default 5) how often the
+//! two sides take turns.
 
 mod aged;
 mod bare;

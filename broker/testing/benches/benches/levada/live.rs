@@ -1,4 +1,5 @@
-//! Dashboards of live queries, beside the polling of PostgreSQL in the same run: `cargo bench -p levada-benches -- live`.
+//! Dashboards of live queries, beside the polling of PostgreSQL in the same run:
+//! `cargo bench -p levada-benches -- live`.
 //!
 //! Further arguments select among these measurements: customers, polling, opening, sliding, history, last, team, large,
 //! columns, inner. All but `opening`, `sliding` and `history` need PostgreSQL (in Debian: `postgresql`), and start a

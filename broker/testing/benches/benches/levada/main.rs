@@ -1,9 +1,11 @@
 //! The benches of the whole program: `cargo bench -p levada-benches -- SUBJECT [CASE…]`.
 //!
-//! They measure the program that `LEVADA_PROGRAM` names, by default the one of `cargo build --profile dist -p levada-cli`. `LEVADA_BENCH_IN` is a
-//! folder on the disk under test, by default in the target folder.
+//! They measure the program that `LEVADA_PROGRAM` names, by default the one of
+//! `cargo build --profile dist -p levada-cli`. `LEVADA_BENCH_IN` is a folder on the disk under test, by default in the
+//! target folder.
 //!
-//! Each subject is a module, which lists its cases and options. They share one binary, because each binary costs a link.
+//! Each subject is a module, which lists its cases and options. They share one binary, because each binary costs a
+//! link.
 
 mod cluster;
 mod http;

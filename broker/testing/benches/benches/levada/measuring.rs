@@ -1,5 +1,5 @@
-//! What the subjects share: the program under load, its input, and the table of results. This file has their options, a clock and
-//! the median.
+//! What the subjects share: the program under load, its input, and the table of results. This file has their options, a
+//! clock and the median.
 
 pub(crate) mod broker;
 pub(crate) mod latency;

@@ -1,9 +1,9 @@
 //! What modules cost in the whole program: `cargo bench -p levada-benches -- modules`.
 //!
 //! Further arguments select among these measurements: partitioner, topic-to-topic, upload, start, neighbours.
-//! `LEVADA_BENCH_SECONDS` (default 1) is the length of each load, `LEVADA_BENCH_TURNS` (default 5) how often the two sides take
-//! turns, and `LEVADA_BENCH_RECORDS` (default 1,000,000) how many records go from topic to topic.
-//! What a call costs by itself is in the bench of `levada-host`.
+//! `LEVADA_BENCH_SECONDS` (default 1) is the length of each load, `LEVADA_BENCH_TURNS` (default 5) how often the two
+//! sides take turns, and `LEVADA_BENCH_RECORDS` (default 1,000,000) how many records go from topic to topic. What a
+//! call costs by itself is in the bench of `levada-host`.
 
 mod cases;
 mod records;

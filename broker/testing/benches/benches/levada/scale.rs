@@ -1,6 +1,8 @@
-//! What a request and an idle broker cost beside many topics or groups, against few: `cargo bench -p levada-benches -- scale`.
+//! What a request and an idle broker cost beside many topics or groups, against few:
+//! `cargo bench -p levada-benches -- scale`.
 //!
-//! `LEVADA_BENCH_COUNT` (default 10,000) is the large number, and `LEVADA_BENCH_TURNS` (default 3) says how often a figure is measured.
+//! `LEVADA_BENCH_COUNT` (default 10,000) is the large number, and `LEVADA_BENCH_TURNS` (default 3) says how often a
+//! figure is measured.
 
 use std::thread;
 use std::time::{Duration, Instant};

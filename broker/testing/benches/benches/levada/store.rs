@@ -1,7 +1,8 @@
-//! The tier, backups and tables, with an S3 server that adds 30 ms to each call: `cargo bench -p levada-benches -- store`.
+//! The tier, backups and tables, with an S3 server that adds 30 ms to each call:
+//! `cargo bench -p levada-benches -- store`.
 //!
-//! Further arguments select among the measurements in `run`. `LEVADA_BENCH_TURNS` (default 3) says how often a figure is measured.
-//! The S3 server keeps up to 2 GiB in memory.
+//! Further arguments select among the measurements in `run`. `LEVADA_BENCH_TURNS` (default 3) says how often a figure
+//! is measured. The S3 server keeps up to 2 GiB in memory.
 
 mod beside;
 mod cases;

@@ -1,9 +1,10 @@
-//! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench -p levada-benches -- streams`.
+//! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`:
+//! `cargo bench -p levada-benches -- streams`.
 //!
-//! Further arguments select among the measurements in `run`, and among state-count, state-start, state-hot and state-distinct.
-//! `sql` selects all whose names begin with `sql-`, and `state` those with `state-`. restore-large needs 4 GiB of memory, and
-//! `state` needs 8 GiB. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, and `LEVADA_BENCH_TURNS` (default 3) says how
-//! often a rate is measured.
+//! Further arguments select among the measurements in `run`, and among state-count, state-start, state-hot and
+//! state-distinct. `sql` selects all whose names begin with `sql-`, and `state` those with `state-`. restore-large
+//! needs 4 GiB of memory, and `state` needs 8 GiB. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, and
+//! `LEVADA_BENCH_TURNS` (default 3) says how often a rate is measured.
 
 pub(crate) mod cases;
 mod edits;

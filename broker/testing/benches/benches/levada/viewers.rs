@@ -1,9 +1,9 @@
 //! Many viewers of one topic, beside Nchan in the same run: `cargo bench -p levada-benches -- viewers`.
 //!
-//! Further arguments select among these measurements: streams, routed, routed-many, shared, indexed, subscriptions. The first three need
-//! nginx with Nchan (in Debian: `nginx-light` and `libnginx-mod-nchan`). `LEVADA_BENCH_NCHAN` is the file of that module,
-//! `LEVADA_BENCH_TURNS` (default 3) how often a figure is measured, and `LEVADA_BENCH_SUBSCRIPTIONS` (default 100,000) the viewers of the
-//! last case.
+//! Further arguments select among these measurements: streams, routed, routed-many, shared, indexed, subscriptions. The
+//! first three need nginx with Nchan (in Debian: `nginx-light` and `libnginx-mod-nchan`). `LEVADA_BENCH_NCHAN` is the
+//! file of that module, `LEVADA_BENCH_TURNS` (default 3) how often a figure is measured, and
+//! `LEVADA_BENCH_SUBSCRIPTIONS` (default 100,000) the viewers of the last case.
 
 mod event_streams;
 mod nchan;
@@ -45,7 +45,8 @@ pub(crate) fn raise_file_limit() {
     setrlimit(Resource::Nofile, files).expect("a process may raise its limit to the maximum");
 }
 
-/// A JSON object with these members, and a text that fills it. Only that text has a `~`, so a client can count records by it.
+/// A JSON object with these members, and a text that fills it. Only that text has a `~`, so a client can count records
+/// by it.
 fn value(members: &str) -> String {
     let start = format!(r#"{{{members},"text":"~"#);
     format!(r#"{start:x<width$}"}}"#, width = RECORD_BYTES - 2)

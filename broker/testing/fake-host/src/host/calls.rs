@@ -1,5 +1,5 @@
-//! What a transform, a partitioner, an aggregator and an assignor do in a call. That depends on the module's document, its config and
-//! the text of the records.
+//! What a transform, a partitioner, an aggregator and an assignor do in a call. That depends on the module's document,
+//! its config and the text of the records.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -153,9 +153,9 @@ impl Partitioner for Configured {
     }
 }
 
-/// Counts records. It traps on the value `trap`, on a value `at TOPIC PARTITION OFFSET` in another place, and on the result for the
-/// key `bad`. Its document may have `state_version`,
-/// `no_merge`, `no_remove` and `migrate_fails`. A migration adds 100 to a count for each version, so that tests see it.
+/// Counts records. It traps on the value `trap`, on a value `at TOPIC PARTITION OFFSET` in another place, and on the
+/// result for the key `bad`. Its document may have `state_version`, `no_merge`, `no_remove` and `migrate_fails`. A
+/// migration adds 100 to a count for each version, so that tests see it.
 pub(super) struct Counting(pub(super) Arc<dyn Aggregator>, pub(super) Arc<Value>);
 
 impl Aggregator for Counting {

@@ -31,9 +31,9 @@ struct EachEvent<F> {
     handle: Arc<F>,
 }
 
-/// The bytes of a stateful module that `create` makes from its config. The members of `more` are added to its document, as in
-/// [`module`]. The document sets the state version (`state_version`, 1 by default), and may have `migrate_fails`. Each call
-/// returns other bytes.
+/// The bytes of a stateful module that `create` makes from its config. The members of `more` are added to its document,
+/// as in [`module`]. The document sets the state version (`state_version`, 1 by default), and may have `migrate_fails`.
+/// Each call returns other bytes.
 pub fn stateful_module(mut more: Value, create: impl Fn(&Value) -> Arc<dyn Stateful> + Send + Sync + 'static) -> Bytes {
     let mut native = NATIVE.lock();
     more["native"] = json!(native.len());
@@ -50,9 +50,9 @@ pub fn stateful_fn(
     stateful_module(more, move |config| Arc::new(EachEvent { config: config.clone(), handle: handle.clone() }))
 }
 
-/// A stateful module that counts the records of each key, and writes `KEY=COUNT` for each. 10 ms after the key's last record, a
-/// timer writes the same to the first output. A record adds the `step` of the config or of the rules, or 1. It fails if its value is the
-/// config's `fails_on`.
+/// A stateful module that counts the records of each key, and writes `KEY=COUNT` for each. 10 ms after the key's last
+/// record, a timer writes the same to the first output. A record adds the `step` of the config or of the rules, or 1.
+/// It fails if its value is the config's `fails_on`.
 pub fn stateful_counter(more: Value) -> Bytes {
     stateful_fn(more, |config, event| {
         let mut count: u64 = event.state.map_or(0, |state| serde_json::from_slice(state).expect("a number"));

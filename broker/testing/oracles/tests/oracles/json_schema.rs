@@ -1,4 +1,5 @@
-//! Our validator of JSON Schema against the library `jsonschema`, which checked formats and configs up to feature level 15.
+//! Our validator of JSON Schema against the library `jsonschema`, which checked formats and configs up to feature
+//! level 15.
 
 #[path = "../../../../base/converter/tests/it/random_json.rs"]
 mod random_json;

@@ -1,4 +1,5 @@
-//! Levada's batches, Kafka's messages, JSON Schema and SQL, each compared with another implementation. `.ci/release` runs these tests.
+//! Levada's batches, Kafka's messages, JSON Schema and SQL, each compared with another implementation. `.ci/release`
+//! runs these tests.
 
 mod batches;
 // Its library changes the features of libraries that wasmtime uses, so a check with `lint` would compile much again.

@@ -7,7 +7,8 @@ use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 use levada_kafka::codec::{Api, ApiRequest, Encoder, Sample, Wire};
 use levada_kafka::{ApiVisitor, visit_apis};
 
-/// What kafka-clients made of the messages that the crate `kafka-protocol` lacks. See `broker/protocols/kafka/generate/Vectors.java`.
+/// What kafka-clients made of the messages that the crate `kafka-protocol` lacks. See
+/// `broker/protocols/kafka/generate/Vectors.java`.
 const KAFKA_CLIENTS: &str = include_str!("../../../../protocols/kafka/tests/kafka-clients.txt");
 
 /// The messages that no other implementation confirms.

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use crate::support::{Node, on_one_node};
 
 const QUERIES_PER_SEED: usize = 100;
-/// All have the columns `k`, `x` and `s`. `a` and `b` are streams, and `raw` is the topic of `a` without its declaration. The key of
-/// the tables `t` and `u` is `k`.
+/// All have the columns `k`, `x` and `s`. `a` and `b` are streams, and `raw` is the topic of `a` without its
+/// declaration. The key of the tables `t` and `u` is `k`.
 const SOURCES: [&str; 5] = ["a", "b", "raw", "t", "u"];
 
 /// Makes the parts of one query.

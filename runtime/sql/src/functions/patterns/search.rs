@@ -1,9 +1,10 @@
 //! The search for a regular expression, in steps that count as work for the record.
 //!
-//! One search of the crate `regex` cannot be counted or interrupted. It takes between a nanosecond and a millisecond for each byte, and
-//! no size of the pattern says which. So this runs the automata of that crate itself: a lazy DFA finds the end of a match, and a
-//! reversed one its start. The NFA finds the groups, and also the match if a DFA gives up, at a `\b` beside a letter that is not ASCII.
-//! Both run as in that crate: see Cox, "Regular Expression Matching in the Wild" (2010).
+//! One search of the crate `regex` cannot be counted or interrupted. It takes between a nanosecond and a millisecond
+//! for each byte, and no size of the pattern says which. So this runs the automata of that crate itself: a lazy DFA
+//! finds the end of a match, and a reversed one its start. The NFA finds the groups, and also the match if a DFA gives
+//! up, at a `\b` beside a letter that is not ASCII. Both run as in that crate: see Cox, "Regular Expression Matching in
+//! the Wild" (2010).
 
 use std::mem;
 use std::ops::Range;
@@ -255,8 +256,8 @@ fn lazy_dfa(nfa: NFA, kind: MatchKind) -> DFA {
     DFA::builder().configure(config).build_from_nfa(nfa).expect("with these settings, each NFA has one")
 }
 
-/// The number of bytes before the last point where the DFA has a match. It sees that one byte later, so `bytes` ends with the byte
-/// after the searched ones, or with none at the edge of the text.
+/// The number of bytes before the last point where the DFA has a match. It sees that one byte later, so `bytes` ends
+/// with the byte after the searched ones, or with none at the edge of the text.
 fn scan(
     dfa: &DFA,
     cache: &mut Cache,

@@ -1,8 +1,8 @@
 //! Finds the kept rows that have a key, and among them those whose values can be within a range.
 //!
-//! For ranges, each row has a *span*: two numbers, of which the first must be at most a number of the other row, and the second at least
-//! another one. So it finds both the points in an interval and the intervals around a point. It may also find rows that fail the
-//! condition, which is tested afterwards.
+//! For ranges, each row has a *span*: two numbers, of which the first must be at most a number of the other row, and
+//! the second at least another one. So it finds both the points in an interval and the intervals around a point. It may
+//! also find rows that fail the condition, which is tested afterwards.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -154,8 +154,8 @@ impl Index {
     }
 }
 
-/// The lengths of the spans in one class differ by less than a factor of 16. Each class is searched by itself, because one long span
-/// would be the largest end of all shorter ones after it.
+/// The lengths of the spans in one class differ by less than a factor of 16. Each class is searched by itself, because
+/// one long span would be the largest end of all shorter ones after it.
 fn length_class([start, end]: RowSpan) -> u16 {
     let length = end - start;
     // The exponent, without its two lowest bits.

@@ -1,4 +1,5 @@
-//! A join that gives a row for each two partners. It keeps the side that ends first, and lets the rows of the other side pass.
+//! A join that gives a row for each two partners. It keeps the side that ends first, and lets the rows of the other
+//! side pass.
 
 use std::collections::VecDeque;
 

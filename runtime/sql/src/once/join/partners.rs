@@ -1,7 +1,7 @@
 //! The conditions of a join, and the search for the kept rows that can meet them together with a row of the other side.
 //!
-//! Besides the equalities of the plan, the search uses `IS NOT DISTINCT FROM`, an `OR` with an equality in each branch, and two
-//! comparisons of the sides, as those of `BETWEEN`.
+//! Besides the equalities of the plan, the search uses `IS NOT DISTINCT FROM`, an `OR` with an equality in each branch,
+//! and two comparisons of the sides, as those of `BETWEEN`.
 
 use std::borrow::Cow;
 
@@ -163,7 +163,8 @@ impl Partners {
         self.value_bytes = 0;
     }
 
-    /// The kept rows that can be partners of a row of the other side. `text` is a buffer, which ends with the row's last key.
+    /// The kept rows that can be partners of a row of the other side. `text` is a buffer, which ends with the row's
+    /// last key.
     pub(super) fn find(
         &self,
         side: usize,

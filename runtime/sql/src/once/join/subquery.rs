@@ -1,7 +1,8 @@
 //! A query in an expression: each left row gets further columns from its partners among the right rows.
 //!
-//! It keeps as little of the right rows as it can. `EXISTS` and `IN` need equal rows once, and aggregates need only their states if all left rows of
-//! a key have the same partners. If the left side ends first, it also drops the right rows whose key no left row has.
+//! It keeps as little of the right rows as it can. `EXISTS` and `IN` need equal rows once, and aggregates need only
+//! their states if all left rows of a key have the same partners. If the left side ends first, it also drops the right
+//! rows whose key no left row has.
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -145,7 +146,8 @@ impl Subquery {
         }
     }
 
-    /// The values that a right row must have in common with a left one to have any effect on it. None if there are no such values.
+    /// The values that a right row must have in common with a left one to have any effect on it. None if there are no
+    /// such values.
     fn filter_key(&self) -> Option<&Key> {
         match (&self.partners.keys[..], &self.result) {
             ([key], _) if !key.parts.is_empty() => Some(key),
@@ -174,7 +176,8 @@ impl Subquery {
     fn add_right(&mut self, row: RowRef<'_>, step: &mut Step<'_>) {
         let values = self.partners.decode(RIGHT, row, step.faults);
         let mut text = std::mem::take(&mut self.text);
-        // For `IN`, a NULL counts too. So does any one row, and the first rows have come before the left keys were known.
+        // For `IN`, a NULL counts too. So does any one row, and the first rows have come before the left keys were
+        // known.
         let is_needless = self.wanted.as_ref().zip(self.filter_key()).is_some_and(|(wanted, key)| {
             key.write(RIGHT, &values, &mut text, step.faults) && !wanted.contains(&self.hasher.hash_one(&text))
         });

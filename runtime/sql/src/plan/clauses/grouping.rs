@@ -1,7 +1,8 @@
 //! Groups, windows and aggregates.
 //!
-//! A step computes the group's key and the arguments of the aggregates. The document then lists the calls apart from the
-//! expressions over them, in an order that does not depend on the select list. So two queries with equal calls fit one state.
+//! A step computes the group's key and the arguments of the aggregates. The document then lists the calls apart from
+//! the expressions over them, in an order that does not depend on the select list. So two queries with equal calls fit
+//! one state.
 
 use std::collections::BTreeMap;
 

@@ -71,8 +71,8 @@ impl JoinClause {
     }
 }
 
-/// Joins the relations of all sources. `conditions` are those of the query. They lose those that a source or a join can apply, and
-/// gain those that must follow the last join.
+/// Joins the relations of all sources. `conditions` are those of the query. They lose those that a source or a join can
+/// apply, and gain those that must follow the last join.
 pub(in crate::plan) fn join(
     sources: Vec<Relation>,
     clauses: &[JoinClause],
@@ -117,8 +117,8 @@ pub(in crate::plan) fn join(
     Ok(rows)
 }
 
-/// The conditions that the source at this place of the chain applies before the joins, so that these keep fewer rows. A stored query
-/// could then not change them. No operator may need the whole history of the source's table.
+/// The conditions that the source at this place of the chain applies before the joins, so that these keep fewer rows. A
+/// stored query could then not change them. No operator may need the whole history of the source's table.
 fn take_filter(chain: &mut Chain, place: usize, conditions: &mut Vec<Expr>, names: &Names<'_>) -> Vec<Expr> {
     let own = SourceSet::only(chain.source_at(place));
     let side = usize::from(place > 0);
@@ -177,7 +177,8 @@ fn merge(name: &Name, kind: JoinKindWord, names: &mut Names<'_>) -> Result<Expr,
     names.check_result(&condition, &Type::Boolean).and(Ok(condition))
 }
 
-/// The columns that some joins and the query after them use. They are sorted, so that the order of a select list changes no state.
+/// The columns that some joins and the query after them use. They are sorted, so that the order of a select list
+/// changes no state.
 fn needed<'a>(links: &'a [Link], used: &'a [Expr]) -> Vec<&'a Name> {
     let mut needed: Vec<_> = used.iter().chain(links.iter().flat_map(Link::values)).flat_map(trees::columns).collect();
     needed.sort_unstable_by_key(|name| &name.text);

@@ -1,5 +1,5 @@
-//! `UNNEST` or `GENERATE_SERIES` of the columns of earlier sources. Such a source has no rows of its own: its join is a select list
-//! with `EXPLODE`. Not here: the place of that list among the other joins (`joins`).
+//! `UNNEST` or `GENERATE_SERIES` of the columns of earlier sources. Such a source has no rows of its own: its join is a
+//! select list with `EXPLODE`. Not here: the place of that list among the other joins (`joins`).
 
 use levada_api::JoinKindWord;
 use levada_model::Feature;
@@ -25,7 +25,8 @@ pub(in crate::plan) fn function(source: &Source) -> Option<&Query> {
     uses_columns.then_some(query)
 }
 
-/// The names of its columns. They get their types in [`elements`], because no name can be resolved before all sources are known.
+/// The names of its columns. They get their types in [`elements`], because no name can be resolved before all sources
+/// are known.
 pub(in crate::plan) fn heading(function: &Query) -> Heading {
     let columns = function.items.iter().filter_map(|item| match item {
         SelectItem::Value { alias: Some(name), .. } => Some(Column::new(&name.text, Type::Null)),

@@ -120,8 +120,8 @@ impl Outputs {
         self.named.iter().position(|output| output.text == text)
     }
 
-    /// Gives the value a column unless it has one, and returns that column. A computed one is named by its text, so that a
-    /// document changes only where its values do.
+    /// Gives the value a column unless it has one, and returns that column. A computed one is named by its text, so
+    /// that a document changes only where its values do.
     pub(in crate::plan) fn carry(&mut self, value: &Expr) -> Result<Expr, SqlError> {
         self.carry_as(value.as_column().map_or_else(|| short_text(value), |name| name.text.clone()), value)
     }
@@ -381,7 +381,8 @@ fn prefix_text(prefix: Option<&Name>) -> String {
     prefix.map_or_else(String::new, |prefix| format!("{}_", prefix.text))
 }
 
-/// The text of an expression, or its beginning and its FNV-1a hash. Stored documents have it, so the hash must not change.
+/// The text of an expression, or its beginning and its FNV-1a hash. Stored documents have it, so the hash must not
+/// change.
 pub(in crate::plan) fn short_text(value: &Expr) -> String {
     let text = value.to_string();
     if text.chars().count() <= COMPUTED_NAME_CHARS_MAX {

@@ -1,5 +1,6 @@
-//! One `SELECT`, in two passes. The first resolves its names, from the inner queries to the outer ones, so each knows the columns of
-//! its sources. The second builds its relations, from the outer queries to the inner ones, so each knows what its reader needs.
+//! One `SELECT`, in two passes. The first resolves its names, from the inner queries to the outer ones, so each knows
+//! the columns of its sources. The second builds its relations, from the outer queries to the inner ones, so each knows
+//! what its reader needs.
 //!
 //! This file has the first pass. The second one is in `build`, and in the files beside that.
 
@@ -35,8 +36,8 @@ use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem, Source};
 use crate::types::Type;
 use crate::value::Value;
 
-/// A `SELECT` whose names are resolved. The second pass changes its expressions, so that they always name the columns of the
-/// relation that it has built so far.
+/// A `SELECT` whose names are resolved. The second pass changes its expressions, so that they always name the columns
+/// of the relation that it has built so far.
 pub(in crate::plan) struct Select<'a> {
     query: Arc<Query>,
     names: Names<'a>,
@@ -133,7 +134,8 @@ impl<'a> Select<'a> {
         self.outputs.open.iter().map(|spread| spread.fields.clone()).collect()
     }
 
-    /// Its `LIMIT`, if the query ends after so many rows. With `ORDER BY`, a query that continues keeps its top instead.
+    /// Its `LIMIT`, if the query ends after so many rows. With `ORDER BY`, a query that continues keeps its top
+    /// instead.
     pub(in crate::plan) fn ending_limit(&self) -> Option<u64> {
         if self.mode() == Mode::Bounded || self.order.is_empty() { self.limit } else { None }
     }
@@ -143,8 +145,8 @@ impl<'a> Select<'a> {
         self.groups.is_some() || !self.partition.is_empty()
     }
 
-    /// With `*`, a stream that is stored gets the values of `PARTITION BY` as columns. Its sink needs them by name. A table whose
-    /// columns come from a schema gets its `ROWKEY` in the same way.
+    /// With `*`, a stream that is stored gets the values of `PARTITION BY` as columns. Its sink needs them by name. A
+    /// table whose columns come from a schema gets its `ROWKEY` in the same way.
     pub(in crate::plan) fn add_partition_columns(&mut self) -> Result<(), SqlError> {
         if self.mode() != Mode::Persistent
             || !self.query.items.iter().any(|item| matches!(item, SelectItem::All { .. }))
@@ -169,7 +171,8 @@ impl<'a> Select<'a> {
         Ok(())
     }
 
-    /// Gives the result the columns of a declared stream, which are matched by name. Those that are not selected are NULL.
+    /// Gives the result the columns of a declared stream, which are matched by name. Those that are not selected are
+    /// NULL.
     pub(in crate::plan) fn fit_into(&mut self, target: &[Column]) -> Result<(), SqlError> {
         if !self.outputs.open.is_empty() {
             return Err(SqlError::invalid(self.query.span, "the stream has declared columns: name them instead of *"));

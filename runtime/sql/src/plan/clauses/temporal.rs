@@ -79,7 +79,8 @@ pub(in crate::plan) fn lacks_stream(error: &SqlError) -> bool {
     error.detail == RULE
 }
 
-/// Whether a column of a source has the time of its rows. The relations do not tell that, because they drop unused columns.
+/// Whether a column of a source has the time of its rows. The relations do not tell that, because they drop unused
+/// columns.
 fn is_time(column: &Name, source: &Source, catalog: &dyn Catalog) -> bool {
     let query = match &source.input {
         _ if column.is("ROWTIME") => return true,

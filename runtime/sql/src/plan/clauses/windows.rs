@@ -1,7 +1,7 @@
 //! Rewrites `TUMBLE`, `HOP` and `SESSION` into forms that the rest of the planner knows.
 //!
-//! A query that groups a stream by the bounds gets a `WINDOW`, so its windows close and leave the state. For any other query, the
-//! bounds are computed columns of an inner query.
+//! A query that groups a stream by the bounds gets a `WINDOW`, so its windows close and leave the state. For any other
+//! query, the bounds are computed columns of an inner query.
 
 use std::sync::Arc;
 
@@ -85,7 +85,8 @@ impl BoundColumns {
         value.parts().into_iter().any(|part| self.find(part).is_some())
     }
 
-    /// The query with a `WINDOW` in place of the function. None unless it groups by a bound, and needs none before that.
+    /// The query with a `WINDOW` in place of the function. None unless it groups by a bound, and needs none before
+    /// that.
     fn group(&self, query: &Query, function: &SourceWindow, time: Expr) -> Result<Option<Query>, SqlError> {
         let mut query = query.clone();
         let keys: Vec<_> = query.group_by.values.iter().map(|value| selected(&query, value)).collect();
@@ -201,7 +202,8 @@ fn check_sessions(function: &SourceWindow, keys: &[Expr]) -> Result<(), SqlError
     Ok(())
 }
 
-/// Turns a source with a function into an inner query that computes the bounds. A row of `HOP` becomes one for each of its windows.
+/// Turns a source with a function into an inner query that computes the bounds. A row of `HOP` becomes one for each of
+/// its windows.
 fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlError> {
     let Some(function) = source.window.take() else { return Ok(()) };
     let window @ Window { span, size_ms, advance_ms, offset_ms, .. } = function.window;
@@ -255,8 +257,8 @@ fn time_of(source: &Source, function: &SourceWindow, catalog: &dyn Catalog) -> E
     Expr { kind: ExprKind::Column { source: own_name(source).cloned(), name }, span }
 }
 
-/// Whether the joined rows of a query are a stream, or closed windows. Where the text does not show that, it says yes, and a table
-/// gets the error of `WINDOW`.
+/// Whether the joined rows of a query are a stream, or closed windows. Where the text does not show that, it says yes,
+/// and a table gets the error of `WINDOW`.
 fn has_stream_rows(query: &Query, catalog: &dyn Catalog) -> bool {
     let only_looks_up = query.joins.iter().all(|join| {
         let is_table = stored(&join.source, catalog).is_some_and(|declaration| declaration.is_table())

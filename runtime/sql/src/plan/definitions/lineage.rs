@@ -15,8 +15,9 @@ impl RoutingColumn {
     }
 }
 
-/// For a term on the result of a stage, the same term on the stage's source: the rows that the first selects depend only on the records
-/// that the second selects. None unless the stage passes the term's column unchanged, and combines only rows with one value in it.
+/// For a term on the result of a stage, the same term on the stage's source: the rows that the first selects depend
+/// only on the records that the second selects. None unless the stage passes the term's column unchanged, and combines
+/// only rows with one value in it.
 pub fn term_at_source(term: &RoutingTerm, stage: &ProcessorDocument) -> Option<RoutingTerm> {
     let name = parse_expression(&term.column.to_string()).ok()?.as_column()?.clone();
     term.moved_to(&stage.row.clone().unwrap_or_default(), name_at_source(name, stage)?)

@@ -1,5 +1,6 @@
-//! Reads the statement of a stored query again, for what its documents and its declaration do not say. Releases before feature level
-//! 15 have lost the meanings of values, and have sorted key columns. Their documents keep running as they are.
+//! Reads the statement of a stored query again, for what its documents and its declaration do not say. Releases before
+//! feature level 15 have lost the meanings of values, and have sorted key columns. Their documents keep running as they
+//! are.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Which columns of its sources a document uses. It has a copy of all that were declared when its query was planned, and keeps that
-//! copy when a declaration is replaced.
+//! Which columns of its sources a document uses. It has a copy of all that were declared when its query was planned,
+//! and keeps that copy when a declaration is replaced.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,8 @@ struct SourceRead<'a> {
     steps: &'a [ProcessorStep],
 }
 
-/// Removes the columns that no step uses, and sorts those whose order no reader needs. The result is only for comparisons.
+/// Removes the columns that no step uses, and sorts those whose order no reader needs. The result is only for
+/// comparisons.
 pub fn normalize_columns(document: &mut ProcessorDocument) {
     for read in reads_of(document) {
         let used = read.used_columns();

@@ -23,7 +23,8 @@ pub(in crate::plan) fn after_fields(mut fields: Vec<Expr>, clock: Expr, name: &N
     Expr::call("COALESCE", fields, name.span)
 }
 
-/// The clock in a result of [`after_fields`], for a group, which has no fields. Only there a call has the place of its arguments.
+/// The clock in a result of [`after_fields`], for a group, which has no fields. Only there a call has the place of its
+/// arguments.
 pub(in crate::plan) fn without_fields(expr: &Expr) -> Option<Expr> {
     let ExprKind::Call { name, arguments, .. } = &expr.kind else { return None };
     let clock = arguments.last().filter(|last| name.is("COALESCE") && last.span == name.span)?;

@@ -1,5 +1,5 @@
-//! A JSON array as the value of a `?`. In `IN (?)`, the planner writes its elements out, so the term routes and indexes a query as a
-//! written list does. In any other comparison, such a value is usually a mistake.
+//! A JSON array as the value of a `?`. In `IN (?)`, the planner writes its elements out, so the term routes and indexes
+//! a query as a written list does. In any other comparison, such a value is usually a mistake.
 
 use super::names::Names;
 use super::trees;
@@ -86,7 +86,8 @@ fn rejection(span: Span) -> SqlError {
     SqlError::invalid(span, format!("the value of this ? {AS_ONE_VALUE}"))
 }
 
-/// If a comparison has a list or an object beside what is probably a plain value: that `?`, and the type of the other value.
+/// If a comparison has a list or an object beside what is probably a plain value: that `?`, and the type of the other
+/// value.
 fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)> {
     let is_test = matches!(
         expr.kind,

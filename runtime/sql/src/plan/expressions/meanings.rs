@@ -1,11 +1,12 @@
 //! What a value means beyond its type: the unit of a difference of times, and whether a time is local.
 //!
-//! A document knows only types, and there a difference of times is a `BIGINT`. So the planner follows each meaning through
-//! expressions, aggregates, inner queries and stored results. Where the meaning decides a result, the planner writes that out:
-//! `age > INTERVAL '2' DAY` becomes `age * INTERVAL '1' DAY > INTERVAL '2' DAY`. Stored documents thus keep their meaning.
+//! A document knows only types, and there a difference of times is a `BIGINT`. So the planner follows each meaning
+//! through expressions, aggregates, inner queries and stored results. Where the meaning decides a result, the planner
+//! writes that out: `age > INTERVAL '2' DAY` becomes `age * INTERVAL '1' DAY > INTERVAL '2' DAY`. Stored documents thus
+//! keep their meaning.
 //!
-//! This file has the walk, and how a meaning passes through a function. The operators are in `operators`, and the places that
-//! change an expression in `uses`. The types of mirrored columns are in `database`.
+//! This file has the walk, and how a meaning passes through a function. The operators are in `operators`, and the
+//! places that change an expression in `uses`. The types of mirrored columns are in `database`.
 
 mod database;
 mod operators;
@@ -55,10 +56,11 @@ pub(in crate::plan) enum Meaning {
     Scaled,
     /// A length of time whose unit is not known, or is neither of these.
     OtherUnit,
-    /// A difference of `JSON` values or of `BIGINT`s, which are times only if the query uses the result as an interval. It has the
-    /// texts of the subtractions of `JSON`, because these need a cast for times in text.
+    /// A difference of `JSON` values or of `BIGINT`s, which are times only if the query uses the result as an interval.
+    /// It has the texts of the subtractions of `JSON`, because these need a cast for times in text.
     Difference(#[serde(skip)] Vec<Arc<str>>),
-    /// A column of an inner query that is a `DECIMAL` only because of a literal with a point. It matters only for `ratios`.
+    /// A column of an inner query that is a `DECIMAL` only because of a literal with a point. It matters only for
+    /// `ratios`.
     Fraction,
     /// A type of PostgreSQL that the type in SQL does not show.
     Database(DatabaseMeaning),
@@ -115,7 +117,8 @@ pub(in crate::plan) fn of(expr: &Expr, names: &Names<'_>) -> Option<Meaning> {
 }
 
 impl Meaning {
-    /// Of a value that is one of several. Each comes with whether it is NULL, or another constant that takes the meaning of the others.
+    /// Of a value that is one of several. Each comes with whether it is NULL, or another constant that takes the
+    /// meaning of the others.
     pub(in crate::plan) fn of_choices(choices: impl IntoIterator<Item = (Option<Self>, bool)>) -> Option<Self> {
         let choices = choices.into_iter().filter(|(meaning, is_neutral)| meaning.is_some() || !is_neutral);
         choices.map(|choice| choice.0).reduce(Self::merge)?

@@ -1,7 +1,8 @@
 //! Turns the calls of modules in expressions into steps, because a module gets a whole batch.
 //!
-//! A call under `CASE`, `IF`, `COALESCE`, `AND` or `OR` keeps its *guards*: the tests that a row passes before the expression needs the
-//! call. A missing guard only gives the module more rows, so a test that the step cannot repeat is left out.
+//! A call under `CASE`, `IF`, `COALESCE`, `AND` or `OR` keeps its *guards*: the tests that a row passes before the
+//! expression needs the call. A missing guard only gives the module more rows, so a test that the step cannot repeat is
+//! left out.
 
 use levada_api::CallStep;
 
@@ -14,10 +15,12 @@ use crate::plan::clauses::outputs::{Outputs, short_text};
 use crate::plan::planner::Mode;
 use crate::syntax::{Expr, ExprKind, Name};
 
-/// Most parts in the guards of one call. Each branch of a `CASE` repeats the tests before it, so the text could grow with their square.
+/// Most parts in the guards of one call. Each branch of a `CASE` repeats the tests before it, so the text could grow
+/// with their square.
 const GUARD_PARTS_MAX: usize = 2_000;
 
-/// Replaces each call by a new column beside the `carried` ones, and returns the steps. The values are for rows that meet the conditions.
+/// Replaces each call by a new column beside the `carried` ones, and returns the steps. The values are for rows that
+/// meet the conditions.
 pub(in crate::plan) fn lift_calls(
     values: Vec<&mut Expr>,
     conditions: &mut [Expr],
@@ -35,7 +38,8 @@ pub(in crate::plan) fn lift_calls(
 
 /// Whether a select list with `EXPLODE` calls modules after it, so that each element has its own random numbers.
 ///
-/// A stored statement must give its stored document again. So a persistent query without a script calls them before, and warns.
+/// A stored statement must give its stored document again. So a persistent query without a script calls them before,
+/// and warns.
 pub(in crate::plan) fn calls_for_each_element(values: &[&Expr], names: &Names<'_>) -> bool {
     let called: Vec<&Name> = values.iter().flat_map(|value| modules_beside_explode(value, names)).collect();
     let Some(first) = called.first() else { return false };
@@ -218,7 +222,8 @@ impl CallLifter<'_, '_> {
 }
 
 impl LiftedCall {
-    /// Whether the module already gets all rows that meet a condition, because that begins with the guards of an earlier place.
+    /// Whether the module already gets all rows that meet a condition, because that begins with the guards of an
+    /// earlier place.
     fn covers(&self, condition: Option<&Expr>) -> bool {
         let text = condition.map(Expr::to_string).unwrap_or_default();
         self.conditions.as_ref().is_none_or(|known| known.iter().any(|known| text.starts_with(&known.to_string())))

@@ -1,8 +1,8 @@
 //! What the names in a `SELECT` mean, and where each resolved column comes from. Not here: how an expression is
 //! resolved (`resolution`), and its type (`typing`).
 //!
-//! In a *resolved* expression, parameters are literals, each function has its exact name, and each column has one name without a
-//! source: its own, or in a join `alias_column`. So two resolved expressions are the same if their texts are.
+//! In a *resolved* expression, parameters are literals, each function has its exact name, and each column has one name
+//! without a source: its own, or in a join `alias_column`. So two resolved expressions are the same if their texts are.
 
 mod functions;
 mod resolution;
@@ -60,7 +60,8 @@ pub(in crate::plan) struct Names<'a> {
 
 /// Where a resolved column comes from.
 pub(in crate::plan) struct Origin {
-    /// None for the columns of a window, for the time and key of a joined row, and for those that the planner has added.
+    /// None for the columns of a window, for the time and key of a joined row, and for those that the planner has
+    /// added.
     pub(in crate::plan) source: Option<usize>,
     /// Its name there.
     pub(in crate::plan) name: Name,

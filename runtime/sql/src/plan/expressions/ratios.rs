@@ -1,7 +1,8 @@
 //! Ratios such as `1.0 * errors / requests`, in which a literal with a point only asks for a fraction.
 //!
-//! As a `DECIMAL`, such a quotient reserves most of its digits for the largest `BIGINT`, and keeps as few as 6 after the point. So
-//! the planner divides it as a `DOUBLE`. A query that has chosen `DECIMAL` for a column or in a cast keeps that type.
+//! As a `DECIMAL`, such a quotient reserves most of its digits for the largest `BIGINT`, and keeps as few as 6 after
+//! the point. So the planner divides it as a `DOUBLE`. A query that has chosen `DECIMAL` for a column or in a cast
+//! keeps that type.
 
 use super::meanings::Meaning;
 use super::names::Names;

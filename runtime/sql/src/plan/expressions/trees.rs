@@ -92,8 +92,8 @@ pub(in crate::plan) fn cast(value: Expr, to: &Type) -> Expr {
     Expr { span: value.span, kind: ExprKind::Cast { value: value.into(), to: to.clone() } }
 }
 
-/// A value in the type that is expected of it. `CAST` would cut the JSON `2.5` to an integer in silence. As an element of JSON,
-/// it must fit, or it is NULL and counted.
+/// A value in the type that is expected of it. `CAST` would cut the JSON `2.5` to an integer in silence. As an element
+/// of JSON, it must fit, or it is NULL and counted.
 pub(in crate::plan) fn convert(value: Expr, from: &Type, to: &Type) -> Expr {
     let span = value.span;
     match (from, to) {

@@ -1,4 +1,5 @@
-//! The types of resolved expressions, and the declared functions that they call. Not here: what their names mean (`names`).
+//! The types of resolved expressions, and the declared functions that they call. Not here: what their names mean
+//! (`names`).
 
 use levada_api::CallStep;
 use serde_json::value::RawValue;

@@ -1,4 +1,5 @@
-//! What a condition says about the records to read: their earliest time, or their keys. The condition itself still applies.
+//! What a condition says about the records to read: their earliest time, or their keys. The condition itself still
+//! applies.
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowKindWord};
 use levada_model::Timestamp;
@@ -80,7 +81,8 @@ pub(in crate::plan) fn looked_up_keys(conditions: &[Expr], shape: &Shape, row: &
     record_keys(&choices, &Layout { key: layout.key.of_rows(), ..layout }).ok()
 }
 
-/// The values that a condition allows for a column, if it is `column = value`, `column IN (values)`, or an `OR` of these.
+/// The values that a condition allows for a column, if it is `column = value`, `column IN (values)`, or an `OR` of
+/// these.
 pub(in crate::plan) fn choices_of<'a>(condition: &'a Expr, column: &Expr) -> Option<Vec<&'a Expr>> {
     let values = match &condition.kind {
         ExprKind::Binary { operator: Operator::Equal, left, right } if is_same_column(left, column) => vec![&**right],

@@ -1,4 +1,5 @@
-//! How the result of a live query depends on `NOW()`, so that its run can sleep until the clock matters, and keep its groups.
+//! How the result of a live query depends on `NOW()`, so that its run can sleep until the clock matters, and keep its
+//! groups.
 
 use std::sync::Arc;
 use std::{fmt, ptr};
@@ -35,7 +36,8 @@ pub struct LivePlan {
 #[derive(Clone)]
 pub struct ClockUse {
     value: Arc<Bound>,
-    /// Set if the query only compares the value with a stored column. Then a change matters only when it passes a row's time.
+    /// Set if the query only compares the value with a stored column. Then a change matters only when it passes a row's
+    /// time.
     pub compared: Option<ComparedColumn>,
     /// What a change of the value does to kept groups.
     pub effect: GroupEffect,

@@ -1,5 +1,6 @@
-//! Lets a bounded or push query test `column = value` on its source first, also if the term stands outside of a view, an inner query or
-//! the look-up of a table. The query is then routed and indexed by that term, and an excluded row reaches no other expression.
+//! Lets a bounded or push query test `column = value` on its source first, also if the term stands outside of a view,
+//! an inner query or the look-up of a table. The query is then routed and indexed by that term, and an excluded row
+//! reaches no other expression.
 //!
 //! The term also stays in its place. A persistent query keeps its steps, because its documents are stored.
 
@@ -47,8 +48,8 @@ fn copy_to_start(steps: &mut [ProcessorStep], mut terms: Vec<Expr>) {
     }
 }
 
-/// An expression on the rows after some steps, with the names that its columns have before them. None unless the steps pass these
-/// columns unchanged.
+/// An expression on the rows after some steps, with the names that its columns have before them. None unless the steps
+/// pass these columns unchanged.
 pub(in crate::plan) fn before_steps(mut value: Expr, steps: &[ProcessorStep]) -> Option<Expr> {
     for step in steps.iter().rev() {
         let ProcessorStep::Select(step) = step else { return None };

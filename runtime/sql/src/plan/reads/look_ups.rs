@@ -180,8 +180,8 @@ fn of_versions(plan: &QueryPlan, stage: usize, join: &ProcessorJoin) -> Option<L
     })
 }
 
-/// The key that has these parts after some steps, as a column of the records before them. A number can be another time after a
-/// stage, which no longer knows its schema.
+/// The key that has these parts after some steps, as a column of the records before them. A number can be another time
+/// after a stage, which no longer knows its schema.
 fn join_key(row: &ProcessorRow, steps: &[ProcessorStep], parts: Vec<Expr>, types: &[Type]) -> Option<RoutingColumn> {
     let has_time = types.iter().any(|ty| ty.contains(Type::is_time));
     if parts.is_empty() || has_time || parts.iter().any(|part| reads_clock(&part.to_string())) {

@@ -1,5 +1,5 @@
-//! The range that the conditions on a source leave for one of its time columns, so that an index can exclude the other records. The
-//! conditions themselves still apply. Not here: the bounds that need no index (`bounds`).
+//! The range that the conditions on a source leave for one of its time columns, so that an index can exclude the other
+//! records. The conditions themselves still apply. Not here: the bounds that need no index (`bounds`).
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -1,7 +1,7 @@
 //! The tree of relations. Each query becomes such a tree, and each way to run a query starts from it.
 //!
-//! The expressions of a relation name the columns of its inputs. Not here: how a `SELECT` is built (`select`), and how the tree is
-//! cut into stages (`stages`).
+//! The expressions of a relation name the columns of its inputs. Not here: how a `SELECT` is built (`select`), and how
+//! the tree is cut into stages (`stages`).
 
 use levada_api::{
     CallStep, EmitWord, GroupBy, JoinKindWord, ProcessorRow, ProcessorWindow, SqlAggregate, WindowBoundWord,
@@ -54,8 +54,8 @@ pub(in crate::plan) enum Operation {
     Join(Box<Join>),
     /// A join that needs all rows of one input first.
     OnceJoin(Box<OnceJoin>),
-    /// The rows of all inputs, which have the same columns. Even with one input, it can turn a stream into a table, and give each
-    /// row the time of this column.
+    /// The rows of all inputs, which have the same columns. Even with one input, it can turn a stream into a table, and
+    /// give each row the time of this column.
     Union {
         time: Option<String>,
     },
@@ -139,8 +139,8 @@ impl Relation {
 
     /// The rows that meet all conditions, with these columns.
     ///
-    /// A module gets a whole batch, so each call is a relation of its own. Those before the calls apply the conditions that need
-    /// none, and name the values that the later ones use.
+    /// A module gets a whole batch, so each call is a relation of its own. Those before the calls apply the conditions
+    /// that need none, and name the values that the later ones use.
     pub(in crate::plan) fn select(
         self,
         conditions: Vec<Expr>,
@@ -169,14 +169,16 @@ impl Relation {
         Ok(Self { operation: Operation::Project(outputs.items()), inputs: vec![rows], columns, shape })
     }
 
-    /// Each row with its partners among other rows. The result has the shape of these rows, until the caller knows better.
+    /// Each row with its partners among other rows. The result has the shape of these rows, until the caller knows
+    /// better.
     pub(in crate::plan) fn join(self, other: Self, join: Join) -> Self {
         let mut joined = self.then(Operation::Join(Box::new(join)), other.columns.clone());
         joined.inputs.push(other);
         joined
     }
 
-    /// A join on the key of a table, whose changes also change the earlier results. So the rows of a stream stay in the state.
+    /// A join on the key of a table, whose changes also change the earlier results. So the rows of a stream stay in the
+    /// state.
     pub(in crate::plan) fn join_table(self, table: Self, join: Join, wish: Wish) -> Self {
         let is_final =
             self.shape.kind != Kind::Table && table.shape.kind == Kind::Growing && join.kind == JoinKindWord::Inner;
@@ -204,7 +206,8 @@ impl Relation {
         all
     }
 
-    /// Whether its rows are those of stored streams and tables, which are at most filtered, computed from one row, or joined.
+    /// Whether its rows are those of stored streams and tables, which are at most filtered, computed from one row, or
+    /// joined.
     pub(in crate::plan) fn is_stored(&self) -> bool {
         match &self.operation {
             Operation::Scan(_) => true,
@@ -302,7 +305,8 @@ impl Relation {
         if conditions.is_empty() { self } else { self.then(Operation::Filter(conditions), []) }
     }
 
-    /// Whether a select list would change nothing. The records of a scan, and the rows of a join, are not in the form of a result.
+    /// Whether a select list would change nothing. The records of a scan, and the rows of a join, are not in the form
+    /// of a result.
     fn has_only(&self, outputs: &Outputs) -> bool {
         let source = if let Operation::Filter(_) = self.operation { &self.inputs[0] } else { self };
         let names = outputs
@@ -314,7 +318,8 @@ impl Relation {
             && names.eq(self.columns.iter().map(|column| Some(&column.name)))
     }
 
-    /// The current rows of a table as plain rows, with the columns that some values use. A step on a table gives one row for each key.
+    /// The current rows of a table as plain rows, with the columns that some values use. A step on a table gives one
+    /// row for each key.
     fn without_keys(self, mut values: Vec<&mut Expr>, names: &Names<'_>) -> Result<Self, SqlError> {
         names.planner.need(Feature::SqlClauses);
         let carried = carry_columns(&mut values)?;
@@ -327,7 +332,8 @@ impl Relation {
         Ok(Self::union(vec![rows], Kind::Rows))
     }
 
-    /// The rows that meet the conditions, once for each element. Then the calls of modules beside `EXPLODE` become columns.
+    /// The rows that meet the conditions, once for each element. Then the calls of modules beside `EXPLODE` become
+    /// columns.
     fn explode_and_call(
         mut self,
         mut values: Vec<&mut Expr>,

@@ -1,4 +1,5 @@
-//! What a relation knows besides its columns: whether it is a stream or a table, and which of its values are its key and its time.
+//! What a relation knows besides its columns: whether it is a stream or a table, and which of its values are its key
+//! and its time.
 
 use levada_api::KeyFormatWord;
 
@@ -26,7 +27,8 @@ pub(in crate::plan) struct Shape {
 /// It decides which rows of a table a join sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::plan) enum Kind {
-    /// The records of stored streams. They may be filtered, computed, united, or joined with streams and the rows of their times.
+    /// The records of stored streams. They may be filtered, computed, united, or joined with streams and the rows of
+    /// their times.
     Stream(Declared),
     /// Any other rows without a key. None of them changes: they are final, or a bounded query has each of them once.
     Rows,
@@ -64,8 +66,8 @@ impl Kind {
         if other.is_stream() && self.is_stream() { self } else { Self::Rows }
     }
 
-    /// Whether these rows get from a stored table the row of their own time, and not the current row. With `needs_stream`, no result
-    /// may ever change, so final rows cannot follow the table.
+    /// Whether these rows get from a stored table the row of their own time, and not the current row. With
+    /// `needs_stream`, no result may ever change, so final rows cannot follow the table.
     pub(in crate::plan) fn sees_own_time(self, needs_stream: bool) -> bool {
         self.is_stream() || (self == Self::Rows && needs_stream)
     }

@@ -1,5 +1,5 @@
-//! Cuts a tree of relations into stages. Each stage costs a topic and a commit, so a stage ends only where a second state begins.
-//! The relations without state become steps of their neighbours.
+//! Cuts a tree of relations into stages. Each stage costs a topic and a commit, so a stage ends only where a second
+//! state begins. The relations without state become steps of their neighbours.
 
 use levada_api::{
     AfterSteps, JoinSide, ProcessorAggregate, ProcessorDocument, ProcessorInput, ProcessorJoin, ProcessorOver,
@@ -18,7 +18,8 @@ use crate::plan::planner::Mode;
 use crate::plan::types::{Stage, TopicRead};
 use crate::syntax::{Expr, List, Name, SelectItem, parse_expression, parse_select_list};
 
-/// Longest `HAVING` that gets the conditions of an outer query. These repeat the expressions of the columns that they use.
+/// Longest `HAVING` that gets the conditions of an outer query. These repeat the expressions of the columns that they
+/// use.
 const MERGED_HAVING_BYTES_MAX: usize = 8 << 10;
 
 /// The stages of one query, while they are made.
@@ -48,8 +49,8 @@ impl<'a> Stages<'a> {
         Self { name, mode, starts, span, done: Vec::new() }
     }
 
-    /// The stages for the result of a query. Each writes its own internal topic, until the caller gives the last one another sink.
-    /// `key` is none if the result is a stream.
+    /// The stages for the result of a query. Each writes its own internal topic, until the caller gives the last one
+    /// another sink. `key` is none if the result is a stream.
     pub(in crate::plan) fn cut(
         mut self,
         result: &Relation,
@@ -72,8 +73,8 @@ impl<'a> Stages<'a> {
         self.add(draft, self.name.to_owned()).and(Ok(self.done))
     }
 
-    /// Only state knows whether a row that fails a condition has passed it before. A persistent query on stored tables always has
-    /// that state, so that it can get a condition later.
+    /// Only state knows whether a row that fails a condition has passed it before. A persistent query on stored tables
+    /// always has that state, so that it can get a condition later.
     fn end_table(
         &mut self,
         mut draft: Draft,
@@ -264,7 +265,8 @@ impl<'a> Stages<'a> {
         if draft.once.is_some() { self.end(draft, Some(stage_row(&input.columns, false))) } else { Ok(draft) }
     }
 
-    /// A draft of these rows that can take an aggregate, a rank or `OVER`. To subtract, these need the old row of each change.
+    /// A draft of these rows that can take an aggregate, a rank or `OVER`. To subtract, these need the old row of each
+    /// change.
     fn for_groups(&mut self, draft: Draft, subtracts: bool, row: Option<ProcessorRow>) -> Result<Draft, SqlError> {
         if !subtracts {
             return Ok(Draft { filters_table: false, ..self.without_state(draft, row)? });
@@ -368,8 +370,8 @@ pub(in crate::plan) fn stage_row(columns: &[Column], is_table: bool) -> Processo
     ProcessorRow { kind: row_kind(is_table), columns: Some(columns_text(columns, is_table)), ..ProcessorRow::default() }
 }
 
-/// The same for a table whose key is needed. A tombstone has only its key, so that has columns of its own. `suffix` tells those of
-/// two sides apart. The other columns of a join have `_` in their names.
+/// The same for a table whose key is needed. A tombstone has only its key, so that has columns of its own. `suffix`
+/// tells those of two sides apart. The other columns of a join have `_` in their names.
 fn keyed_row(Relation { columns, shape, .. }: &Relation, suffix: &str) -> ProcessorRow {
     let mut all = columns.clone();
     for (index, part) in shape.key.iter().enumerate() {

@@ -227,7 +227,8 @@ fn closes_by_time(document: &ProcessorDocument) -> bool {
     document.window.is_some() || document.over.is_some() || joined_tables(document) == Some(0)
 }
 
-/// Compiles the stages as their tasks will. That finds formats that do not fit, and texts that have grown beyond a limit.
+/// Compiles the stages as their tasks will. That finds formats that do not fit, and texts that have grown beyond a
+/// limit.
 fn check(stages: &[Stage], span: Span) -> Result<(), SqlError> {
     for stage in stages {
         match &stage.once {

@@ -1,5 +1,5 @@
-//! The formats with schemas: which columns a declaration copies from a schema, and which schema a statement writes with. Not here:
-//! the registry, and how its types map to those of SQL (`levada_queries`).
+//! The formats with schemas: which columns a declaration copies from a schema, and which schema a statement writes
+//! with. Not here: the registry, and how its types map to those of SQL (`levada_queries`).
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, SinkRow, SinkSchema, ValueFormatWord};
 use levada_model::{RecordPart, SchemaType};
@@ -25,7 +25,8 @@ pub(in crate::plan) enum Choice {
     LatestOrOwn,
 }
 
-/// How a topic without a declaration is read if its subjects have schemas. None if every name stays a field of the value.
+/// How a topic without a declaration is read if its subjects have schemas. None if every name stays a field of the
+/// value.
 pub(in crate::plan) fn row_of_topic(topic: &str, kind: RowKindWord, catalog: &dyn Catalog) -> Option<ProcessorRow> {
     let [key, value] = RecordPart::BOTH.map(|part| catalog.schema(topic, part, &NamedSchema::default()).ok().flatten());
     let mut row = ProcessorRow { kind, ..ProcessorRow::default() };
@@ -40,7 +41,8 @@ pub(in crate::plan) fn row_of_topic(topic: &str, kind: RowKindWord, catalog: &dy
     Layout::new(&row).is_ok().then_some(row)
 }
 
-/// Whether the values of a source can have logical types of Kafka Connect for its columns, today or in a later version of its schema.
+/// Whether the values of a source can have logical types of Kafka Connect for its columns, today or in a later version
+/// of its schema.
 pub(in crate::plan) fn may_have_connect_types(
     Declaration { topic, row, .. }: &Declaration,
     catalog: &dyn Catalog,
@@ -186,8 +188,8 @@ pub(in crate::plan) fn for_missing_subjects(
     Ok(missing)
 }
 
-/// The warning for a query that may copy a time of Debezium to a field with fewer digits. No record gets a warning for that, because
-/// a copy keeps its digits until the engine encodes it.
+/// The warning for a query that may copy a time of Debezium to a field with fewer digits. No record gets a warning for
+/// that, because a copy keeps its digits until the engine encodes it.
 pub(in crate::plan) fn cut_time_warning(
     sources: &[QuerySource],
     schemas: &WrittenSchemas,

@@ -1,5 +1,5 @@
-//! Views. Before a statement is planned, the name of each view is replaced by its query, as if `WITH` had named that query. So a
-//! view reads with the permissions of its reader, and no document knows of views.
+//! Views. Before a statement is planned, the name of each view is replaced by its query, as if `WITH` had named that
+//! query. So a view reads with the permissions of its reader, and no document knows of views.
 
 use std::borrow::Cow;
 

@@ -1,9 +1,9 @@
 //! Access by membership in the bounded query of a ticket: `shop IN (SELECT shop FROM members WHERE member = ?)`.
 //!
-//! A join would read the rows of all customers. So the inner query gets a plan of its own, which runs first, and the term becomes
-//! `shop IN (?)` with the list of its values. That is a selector like any other. The query then no longer names its
-//! member, so members with equal lists can share it. Not here: the lists of all other spellings, whose joins stay
-//! (`selectors`), and how these plans run (`levada_queries`).
+//! A join would read the rows of all customers. So the inner query gets a plan of its own, which runs first, and the
+//! term becomes `shop IN (?)` with the list of its values. That is a selector like any other. The query then no longer
+//! names its member, so members with equal lists can share it. Not here: the lists of all other spellings, whose joins
+//! stay (`selectors`), and how these plans run (`levada_queries`).
 
 use std::sync::Arc;
 

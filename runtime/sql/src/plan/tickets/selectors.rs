@@ -1,9 +1,9 @@
 //! The conditions in the query of a ticket, whose holder must learn nothing of the rows that they exclude.
 //!
-//! Each source tests the ticket's terms before anything else reads its rows, and one of them first: its *selector*. So a row that the
-//! selector excludes causes no warning and no error, and no value of the page meets a row that the ticket excludes. Not here: the
-//! queries for which that is not enough (`check`), and the selectors that follow from a join with the holder's rows
-//! (`partners`).
+//! Each source tests the ticket's terms before anything else reads its rows, and one of them first: its *selector*. So
+//! a row that the selector excludes causes no warning and no error, and no value of the page meets a row that the
+//! ticket excludes. Not here: the queries for which that is not enough (`check`), and the selectors that follow from a
+//! join with the holder's rows (`partners`).
 
 mod check;
 mod current_rows;
@@ -113,7 +113,8 @@ impl TicketValues {
         has_part_at(expr, &self.of_page)
     }
 
-    /// None if a term cannot be a selector. A bad value in a second column would count also for a row that the first one excludes.
+    /// None if a term cannot be a selector. A bad value in a second column would count also for a row that the first
+    /// one excludes.
     fn strength_of(&self, term: &Expr) -> Option<Strength> {
         let columns = trees::columns(term);
         let has_one_column =
@@ -186,7 +187,8 @@ impl Selection<'_> {
                 return self.copy_to_sources(rows.inputs.remove(0), terms);
             }
             Operation::Filter(conditions) if conditions.iter().any(|term| self.values.has_page_value(term)) => {
-                // The ticket's terms become an earlier step. An equality of the page is copied, because it can route the query.
+                // The ticket's terms become an earlier step. An equality of the page is copied, because it can route
+                // the query.
                 let of_ticket = conditions.extract_if(.., |term| !self.values.has_page_value(term)).collect();
                 terms.extend(conditions.iter().filter(|term| is_plain_equality(term)).cloned());
                 rows.inputs = vec![rows.inputs.remove(0).filter(of_ticket)];
@@ -332,7 +334,8 @@ fn has_part_at(expr: &Expr, places: &[Span]) -> bool {
     expr.parts().iter().any(|part| places.contains(&part.span))
 }
 
-/// Gives the columns of a term the names that they have before a select list. Returns false unless the list passes them unchanged.
+/// Gives the columns of a term the names that they have before a select list. Returns false unless the list passes them
+/// unchanged.
 fn rename_to_input(term: &mut Expr, items: &[SelectItem]) -> bool {
     let mut are_passed = true;
     let renamed = rewrite(term, &mut |expr, _| {

@@ -21,9 +21,9 @@ pub fn reads_clock(printed: &str) -> bool {
     })
 }
 
-/// For an aggregate with `column = ?`: the `CREATE TABLE` that keeps the groups of all values, and the query that reads those of one.
-/// None if the text is another statement, or has parameters that such a table cannot take. A push query that reads the clock gets
-/// its form with `LIVE`.
+/// For an aggregate with `column = ?`: the `CREATE TABLE` that keeps the groups of all values, and the query that reads
+/// those of one. None if the text is another statement, or has parameters that such a table cannot take. A push query
+/// that reads the clock gets its form with `LIVE`.
 pub fn table_for_parameters(text: &str) -> Option<String> {
     let statement = parse_statements(text).ok()?.pop()?;
     let query = statement.query()?;

@@ -1,11 +1,13 @@
-//! What a query expects of the records of a source, and gets NULL or no row without: nested fields, and keys in their format.
+//! What a query expects of the records of a source, and gets NULL or no row without: nested fields, and keys in their
+//! format.
 //! Not here: whether the records have them (`sample`).
 
 use crate::plan::expressions::names::Names;
 use crate::syntax::{Expr, ExprKind, Name, Operator};
 use crate::types::Type;
 
-/// A field of the value, or `ROWVALUE`, and then the names of the fields inside it. The elements of an array count as the array.
+/// A field of the value, or `ROWVALUE`, and then the names of the fields inside it. The elements of an array count as
+/// the array.
 pub type FieldPath = Vec<Name>;
 
 /// Finds the paths into the JSON of one source.
@@ -43,8 +45,8 @@ pub(in crate::plan) fn paths_in(path: &[Name], sql_type: &Type) -> Vec<FieldPath
     }
 }
 
-/// Whether a resolved condition tests a key column of a source for equality. `ROWKEY` does not count where the user means its
-/// exact text: beside another `ROWKEY`, or beside a constant that is JSON.
+/// Whether a resolved condition tests a key column of a source for equality. `ROWKEY` does not count where the user
+/// means its exact text: beside another `ROWKEY`, or beside a constant that is JSON.
 pub(in crate::plan) fn compares_key(condition: &Expr, source: usize, names: &Names<'_>) -> bool {
     let operands = match &condition.kind {
         ExprKind::Binary { operator: Operator::Equal, .. } | ExprKind::In { .. } => condition.children(),

@@ -1,4 +1,5 @@
-//! What the `SELECT`s of one query find out for the whole query while their names are resolved, and the warnings that follow from it.
+//! What the `SELECT`s of one query find out for the whole query while their names are resolved, and the warnings that
+//! follow from it.
 //! Not here: the meanings themselves (`meanings`), and the warnings about costs (`costs`).
 
 mod costs;
@@ -69,8 +70,8 @@ impl<'a> Planner<'a> {
         self
     }
 
-    /// The first pass of the outermost query. Only an outer query shows that a subtraction in an inner one is that of two times. So
-    /// if there is such a subtraction, the pass runs again.
+    /// The first pass of the outermost query. Only an outer query shows that a subtraction in an inner one is that of
+    /// two times. So if there is such a subtraction, the pass runs again.
     pub(in crate::plan) fn resolve(&'a self, query: &Arc<Query>) -> Result<Select<'a>, SqlError> {
         let select = Select::new(query.clone(), self, None)?;
         let subtractions = self.notes.subtractions.take();
@@ -103,7 +104,8 @@ impl<'a> Planner<'a> {
         (0..count).any(|index| self.stored_meanings(index).0.values().any(|meaning| *meaning == wanted))
     }
 
-    /// What the columns and the fields of a result mean, if it is stored. The second pass reports an error, in better words.
+    /// What the columns and the fields of a result mean, if it is stored. The second pass reports an error, in better
+    /// words.
     pub(in crate::plan) fn meanings_of(&self, result: &Select<'_>) -> ColumnMeanings {
         let mut all = ColumnMeanings::default();
         let Some(Ok(Heading { columns, spreads })) = (self.mode == Mode::Persistent).then(|| result.heading()) else {

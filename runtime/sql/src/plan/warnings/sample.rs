@@ -1,5 +1,6 @@
-//! What the last records of a topic say about a statement: fields that they lack, and keys that are not as declared. No type and
-//! no result depends on it, except for the two names of `clock`. Not here: how the records are read (`levada_queries`).
+//! What the last records of a topic say about a statement: fields that they lack, and keys that are not as declared. No
+//! type and no result depends on it, except for the two names of `clock`. Not here: how the records are read
+//! (`levada_queries`).
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -28,7 +29,8 @@ const VALUES_MAX: usize = 100_000;
 /// Some records of a topic.
 #[derive(Default)]
 pub struct Sample {
-    /// The fields of the values, in the order of their first appearance, with `ROWVALUE` for values that are no objects.
+    /// The fields of the values, in the order of their first appearance, with `ROWVALUE` for values that are no
+    /// objects.
     pub names: Vec<String>,
     records: Vec<SampleRecord>,
     kept_bytes: usize,
@@ -187,7 +189,8 @@ fn opened(value: &str) -> Cow<'_, str> {
     inner.map_or(Cow::Borrowed(value), Cow::Owned)
 }
 
-/// Adds the place and the error of each nested field that is missing. The first `depth` names of each path have led to `values`.
+/// Adds the place and the error of each nested field that is missing. The first `depth` names of each path have led to
+/// `values`.
 fn find_unknown(values: &[&str], paths: &[&[Name]], depth: usize, unknown: &mut Vec<(String, String)>) {
     let paths: Vec<_> = paths.iter().copied().filter(|path| path.len() > depth).collect();
     if paths.is_empty() {

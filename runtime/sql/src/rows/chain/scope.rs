@@ -1,4 +1,5 @@
-//! What the names in the expressions of a chain mean, and the row that a select list makes. Not here: how a column is read (`chain`).
+//! What the names in the expressions of a chain mean, and the row that a select list makes. Not here: how a column is
+//! read (`chain`).
 
 use std::mem;
 

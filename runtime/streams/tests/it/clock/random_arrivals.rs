@@ -1,5 +1,5 @@
-//! Seeded runs of the stream clock. Records are sent in the order of their times, and become readable after random lags. No record
-//! may be late, and all times must be released.
+//! Seeded runs of the stream clock. Records are sent in the order of their times, and become readable after random
+//! lags. No record may be late, and all times must be released.
 
 use std::time::Duration;
 

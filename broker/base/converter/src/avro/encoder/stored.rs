@@ -1,5 +1,5 @@
-//! The payload from which JSON was made. It has what that JSON lacks: the branches of unions, the bits of a NaN, the padding of a
-//! decimal, and the blocks of an array. Not here: how a branch is chosen (`unions`).
+//! The payload from which JSON was made. It has what that JSON lacks: the branches of unions, the bits of a NaN, the
+//! padding of a decimal, and the blocks of an array. Not here: how a branch is chosen (`unions`).
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -28,7 +28,8 @@ pub(super) struct History<'a> {
     root: Option<Stored<'a>>,
     /// Whether the JSON may be made from other payloads.
     has_gaps: bool,
-    /// The [label](Type::label) for the JSON of each value; none if values of several types have that JSON. Made at its first use.
+    /// The [label](Type::label) for the JSON of each value; none if values of several types have that JSON. Made at its
+    /// first use.
     labels: Option<HashMap<&'a str, Option<&'a str>>>,
 }
 
@@ -112,7 +113,8 @@ impl<'a> History<'a> {
         Self { root, has_gaps, labels: None }
     }
 
-    /// Whether the payload has values of different types with the same JSON, so that one could stand for the other unnoticed.
+    /// Whether the payload has values of different types with the same JSON, so that one could stand for the other
+    /// unnoticed.
     pub(super) fn has_twins(&mut self) -> bool {
         let has_choices = self
             .root
@@ -134,8 +136,8 @@ impl<'a> History<'a> {
         })
     }
 
-    /// The past of a value. `stored` is at its place in the payload, and is no union. A value that is unchanged there is the same
-    /// one. Otherwise it has moved, or it is a change of the stored one.
+    /// The past of a value. `stored` is at its place in the payload, and is no union. A value that is unchanged there
+    /// is the same one. Otherwise it has moved, or it is a change of the stored one.
     pub(super) fn past_of(&mut self, json: &str, stored: Option<Stored<'a>>) -> Past<'a> {
         let kind = JsonKind::of(json);
         let stored = stored.filter(|stored| JsonKind::of(stored.json) == kind);

@@ -42,9 +42,9 @@ impl<'a> Encoder<'a> {
         self.value(union.branches[index], json, depth)
     }
 
-    /// Takes the branch that the value had. Otherwise takes the first one that fits without rounding, or else the first one that
-    /// rounds least. If the value has lost its branch, all are tried, and a tie is a doubt. If none fits, the error is that of the
-    /// branch that wraps the value, or of the one that read most of it.
+    /// Takes the branch that the value had. Otherwise takes the first one that fits without rounding, or else the first
+    /// one that rounds least. If the value has lost its branch, all are tried, and a tie is a doubt. If none fits, the
+    /// error is that of the branch that wraps the value, or of the one that read most of it.
     pub(super) fn choose_branch(
         &mut self,
         expected: &Type,

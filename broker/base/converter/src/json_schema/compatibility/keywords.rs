@@ -1,4 +1,5 @@
-//! Compares each keyword of one node of the reader with what the writer allows there. Not here: choices and parts (the parent).
+//! Compares each keyword of one node of the reader with what the writer allows there. Not here: choices and parts (the
+//! parent).
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashSet};

@@ -1,4 +1,5 @@
-//! Matches the patterns that need no backtracking, in linear time. `jsonschema-regex` translates them for `regex-automata`.
+//! Matches the patterns that need no backtracking, in linear time. `jsonschema-regex` translates them for
+//! `regex-automata`.
 
 use jsonschema_regex::{RepeatedClass, Search};
 use regex_automata::meta::Regex;

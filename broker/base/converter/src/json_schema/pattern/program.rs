@@ -1,7 +1,8 @@
 //! Runs a pattern by backtracking, and counts each step.
 //!
-//! Without references such as `\1`, a fork that has failed at a position fails there again. So it is tried once, and `(a+)+$` takes
-//! linear time. With references, the texts of the groups count too, and only the limit of steps bounds the work.
+//! Without references such as `\1`, a fork that has failed at a position fails there again. So it is tried once, and
+//! `(a+)+$` takes linear time. With references, the texts of the groups count too, and only the limit of steps bounds
+//! the work.
 
 use std::collections::HashSet;
 

@@ -1,5 +1,5 @@
-//! Parses a regular expression as ECMA-262 has it, with the older forms of its annex B.1.2. It also knows `\p{L}` and `\u{1F600}`,
-//! which need the flag `u` there, and the `(?i)` of other languages.
+//! Parses a regular expression as ECMA-262 has it, with the older forms of its annex B.1.2. It also knows `\p{L}` and
+//! `\u{1F600}`, which need the flag `u` there, and the `(?i)` of other languages.
 //!
 //! The file is long because it is one recursive parser for the whole grammar.
 

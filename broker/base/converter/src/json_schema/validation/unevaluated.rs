@@ -1,7 +1,9 @@
-//! `unevaluatedProperties` and `unevaluatedItems`: the schema for the members and items to which no other keyword has applied a schema.
+//! `unevaluatedProperties` and `unevaluatedItems`: the schema for the members and items to which no other keyword has
+//! applied a schema.
 //!
-//! The other keywords mark these parts while they check the value. A second walk would double the work at each level of a recursive
-//! schema. A rule that cannot be checked marks all parts that it might evaluate, so it rejects no valid value.
+//! The other keywords mark these parts while they check the value. A second walk would double the work at each level of
+//! a recursive schema. A rule that cannot be checked marks all parts that it might evaluate, so it rejects no valid
+//! value.
 
 use std::mem;
 

@@ -1,8 +1,8 @@
-//! Gives the unchanged fields of a message their stored bytes back. These can have what JSON lacks: the bits of a NaN, the precision
-//! of a decimal, the order of fields, and fields that the schema does not know.
+//! Gives the unchanged fields of a message their stored bytes back. These can have what JSON lacks: the bits of a NaN,
+//! the precision of a decimal, the order of fields, and fields that the schema does not know.
 //!
-//! It is a merge of three versions: the stored bytes, the *base*, which is their JSON encoded again, and the new bytes. A field is
-//! unchanged if the base and the new bytes agree on it.
+//! It is a merge of three versions: the stored bytes, the *base*, which is their JSON encoded again, and the new bytes.
+//! A field is unchanged if the base and the new bytes agree on it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ use crate::types::{Input, Message};
 type Fields<'a> = BTreeMap<u32, Vec<Occurrence<'a>>>;
 
 impl Protobuf {
-    /// The payload with the JSON of `new`, and with the bytes of `stored` wherever both have the same JSON. None if that is `new`.
+    /// The payload with the JSON of `new`, and with the bytes of `stored` wherever both have the same JSON. None if
+    /// that is `new`.
     pub(crate) fn keep_unchanged(&self, message: Message, input: Input, stored: &[u8], new: &[u8]) -> Option<Vec<u8>> {
         let message = self.message(message).ok()?;
         let base = self.encoded_again(message, input, stored)?;

@@ -1,4 +1,5 @@
-//! What Confluent's registry accepts, and how its code spells and counts. The expected values are answers of its release 8.3.1.
+//! What Confluent's registry accepts, and how its code spells and counts. The expected values are answers of its
+//! release 8.3.1.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,12 +1,14 @@
-//! Sums of doubles that round only their result. So the order of the additions does not matter, and sliding windows can share them.
+//! Sums of doubles that round only their result. So the order of the additions does not matter, and sliding windows can
+//! share them.
 //!
-//! A sum is a list of doubles whose bits do not overlap (Shewchuk, "Adaptive Precision Floating-Point Arithmetic and Fast Robust
-//! Geometric Predicates", 1997). Usual numbers need two.
+//! A sum is a list of doubles whose bits do not overlap (Shewchuk, "Adaptive Precision Floating-Point Arithmetic and
+//! Fast Robust Geometric Predicates", 1997). Usual numbers need two.
 
 use super::{Fold, SUM_BYTES, Sum, Sums};
 use crate::CallRecord;
 
-/// Accumulator: that of [`Sum`] with the rounded sum of the doubles. Then f64s, each the rounded rest after those before it.
+/// Accumulator: that of [`Sum`] with the rounded sum of the doubles. Then f64s, each the rounded rest after those
+/// before it.
 pub(super) struct ExactSum(pub(super) Sum);
 
 /// The smallest part first.

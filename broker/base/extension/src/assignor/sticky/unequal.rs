@@ -1,9 +1,9 @@
 //! Distributes partitions if the members have different subscriptions.
 //!
-//! Members and topics form a graph: a member can hand over a partition to any other subscriber of its topic. The distribution
-//! is even when no chain of such steps leads to a member with at least two partitions less (Harvey, Ladner, Lovász, Tamir:
-//! Semi-matchings for bipartite graphs and load balancing, 2006). The search visits topics, not partitions, so its graph stays
-//! small.
+//! Members and topics form a graph: a member can hand over a partition to any other subscriber of its topic. The
+//! distribution is even when no chain of such steps leads to a member with at least two partitions less (Harvey,
+//! Ladner, Lovász, Tamir: Semi-matchings for bipartite graphs and load balancing, 2006). The search visits topics, not
+//! partitions, so its graph stays small.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -68,8 +68,9 @@ impl<'a> Shares<'a> {
         shares
     }
 
-    /// Takes partitions from members with more than `load`, first those of topics with many subscribers. `load` is the highest
-    /// load of the final assignment, so this many must move anyway. Moving them together is much faster than step by step.
+    /// Takes partitions from members with more than `load`, first those of topics with many subscribers. `load` is the
+    /// highest load of the final assignment, so this many must move anyway. Moving them together is much faster than
+    /// step by step.
     fn release_above(&mut self, load: usize) {
         for member in 0..self.board.members() {
             let mut topics: Vec<Topic> = self.held[member].keys().copied().collect();
@@ -119,8 +120,8 @@ impl<'a> Shares<'a> {
                     ranked.insert((self.loads[member], member));
                     ranked.insert((self.loads[end], end));
                 }
-                // No chain leaves the visited members, and all of them have at most one partition less than the highest load.
-                // So no later chain from a member with the same or a lower load can improve anything there.
+                // No chain leaves the visited members, and all of them have at most one partition less than the highest
+                // load. So no later chain from a member with the same or a lower load can improve anything there.
                 None => search.settle(|settled| {
                     ranked.remove(&(self.loads[settled], settled));
                 }),
@@ -128,8 +129,8 @@ impl<'a> Shares<'a> {
         }
     }
 
-    /// Returns partitions to their former owners if no other member loses a former partition and the distribution stays equally
-    /// even. Returns whether it moved any: this may allow further returns.
+    /// Returns partitions to their former owners if no other member loses a former partition and the distribution stays
+    /// equally even. Returns whether it moved any: this may allow further returns.
     fn send_home(&mut self) -> bool {
         let mut lost: Vec<Place> = (0..self.board.partitions()).collect();
         lost.retain(|place| self.claims[*place].is_some() && self.owners[*place] != self.claims[*place]);

@@ -1,5 +1,5 @@
-//! The settings of what a topic has in the object store: its tier (KIP-405, KIP-950) and its Iceberg table. Also the rules that
-//! only a change of settings must follow, and stored settings need not.
+//! The settings of what a topic has in the object store: its tier (KIP-405, KIP-950) and its Iceberg table. Also the
+//! rules that only a change of settings must follow, and stored settings need not.
 
 use std::collections::BTreeMap;
 
@@ -89,8 +89,8 @@ impl TableConfig {
 }
 
 impl ConfigKey {
-    /// Whether its value may also be a text, such as `"true"` or `"-2"`. Versions without an object store keep these settings as
-    /// texts for Kafka's tools.
+    /// Whether its value may also be a text, such as `"true"` or `"-2"`. Versions without an object store keep these
+    /// settings as texts for Kafka's tools.
     pub fn takes_text(&self) -> bool {
         self.name.starts_with("local.") || self.name.starts_with("remote.")
     }

@@ -1,5 +1,5 @@
-//! The forms of JSON Schema that generators write: `$ref`, `allOf`, `anyOf`, `oneOf`, `enum` and `const`. They only say which
-//! columns there are, and of which type. Not here: the validation of values, which a table does not do.
+//! The forms of JSON Schema that generators write: `$ref`, `allOf`, `anyOf`, `oneOf`, `enum` and `const`. They only say
+//! which columns there are, and of which type. Not here: the validation of values, which a table does not do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-/// Chooses the member for a name, among those that it is offered. The exact name counts, and of several the last one. Without it,
-/// a name in another case counts, unless there are two such names.
+/// Chooses the member for a name, among those that it is offered. The exact name counts, and of several the last one.
+/// Without it, a name in another case counts, unless there are two such names.
 #[derive(Clone, Default)]
 pub enum Choice<'a, T> {
     /// No member has the name.

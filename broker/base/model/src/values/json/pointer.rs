@@ -34,15 +34,16 @@ impl JsonPointer {
         self.tokens.iter().map(|token| token.name.as_str())
     }
 
-    /// The JSON text at the pointer's path in `document`; none if the path does not exist or `document` is not JSON. Of several
-    /// members with the same name, the last one counts.
+    /// The JSON text at the pointer's path in `document`; none if the path does not exist or `document` is not JSON. Of
+    /// several members with the same name, the last one counts.
     pub fn find<'a>(&self, document: &'a [u8]) -> Option<&'a str> {
         let mut found = [None];
         find_all(std::slice::from_ref(self), document, &mut found);
         found[0]
     }
 
-    /// Where the path ends in a `document` that lacks it: the last value on the path, and the name that this value does not have.
+    /// Where the path ends in a `document` that lacks it: the last value on the path, and the name that this value does
+    /// not have.
     pub fn find_missing<'a>(&self, document: &'a [u8]) -> Option<(&'a str, &str)> {
         let mut parent = super::check(document).ok()?;
         for token in &self.tokens {

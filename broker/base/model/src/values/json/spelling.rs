@@ -1,4 +1,5 @@
-//! Compares two spellings of a JSON value. A read returns some values in two forms, and a program may write one of them again.
+//! Compares two spellings of a JSON value. A read returns some values in two forms, and a program may write one of them
+//! again.
 
 use serde_json::Value;
 
@@ -10,13 +11,14 @@ fn trim_json(text: &str) -> &str {
     text.unmarked().trim_matches([' ', '\t', '\n', '\r'])
 }
 
-/// The bytes of JSON text, with spaces for its line breaks. Its strings do not change, since they escape their line breaks.
+/// The bytes of JSON text, with spaces for its line breaks. Its strings do not change, since they escape their line
+/// breaks.
 pub fn in_one_line(json: &[u8]) -> impl Iterator<Item = u8> {
     json.iter().map(|byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte })
 }
 
-/// Whether `value_text` is the JSON of `value`. A program that has parsed a record writes `value` with other spaces, escapes,
-/// order and digits. That needs trees of values, so it is only accepted up to the usual size of a record.
+/// Whether `value_text` is the JSON of `value`. A program that has parsed a record writes `value` with other spaces,
+/// escapes, order and digits. That needs trees of values, so it is only accepted up to the usual size of a record.
 pub fn is_same_json(value: &[u8], value_text: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(value_text).map(trim_json) else { return false };
     if in_one_line(value).eq(in_one_line(text.as_bytes())) {

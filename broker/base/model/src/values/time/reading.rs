@@ -1,5 +1,6 @@
-//! The one function in which a number becomes a time or a date: [`TimeReading::of`]. Its caller gets the time only together with
-//! the doubt about its unit. The test `one_meaning` of the program fails for a caller that it does not know.
+//! The one function in which a number becomes a time or a date: [`TimeReading::of`]. Its caller gets the time only
+//! together with the doubt about its unit. The test `one_meaning` of the program fails for a caller that it does not
+//! know.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -38,7 +39,8 @@ pub enum Counting {
     Field(TimeUnit),
     /// The days of such a field.
     DateField,
-    /// Days, as SQL writes a date; a large number is milliseconds. A text gives the day as it is written, whatever its offset.
+    /// Days, as SQL writes a date; a large number is milliseconds. A text gives the day as it is written, whatever its
+    /// offset.
     DateColumn,
     /// The same in a row that an earlier step of SQL has checked. There is no doubt.
     CheckedDateColumn,
@@ -62,7 +64,8 @@ pub struct ExactTime {
     pub rest_ns: u32,
 }
 
-/// What a number looks like, if it is probably not in the unit in which it is read. It is only a doubt: small times can be meant.
+/// What a number looks like, if it is probably not in the unit in which it is read. It is only a doubt: small times can
+/// be meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeDoubt {
     /// A time in this unit.
@@ -76,7 +79,8 @@ pub enum TimeDoubt {
 }
 
 impl TimeReading {
-    /// The time of a decimal number, which may have a fraction and an exponent, or of a [date](parse_date). It can be negative.
+    /// The time of a decimal number, which may have a fraction and an exponent, or of a [date](parse_date). It can be
+    /// negative.
     ///
     /// # Errors
     /// If the text is neither.
@@ -249,7 +253,8 @@ impl TimeDoubt {
         }
     }
 
-    /// The doubt about a number for a field that counts in this unit, or else in days. Its writer may not know that unit.
+    /// The doubt about a number for a field that counts in this unit, or else in days. Its writer may not know that
+    /// unit.
     #[cold]
     fn in_field(number: &str, unit: Option<TimeUnit>) -> Option<Self> {
         let whole = number.split('.').next().and_then(|whole| whole.parse::<i64>().ok());

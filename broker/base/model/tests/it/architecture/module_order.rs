@@ -1,4 +1,5 @@
-//! The order of modules within a crate: a module uses only modules before it, so they never depend on each other in a circle.
+//! The order of modules within a crate: a module uses only modules before it, so they never depend on each other in a
+//! circle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,7 +9,8 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 use super::{root, rust_files};
 
-/// The declared order of the modules in one folder. To check the modules of a further crate, add an entry to [`ORDERS`].
+/// The declared order of the modules in one folder. To check the modules of a further crate, add an entry to
+/// [`ORDERS`].
 struct Order {
     /// The folder with the files of the modules.
     folder: &'static str,
@@ -539,8 +541,8 @@ fn read_text(path: &Path) -> String {
     fs::read_to_string(path).expect("readable")
 }
 
-/// Each use of a later module, as a line with the file and both modules. `parent` is the text of the file that declares the
-/// modules.
+/// Each use of a later module, as a line with the file and both modules. `parent` is the text of the file that declares
+/// the modules.
 fn wrong_uses(order: &Order, parent: &str, files: &[(impl AsRef<Path>, String)]) -> Vec<String> {
     let place = |module: &str| order.modules.iter().position(|other| *other == module);
     let reexports = reexports(parent);
@@ -591,8 +593,8 @@ fn reexports(text: &str) -> BTreeMap<String, String> {
     named.filter_map(|path| Some((path.last()?.clone(), path.first()?.clone()))).collect()
 }
 
-/// Finds all paths that begin with `crate` or `super`, from the root of the crate on. `module` is the path of the module that
-/// contains the tokens.
+/// Finds all paths that begin with `crate` or `super`, from the root of the crate on. `module` is the path of the
+/// module that contains the tokens.
 fn find_paths(tokens: TokenStream, module: &[String], found: &mut Vec<Vec<String>>) {
     let tokens: Vec<_> = tokens.into_iter().collect();
     let mut at = 0;

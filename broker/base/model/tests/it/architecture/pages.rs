@@ -1,5 +1,6 @@
-//! All Markdown pages, compared with the repository: each link, image, anchor and path exists. On the pages for developers, each name
-//! is also defined in the file that is named before it. Not here: the syntax of Markdown (`markdown`).
+//! All Markdown pages, compared with the repository: each link, image, anchor and path exists. On the pages for
+//! developers, each name is also defined in the file that is named before it. Not here: the syntax of Markdown
+//! (`markdown`).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,7 +27,8 @@ const GUIDE_WORDS_MAX: usize = 2_500;
 const GUARANTEES: &str = "broker/docs/operate/guarantees.md";
 /// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
-/// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an entry.
+/// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an
+/// entry.
 const RELEASED_SECTIONS: [&str; 29] = [
     "a-certificate-ends",
     "a-disk-fills-up",

@@ -1,5 +1,5 @@
-//! A library is compiled for unit tests or doc tests exactly if it has some. Without any, that would cost time; with some, cargo would
-//! skip them without a word.
+//! A library is compiled for unit tests or doc tests exactly if it has some. Without any, that would cost time; with
+//! some, cargo would skip them without a word.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Principals with their tokens, and the keys of the nodes. No command of the generator reaches a limit, or makes a session.
+//! Principals with their tokens, and the keys of the nodes. No command of the generator reaches a limit, or makes a
+//! session.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;

@@ -1,5 +1,5 @@
-//! Invariants of the rows of partitions, and what a command promises about its row. A model would repeat the elections, which
-//! the model test of `levada_replication` explores.
+//! Invariants of the rows of partitions, and what a command promises about its row. A model would repeat the elections,
+//! which the model test of `levada_replication` explores.
 
 use std::collections::BTreeSet;
 
@@ -61,8 +61,8 @@ fn check_lists(row: &PartitionImage, nodes: &Nodes) {
     assert!(row.eligible.iter().all(|node| !row.isr.contains(node)), "{row:?}");
 }
 
-/// Only an entry with the current version changes its row. `check_change` checks the effect of such an entry, and says whether
-/// the entry is taken.
+/// Only an entry with the current version changes its row. `check_change` checks the effect of such an entry, and says
+/// whether the entry is taken.
 fn check_entries<T>(entries: &[RowChange<T>], before: &Image, after: &Image, check_change: fn(&T, &Rows<'_>) -> bool) {
     for (name, topic) in &before.topics {
         for (partition, old) in topic.rows() {

@@ -1,4 +1,5 @@
-//! The object store, with the tiers and tables of its topics. The versions of their rows have invariants instead of a model.
+//! The object store, with the tiers and tables of its topics. The versions of their rows have invariants instead of a
+//! model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -163,7 +164,8 @@ impl NaiveStore {
     }
 }
 
-/// No version falls. It rises with each change of its row, of its topic or of the owner, so that no earlier writer can publish.
+/// No version falls. It rises with each change of its row, of its topic or of the owner, so that no earlier writer can
+/// publish.
 pub(super) fn check_versions(before: &Image, after: &Image) {
     let [old_owner, owner] =
         [before, after].map(|image| image.store.as_ref().map(|store| (store.id, store.generation)));

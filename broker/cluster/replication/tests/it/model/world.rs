@@ -1,4 +1,5 @@
-//! The state of the model and its steps: one partition, its nodes, the images of the metadata, and messages on their way.
+//! The state of the model and its steps: one partition, its nodes, the images of the metadata, and messages on their
+//! way.
 //!
 //! Raft is not modelled: commands apply in one order, and each node learns the images late and may skip some.
 

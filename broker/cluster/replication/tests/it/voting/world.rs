@@ -1,11 +1,13 @@
 //! Raft with changes of the voters, as `openraft` and `levada_raft` run it, and with the real rule for a vote.
 //!
-//! - There is one leader at a time. A node ignores all terms before its own, so each run has the same result as one in which the
-//!   terms follow each other. Lost messages, crashes and lost elections are steps that do not happen.
-//! - An entry is committed as soon as its leader could know that. A node may have applied any part of what it has of these.
+//! - There is one leader at a time. A node ignores all terms before its own, so each run has the same result as one in
+//!   which the terms follow each other. Lost messages, crashes and lost elections are steps that do not happen.
+//! - An entry is committed as soon as its leader could know that. A node may have applied any part of what it has of
+//!   these.
 //! - A snapshot is a copy of several entries.
 //!
-//! Entries have numbers in the order in which leaders wrote them. That is also Raft's order, so a log is a set of numbers.
+//! Entries have numbers in the order in which leaders wrote them. That is also Raft's order, so a log is a set of
+//! numbers.
 
 use levada_replication::{EntryKind, PlantedFault, VoterLog};
 

@@ -1,6 +1,7 @@
 //! Reads the subscriptions and assignments of classic members with the protocol type `consumer` (KIP-496).
 //!
-//! After its version, each has a list that no version has changed. Nothing after that list is read, so later versions work too.
+//! After its version, each has a list that no version has changed. Nothing after that list is read, so later versions
+//! work too.
 
 use std::collections::{BTreeMap, BTreeSet};
 

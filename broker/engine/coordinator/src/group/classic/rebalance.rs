@@ -105,8 +105,8 @@ impl Group {
         self.wait_to_join(ctx, id, join.token);
     }
 
-    /// A member replaces the one with the same instance id. With the same protocols, nothing changes for the others of a stable
-    /// group.
+    /// A member replaces the one with the same instance id. With the same protocols, nothing changes for the others of
+    /// a stable group.
     fn classic_take_over(
         &mut self,
         ctx: &mut Context<'_>,
@@ -246,7 +246,8 @@ impl Group {
         ClassicJoined { member_id: member.clone(), generation, protocol, leader, members, skip_assignment }
     }
 
-    /// Stores the leader's assignments and sends them to the members. Members that the leader left out get an empty one.
+    /// Stores the leader's assignments and sends them to the members. Members that the leader left out get an empty
+    /// one.
     pub(super) fn take_assignments(&mut self, ctx: &mut Context<'_>, assignments: Vec<(MemberId, Bytes)>) {
         let mut assignments: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
         let ids: Vec<_> = self.classic.members.keys().cloned().collect();

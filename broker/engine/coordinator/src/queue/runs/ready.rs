@@ -1,4 +1,5 @@
-//! The index of what a queue can deliver: runs without keys, and single records that are the first open ones of their keys.
+//! The index of what a queue can deliver: runs without keys, and single records that are the first open ones of their
+//! keys.
 
 use std::collections::BTreeSet;
 

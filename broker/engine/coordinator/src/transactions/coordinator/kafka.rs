@@ -10,8 +10,8 @@ use crate::{
 };
 
 impl TransactionCoordinator {
-    /// As [`init`](Self::init), for a Kafka client. With `old`, a running producer wants a new epoch (KIP-360): it fences no
-    /// newer producer, and a retry returns the same.
+    /// As [`init`](Self::init), for a Kafka client. With `old`, a running producer wants a new epoch (KIP-360): it
+    /// fences no newer producer, and a retry returns the same.
     pub fn init_kafka(
         &mut self,
         now: Now,
@@ -34,7 +34,8 @@ impl TransactionCoordinator {
         step
     }
 
-    /// The transaction to which a request with this pair belongs. The caller continues with the calls that take a handle.
+    /// The transaction to which a request with this pair belongs. The caller continues with the calls that take a
+    /// handle.
     ///
     /// If an older client ends its transaction, this call decides the outcome, and [`end`](Self::end) waits for it.
     pub fn resolve(

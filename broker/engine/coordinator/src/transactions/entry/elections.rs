@@ -1,7 +1,7 @@
 //! An unclean election can lose the records of an open transaction, so that transaction must not commit.
 //!
-//! A transaction notes the last unclean election of each participant that it adds. A later election aborts it. While the notes
-//! cannot be stored, a coordinator that is loaded takes each election for a later one.
+//! A transaction notes the last unclean election of each participant that it adds. A later election aborts it. While
+//! the notes cannot be stored, a coordinator that is loaded takes each election for a later one.
 
 use super::super::record::Phase;
 use super::ending::Fencing;

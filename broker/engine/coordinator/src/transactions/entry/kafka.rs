@@ -1,7 +1,8 @@
 //! The producers of Kafka clients: a new epoch for a running producer (KIP-360), and clients from before KIP-890.
 //!
-//! An older client uses one pair of producer id and epoch for all its transactions: the client pair. Here it is translated to the
-//! pair of the present transaction. Every end of a transaction that the client did not request deletes the client pair.
+//! An older client uses one pair of producer id and epoch for all its transactions: the client pair. Here it is
+//! translated to the pair of the present transaction. Every end of a transaction that the client did not request
+//! deletes the client pair.
 
 use levada_model::ProducerId;
 

@@ -1,8 +1,8 @@
 //! Participants that the transactions of a processor's task add without a record, because earlier ones had them.
 //!
-//! The record lists these *reserved* participants. A coordinator that is loaded does not know which of them the present epoch has
-//! written to, so that epoch's markers go to all of them. An abort and the start of a producer end the reservations, and
-//! commits drop those that are no longer used.
+//! The record lists these *reserved* participants. A coordinator that is loaded does not know which of them the present
+//! epoch has written to, so that epoch's markers go to all of them. An abort and the start of a producer end the
+//! reservations, and commits drop those that are no longer used.
 
 use levada_model::TransactionalId;
 
@@ -30,8 +30,8 @@ impl Entry {
         self.open_participants(ctx).add_all(new);
     }
 
-    /// Counts the participants of a commit as used, and at times drops the other reservations. The record of the outcome stores
-    /// this, so a later transaction that adds a dropped participant writes a record first.
+    /// Counts the participants of a commit as used, and at times drops the other reservations. The record of the
+    /// outcome stores this, so a later transaction that adds a dropped participant writes a record first.
     pub(super) fn renew_reservations(&mut self, committed: Option<&Participants>) {
         if let Some(committed) = committed {
             self.used_reservations.add_among(&self.record.reserved, committed);
@@ -60,8 +60,9 @@ impl Entry {
         self.is_epoch_from_load && !self.record.reserved.is_empty() && !self.lacks_successor()
     }
 
-    /// Whether a task may begin in the present epoch instead of its own. A task that was idle since the load does not know that
-    /// its epoch was aborted for its unknown participants. It begins a transaction only when it has none, so it loses nothing.
+    /// Whether a task may begin in the present epoch instead of its own. A task that was idle since the load does not
+    /// know that its epoch was aborted for its unknown participants. It begins a transaction only when it has none, so
+    /// it loses nothing.
     pub(super) fn may_skip_epoch(&self, outcome: TransactionOutcome, next: Producer) -> bool {
         is_of_task(&self.id)
             && (outcome, next) == (TransactionOutcome::Abort, self.record.producer)

@@ -1,6 +1,6 @@
-//! Explores every order of events of two producers with two transactions each and one partition, with a model checker: offsets,
-//! commits outside of transactions, deletions, late and repeated ends, and a coordinator that is loaded again from a compacted
-//! log.
+//! Explores every order of events of two producers with two transactions each and one partition, with a model checker:
+//! offsets, commits outside of transactions, deletions, late and repeated ends, and a coordinator that is loaded again
+//! from a compacted log.
 
 use levada_coordinator::{Committed, Coordinator, CoordinatorOptions, Now, OffsetsMarker, Step, TransactionOutcome};
 use levada_model::{LeaderEpoch, Offset, Tick, TimeRange, Timestamp};

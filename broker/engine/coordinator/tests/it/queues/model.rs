@@ -1,4 +1,5 @@
-//! Random workers, transactions, crashes and compactions, against a model that keeps each record by itself and scans them all.
+//! Random workers, transactions, crashes and compactions, against a model that keeps each record by itself and scans
+//! them all.
 //!
 //! `LEVADA_SOAK` multiplies the number of seeds.
 

@@ -1,6 +1,6 @@
-//! Explores every order of events of two producers with one transactional id and two partitions, with a model checker: late and
-//! repeated requests, markers and their results in any order, time-outs, and a coordinator that fails between any two effects.
-//! The id is a user's here, and a processor's in `reservations`.
+//! Explores every order of events of two producers with one transactional id and two partitions, with a model checker:
+//! late and repeated requests, markers and their results in any order, time-outs, and a coordinator that fails between
+//! any two effects. The id is a user's here, and a processor's in `reservations`.
 
 mod reservations;
 

@@ -1,4 +1,5 @@
-//! Kafka's producers in the moments that a test over sockets cannot choose: while markers are written, and at the last epoch.
+//! Kafka's producers in the moments that a test over sockets cannot choose: while markers are written, and at the last
+//! epoch.
 
 use levada_coordinator::TransactionOutcome::{Abort, Commit};
 use levada_coordinator::{

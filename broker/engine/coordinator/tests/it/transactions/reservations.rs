@@ -19,7 +19,8 @@ fn commit(world: &mut World, producer: Producer, partitions: &[u32]) -> (Produce
     (world.ended(transaction, Commit).expect("it is open"), world.written - before)
 }
 
-/// A coordinator that is loaded while a transaction has partition 0 without a record. Partition 1 and a group are reserved, too.
+/// A coordinator that is loaded while a transaction has partition 0 without a record. Partition 1 and a group are
+/// reserved, too.
 fn loaded() -> (World, Producer, TransactionHandle) {
     let mut world = World::new();
     world.coordinator.allow_reservations();

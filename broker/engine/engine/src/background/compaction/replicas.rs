@@ -1,5 +1,5 @@
-//! The calls on compaction in a cluster. Each replica compacts its own log, so a request goes to every node with an in-sync
-//! one. The numbers in the result are those of the leaders.
+//! The calls on compaction in a cluster. Each replica compacts its own log, so a request goes to every node with an
+//! in-sync one. The numbers in the result are those of the leaders.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Local retention. A segment may be the last copy of its records, so it goes only after its objects were found in the store. A bad
-//! object is uploaded again first.
+//! Local retention. A segment may be the last copy of its records, so it goes only after its objects were found in the
+//! store. A bad object is uploaded again first.
 //!
-//! Not here: which segments the limits allow (`levada_partition`), and the followers, which take the leader's local start.
+//! Not here: which segments the limits allow (`levada_partition`), and the followers, which take the leader's local
+//! start.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -78,8 +78,8 @@ impl Source {
         bytes_between(self.replica.reader(), from, self.end)
     }
 
-    /// Reads as many batches as fit into an object, and one at least. `from` must be below the end. `epoch` is that of the batch
-    /// before it.
+    /// Reads as many batches as fit into an object, and one at least. `from` must be below the end. `epoch` is that of
+    /// the batch before it.
     pub(super) fn read_object(
         &self,
         from: Offset,
@@ -109,7 +109,8 @@ impl Source {
         Ok(NewObject { batches, facts: self.facts(reader, from, next, now)?, ends_lost })
     }
 
-    /// At least one batch, from the one that holds `from` on. Offsets that no copy has get a batch that marks them as lost.
+    /// At least one batch, from the one that holds `from` on. Offsets that no copy has get a batch that marks them as
+    /// lost.
     fn read_batches(&self, reader: &LogReader, from: Offset, epoch: LeaderEpoch) -> Result<Vec<Batch>, SourceError> {
         let mut gap = Damage { from, to: self.first_stored };
         if from >= self.first_stored {
@@ -129,7 +130,8 @@ impl Source {
     }
 
     fn facts(&self, reader: &LogReader, from: Offset, to: Offset, now: Timestamp) -> Result<ObjectFacts, ReadError> {
-        // Not the present local start: a log that has removed records meanwhile has forgotten which of them were aborted.
+        // Not the present local start: a log that has removed records meanwhile has forgotten which of them were
+        // aborted.
         let from = from.max(self.local_start);
         if from >= to {
             return Ok(ObjectFacts { aborted: Vec::new(), first_append: now, last_append: now });

@@ -1,5 +1,5 @@
-//! Uploads records again whose objects are missing or damaged, from the disk of any node. Not here: finding those objects
-//! (`levada_backup`, and local retention).
+//! Uploads records again whose objects are missing or damaged, from the disk of any node. Not here: finding those
+//! objects (`levada_backup`, and local retention).
 
 use std::time::Duration;
 

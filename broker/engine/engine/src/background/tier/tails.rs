@@ -1,5 +1,6 @@
-//! The *tail* of a partition: the records from an open transaction on, which no upload copies. A backup needs them if a processor has
-//! written some of them. Its objects list the open transactions as aborted, and no command publishes them.
+//! The *tail* of a partition: the records from an open transaction on, which no upload copies. A backup needs them if a
+//! processor has written some of them. Its objects list the open transactions as aborted, and no command publishes
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,8 @@ impl Uploader {
         context.ask(leader, &call, wait).await.ok()?
     }
 
-    /// The names of its objects have a version that is not below that in the backup's image, so the sweep keeps them with the backup.
+    /// The names of its objects have a version that is not below that in the backup's image, so the sweep keeps them
+    /// with the backup.
     #[boxed]
     pub(crate) async fn serve_tail(&self, &UploadTail(target): &UploadTail) -> Option<TierRow> {
         self.context().catch_up().await.ok()?;

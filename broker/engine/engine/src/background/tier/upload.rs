@@ -1,7 +1,8 @@
 //! One upload of one partition: what it copies and replaces, its PUTs, and the change that would publish them.
 //!
-//! It works from one image, and its change applies only to that version of the row. So it may fail, pause or be dropped at any
-//! step: it leaves only objects that no row reaches, and it deletes nothing. Not here: when it runs, and the command (`uploader`).
+//! It works from one image, and its change applies only to that version of the row. So it may fail, pause or be dropped
+//! at any step: it leaves only objects that no row reaches, and it deletes nothing. Not here: when it runs, and the
+//! command (`uploader`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,8 @@ use super::objects::{Source, SourceError, bytes_between};
 const SMALL_OBJECT_BYTES: usize = 1 << 20;
 /// How often one step is tried before the upload gives up what it has written.
 const STEP_TRIES: u32 = 3;
-/// After this time an upload publishes what it has. Retention changes the row at each maintenance, so a longer one could never apply.
+/// After this time an upload publishes what it has. Retention changes the row at each maintenance, so a longer one
+/// could never apply.
 const UPLOAD_TIME: Duration = Duration::from_secs(10);
 
 /// Why an upload was not published.
@@ -55,7 +57,8 @@ pub(super) struct Upload {
     pub(super) tier: Tier,
     /// A backup or local retention needs the records before this. Later ones wait until they fill an object.
     pub(super) wanted_end: Offset,
-    /// Whether it copies the whole log, because the store has lost objects. The log must have all records from the log start on.
+    /// Whether it copies the whole log, because the store has lost objects. The log must have all records from the log
+    /// start on.
     pub(super) replaces_all: bool,
     /// Whether it copies only what a backup needs. Most records of a processor's internal topic are deleted soon.
     pub(super) is_on_request: bool,

@@ -46,7 +46,8 @@ impl UploadTarget {
 }
 
 impl Uploader {
-    /// Waits until the rows have reached the targets, as far as they can, and at most for `wait`. Returns the other targets.
+    /// Waits until the rows have reached the targets, as far as they can, and at most for `wait`. Returns the other
+    /// targets.
     pub(crate) async fn upload_to(&self, mut targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
         let context = self.context();
         let deadline = Instant::now() + wait;
@@ -69,8 +70,8 @@ impl Uploader {
         }
     }
 
-    /// The manifest of a compacted partition, if it may have other records than the log since an unclean election. The leader
-    /// replaces it.
+    /// The manifest of a compacted partition, if it may have other records than the log since an unclean election. The
+    /// leader replaces it.
     async fn diverged_manifest(&self, target: UploadTarget) -> Option<Arc<str>> {
         let row = self.context().metadata.image().tier(target.topic, target.partition)?.clone();
         let topic = self.context().catalog.topics().by_id(target.topic)?.state_full();

@@ -1,7 +1,7 @@
 //! When the leaders of this node upload, and the command that publishes their objects. Not here: one upload (`upload`).
 //!
-//! Appends do nothing for it: a task [visits](Visits) the partitions every second, and reads only counters until an object may be
-//! full.
+//! Appends do nothing for it: a task [visits](Visits) the partitions every second, and reads only counters until an
+//! object may be full.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -68,7 +68,8 @@ struct Progress {
     is_running: bool,
     /// The target of the last backup.
     requested_end: Offset,
-    /// No object is full while the leader's epoch and the topic's version are these, and its appended bytes are below this count.
+    /// No object is full while the leader's epoch and the topic's version are these, and its appended bytes are below
+    /// this count.
     idle_until: Option<(LeaderEpoch, u64, u64)>,
     /// Why its last upload failed.
     error: Option<String>,
@@ -239,7 +240,8 @@ impl Uploader {
         if visits_all { catalog.topics().iter().cloned().collect() } else { self.visits.lock().next(catalog) }
     }
 
-    /// None unless the cluster owns a store, the partition has a tier, and this node is its settled leader in this image.
+    /// None unless the cluster owns a store, the partition has a tier, and this node is its settled leader in this
+    /// image.
     pub(super) fn upload_of(&self, image: &Image, (id, index): PartitionKey) -> Option<(Upload, Store)> {
         let row = image.tier(id, index)?;
         let running = self.context.catalog.topics().by_id(id)?.clone();

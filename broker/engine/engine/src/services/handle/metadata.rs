@@ -64,8 +64,8 @@ impl EngineHandle {
         self.context.wait_for_image(condition).await;
     }
 
-    /// Applies a command if the newest image meets a condition; no node changes topics, modules or processors in between. Returns
-    /// when the topics match the change. The audit topic names `who`.
+    /// Applies a command if the newest image meets a condition; no node changes topics, modules or processors in
+    /// between. Returns when the topics match the change. The audit topic names `who`.
     #[boxed]
     pub async fn propose_if(
         &self,
@@ -119,14 +119,15 @@ impl EngineHandle {
         self.context.use_store().await
     }
 
-    /// Makes the leaders on all nodes upload up to the targets, and waits at most `wait` until the image shows that. Returns the targets
-    /// that the rows have not reached.
+    /// Makes the leaders on all nodes upload up to the targets, and waits at most `wait` until the image shows that.
+    /// Returns the targets that the rows have not reached.
     #[boxed]
     pub async fn upload_to(&self, targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
         self.uploader.upload_to(targets, wait).await
     }
 
-    /// A row for a backup that reaches a target beyond an open transaction, which counts as aborted. The metadata never get this row.
+    /// A row for a backup that reaches a target beyond an open transaction, which counts as aborted. The metadata never
+    /// get this row.
     #[boxed]
     pub async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
         self.uploader.upload_tail(target, wait).await
@@ -163,7 +164,8 @@ impl EngineHandle {
         self.uploader.failed_here()
     }
 
-    /// Applies a command that changes no topic, module or processor, and has its own condition. The audit topic names `who`.
+    /// Applies a command that changes no topic, module or processor, and has its own condition. The audit topic names
+    /// `who`.
     #[boxed]
     pub async fn propose(&self, who: &Principal, command: Command) -> Result<Change, MetadataError> {
         self.context.metadata.propose(self.context.audited(who, command)).await

@@ -59,7 +59,8 @@ impl EngineHandle {
         self.groups.commit_positions(group, positions).await
     }
 
-    /// The same for the partitions that have no position of this reset epoch, so that a late node moves no position back.
+    /// The same for the partitions that have no position of this reset epoch, so that a late node moves no position
+    /// back.
     #[boxed]
     pub async fn commit_first_positions(
         &self,

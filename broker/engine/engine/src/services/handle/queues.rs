@@ -31,8 +31,8 @@ impl EngineHandle {
         self.check_disks(&topic)
     }
 
-    /// Stores the outputs of a job and accepts its record, in one transaction of the owner. It continues if the future is dropped.
-    /// A repeated call stores nothing, because the record is finished.
+    /// Stores the outputs of a job and accepts its record, in one transaction of the owner. It continues if the future
+    /// is dropped. A repeated call stores nothing, because the record is finished.
     #[boxed]
     pub async fn accept_with_outputs(
         &self,

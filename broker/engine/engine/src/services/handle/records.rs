@@ -116,8 +116,8 @@ impl EngineHandle {
 
 /// Producing.
 impl EngineHandle {
-    /// Produces to this topic, and not to a later one of its name. Does not wait until the records are stored. After an error,
-    /// nothing was stored.
+    /// Produces to this topic, and not to a later one of its name. Does not wait until the records are stored. After an
+    /// error, nothing was stored.
     #[boxed]
     pub async fn produce_to(
         &self,
@@ -132,8 +132,8 @@ impl EngineHandle {
         Ok(accepted)
     }
 
-    /// Checks the owner's quota of incoming bytes, for which outputs and dead letters count. Call it between two batches: a refusal
-    /// within a batch would abort the outputs that have used up the quota.
+    /// Checks the owner's quota of incoming bytes, for which outputs and dead letters count. Call it between two
+    /// batches: a refusal within a batch would abort the outputs that have used up the quota.
     pub fn check_write_quota(&self, owner: &Owner) -> Result<(), QuotaExceeded> {
         self.context.access.write_meter(owner).check(Quota::BytesIn)
     }
@@ -261,8 +261,8 @@ impl EngineHandle {
         self.transactions.add_offsets(transaction, pending).await
     }
 
-    /// Announces that a producer will commit in a moment, so that the commits of several producers share their syncs. None in a
-    /// cluster, where these syncs are on several nodes.
+    /// Announces that a producer will commit in a moment, so that the commits of several producers share their syncs.
+    /// None in a cluster, where these syncs are on several nodes.
     pub fn expect_commit(&self, producer: Producer) -> Option<ExpectedCommit> {
         self.context.is_alone().then(|| self.context.expected_commits.expect(producer.id))
     }

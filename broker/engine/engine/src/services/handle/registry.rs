@@ -51,7 +51,8 @@ impl EngineHandle {
         Subjects::of(&self.context).check_schema(who, subject, &new).await
     }
 
-    /// Checks a registration by `who`, and adds it to `prepared`. Returns the id that the schema has after the commands.
+    /// Checks a registration by `who`, and adds it to `prepared`. Returns the id that the schema has after the
+    /// commands.
     #[boxed]
     pub async fn prepare_schema(
         &self,

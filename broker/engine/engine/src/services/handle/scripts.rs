@@ -31,8 +31,8 @@ pub(crate) struct Draft {
 
 /// Scripts.
 impl EngineHandle {
-    /// A handle for a dry run, which loads and checks `text` in place of the active version of a module. The module need not exist.
-    /// Since this runs the code of `who`, it has the permission and the limits of an upload.
+    /// A handle for a dry run, which loads and checks `text` in place of the active version of a module. The module
+    /// need not exist. Since this runs the code of `who`, it has the permission and the limits of an upload.
     #[boxed]
     pub async fn with_draft(&self, who: &Principal, name: &ModuleName, text: String) -> Result<Self, ModuleError> {
         let stored = self.context.metadata.image().modules.get(name).cloned();

@@ -1,8 +1,8 @@
-//! The dead letters of queues. The coordinator's node stores a letter, and then finishes its record. A crash in between stores no
-//! second letter, because each has an idempotency key.
+//! The dead letters of queues. The coordinator's node stores a letter, and then finishes its record. A crash in between
+//! stores no second letter, because each has an idempotency key.
 //!
-//! The letters are stored for the queue's owner. While a letter cannot be stored, its record stays dead, and the description of the
-//! queue has the reason. The other letters pass it.
+//! The letters are stored for the queue's owner. While a letter cannot be stored, its record stays dead, and the
+//! description of the queue has the reason. The other letters pass it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -190,8 +190,8 @@ impl DeadLetters {
         Ok(finished.await.map(drop)?)
     }
 
-    /// A queue of an earlier version has not stored who named the topic. Then the letters for a topic's own topic of dead letters
-    /// belong to the operator, and all others to the queue's creator.
+    /// A queue of an earlier version has not stored who named the topic. Then the letters for a topic's own topic of
+    /// dead letters belong to the operator, and all others to the queue's creator.
     fn owner_of(&self, dead: &DeadRecords, source: &TopicName) -> Result<Owner, Failure> {
         let stored = match &dead.owner {
             Some(owner) if self.context.access.remembers_groups() => Principal::named(&owner.name),

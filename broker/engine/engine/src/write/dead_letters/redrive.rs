@@ -1,8 +1,8 @@
 //! Redrive: its request, which dead letters are sent back, and as which records. Not here: the run itself, which
 //! makes the calls of a client (`calls::redrive`).
 //!
-//! Each writer of a topic can write any headers, and a redrive has the permissions of its caller. So a header only selects among
-//! the [`Origins`] that the metadata give.
+//! Each writer of a topic can write any headers, and a redrive has the permissions of its caller. So a header only
+//! selects among the [`Origins`] that the metadata give.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -84,8 +84,8 @@ pub(crate) enum Origins {
 }
 
 impl Origins {
-    /// T for `T.dead-letter`, and the sources of the processors that name `topic` for their dead letters. Each reader of a topic can
-    /// create such a processor, so a source counts only if the processor's owner may write to it.
+    /// T for `T.dead-letter`, and the sources of the processors that name `topic` for their dead letters. Each reader
+    /// of a topic can create such a processor, so a source counts only if the processor's owner may write to it.
     pub(crate) fn of(topic: &TopicName, image: &Image, access: &Access) -> Self {
         let named = topic.as_str().strip_suffix(SUFFIX).and_then(|name| TopicName::new(name).ok());
         if named.is_none() && !access.needs_login() {
@@ -155,8 +155,8 @@ impl Redrive {
     }
 }
 
-/// The record that a dead letter is sent back as, to a topic with this `max.message.bytes`. A record that has no room for the header
-/// with the count goes back without it.
+/// The record that a dead letter is sent back as, to a topic with this `max.message.bytes`. A record that has no room
+/// for the header with the count goes back without it.
 pub(crate) fn original_record(record: Record, letter: &DeadLetter, bytes_max: usize) -> ProduceRecord {
     let mut record = Record { headers: redriven_headers(record.headers, letter.redrive_count + 1), ..record };
     if record.headers.len() > limits::RECORD_HEADERS_MAX || record.size_bytes() > bytes_max {

@@ -1,7 +1,7 @@
 //! The topic that gets dead letters, as their owner may use it now. Each letter is stored through a [`Target`].
 //!
-//! The topic `T.dead-letter` accepts every letter of T, and the permission to write it includes its creation. For any other topic,
-//! a letter is like a record that the owner produces.
+//! The topic `T.dead-letter` accepts every letter of T, and the permission to write it includes its creation. For any
+//! other topic, a letter is like a record that the owner produces.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,8 +35,9 @@ impl Target {
 }
 
 impl DeadLetters {
-    /// Checks the owner's permissions and the storage quotas, and creates the topic if it does not exist. `sources` begins with the
-    /// topic of the records. If that is an internal topic of a processor, the processor's sources follow.
+    /// Checks the owner's permissions and the storage quotas, and creates the topic if it does not exist. `sources`
+    /// begins with the topic of the records. If that is an internal topic of a processor, the processor's sources
+    /// follow.
     pub(super) async fn target(
         &self,
         owner: &Owner,
@@ -54,7 +55,8 @@ impl DeadLetters {
         let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
         let topic = self.topics.ensure_topic(who, new).await?;
         self.context.metadata.image().check_unmirrored(name).map_err(ProduceError::from)?;
-        // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the letter.
+        // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the
+        // letter.
         let bytes_max = if sources[0].is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
         Ok(Target { topic, owner: owner.clone(), accepts_all, bytes_max })
     }

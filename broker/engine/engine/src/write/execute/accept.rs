@@ -1,5 +1,5 @@
-//! The records of a queue that a transaction of one request accepts. They cannot change until its marker, which the queue's
-//! coordinator gets as that of any group.
+//! The records of a queue that a transaction of one request accepts. They cannot change until its marker, which the
+//! queue's coordinator gets as that of any group.
 
 use levada_coordinator::{QueueRefusal, TransactionHandle};
 use levada_engine_errors::TransactionError;

@@ -15,7 +15,8 @@ use super::types::{Acks, ProduceRecord, ProduceRequest};
 use super::{RecordWriter, modules, schemas};
 
 impl RecordWriter {
-    /// Applies the schemas and the validator of a topic, as a produce of the owner would. Returns the records in their stored form.
+    /// Applies the schemas and the validator of a topic, as a produce of the owner would. Returns the records in their
+    /// stored form.
     pub(crate) async fn apply_rules(
         &self,
         owner: &Owner,
@@ -42,7 +43,8 @@ impl RecordWriter {
     }
 }
 
-/// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in sync.
+/// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in
+/// sync.
 pub(crate) fn check_replicas(state: &TopicState, acks: Acks) -> Result<(), ProduceError> {
     if acks != Acks::All {
         return Ok(());

@@ -1,7 +1,7 @@
 //! The topic's modules that see records before they are stored: the partitioner and the validator.
 //!
-//! If a partitioner fails on a record, the built-in one places it, and this is counted. If a validator fails, no record is
-//! stored. Not here: where an earlier attempt of the request stored its records (`repeats`).
+//! If a partitioner fails on a record, the built-in one places it, and this is counted. If a validator fails, no record
+//! is stored. Not here: where an earlier attempt of the request stored its records (`repeats`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -301,7 +301,8 @@ fn too_slow() -> ModuleCallError {
     ModuleBusy { reason: "it is too slow for so many records; send fewer".to_owned() }.into()
 }
 
-/// Calls a partitioner; with halves of the keys if they are too large for one call, and with each key alone if they are too slow.
+/// Calls a partitioner; with halves of the keys if they are too large for one call, and with each key alone if they are
+/// too slow.
 fn choose_partitions(
     module: &dyn Partitioner,
     keys: &Keys<'_>,

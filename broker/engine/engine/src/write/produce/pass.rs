@@ -16,7 +16,8 @@ use super::repeats::{SearchError, StoredParts};
 use super::types::{Idempotence, ProduceRequest};
 use super::{RecordWriter, modules, schemas, transaction};
 
-/// An append counts as the work for so many more bytes. So thousands of small ones do not block a thread of the runtime.
+/// An append counts as the work for so many more bytes. So thousands of small ones do not block a thread of the
+/// runtime.
 const PARTITION_WORK_BYTES: usize = 1 << 10;
 
 /// One pass of a request through the steps, with one state of the topic and one time.
@@ -29,7 +30,8 @@ pub(super) struct Pass<'a> {
     now: Timestamp,
 }
 
-/// Why the topic takes no new records of a request. The refusal does not count for records that an earlier attempt has stored.
+/// Why the topic takes no new records of a request. The refusal does not count for records that an earlier attempt has
+/// stored.
 pub(super) enum Refusal {
     /// Some records are not encoded.
     Encoding(ProduceError),
@@ -57,8 +59,8 @@ impl<'a> Pass<'a> {
         Self { writer, who, topic, producer, state: topic.state_full(), now: writer.context.directory.now() }
     }
 
-    /// Whether the request is valid, and has no schema, no module and no earlier attempt. It then skips the steps, whose futures cost
-    /// more than the append of a small record.
+    /// Whether the request is valid, and has no schema, no module and no earlier attempt. It then skips the steps,
+    /// whose futures cost more than the append of a small record.
     pub(super) fn needs_only_partitions(&self, request: &ProduceRequest) -> bool {
         matches!(request.once, Idempotence::No)
             && !self.state.has_modules()
@@ -110,8 +112,8 @@ impl<'a> Pass<'a> {
         Ok(request)
     }
 
-    /// Chooses the partition of each record. A stored record keeps its partition. The refusal fails the request, unless it is only
-    /// about stored records.
+    /// Chooses the partition of each record. A stored record keeps its partition. The refusal fails the request, unless
+    /// it is only about stored records.
     pub(super) async fn place(
         &self,
         request: ProduceRequest,

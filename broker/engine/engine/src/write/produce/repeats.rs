@@ -82,7 +82,8 @@ impl StoredParts {
         let mut asked: Vec<_> = state.partitions.get(asked).unwrap_or_default().iter().flatten().cloned().collect();
         let may_have_moved = may_move_keys(&state.config, request);
         let is_fixed = has_fixed_partitions(state, records) && !may_have_moved;
-        // Each partition then recognizes its own part. The search only finds a reused key, which is not worth an outage.
+        // Each partition then recognizes its own part. The search only finds a reused key, which is not worth an
+        // outage.
         if is_fixed && !is_checked_before {
             let rules = state.image.rules();
             asked.retain(|partition| partition.can_commit(rules));
@@ -263,12 +264,14 @@ impl StoredParts {
     }
 }
 
-/// Whether every attempt has chosen the same partitions: the records name them, or murmur2 chooses in a topic that never changed.
+/// Whether every attempt has chosen the same partitions: the records name them, or murmur2 chooses in a topic that
+/// never changed.
 fn has_fixed_partitions(state: &TopicState, records: &[ProduceRecord]) -> bool {
     (state.image.version == 1 && state.partitioner.is_none()) || records.iter().all(|record| record.partition.is_some())
 }
 
-/// The first results of an append in those partitions that have it. The leaders on this node are asked one after another.
+/// The first results of an append in those partitions that have it. The leaders on this node are asked one after
+/// another.
 async fn search(
     partitions: &[Arc<PartitionHandle>],
     numbers: AppendNumbers,
@@ -311,7 +314,8 @@ async fn wait_for_queue(partitions: &[Arc<PartitionHandle>]) {
     }
 }
 
-/// The first result of an append that its partition refused now, if it was stored earlier. Else the error for the client.
+/// The first result of an append that its partition refused now, if it was stored earlier. Else the error for the
+/// client.
 pub(super) async fn first_result(
     partition: &Arc<PartitionHandle>,
     numbers: Option<AppendNumbers>,

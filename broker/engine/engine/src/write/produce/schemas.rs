@@ -1,5 +1,5 @@
-//! Schemas in a produce: records are encoded before their partitions are chosen, batches are checked, and modules get decoded
-//! records. Not here: how that is done (`levada_schema_registry`).
+//! Schemas in a produce: records are encoded before their partitions are chosen, batches are checked, and modules get
+//! decoded records. Not here: how that is done (`levada_schema_registry`).
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use levada_threads::run_schema_work;
 
 use super::types::{ProduceRecord, ProduceRequest};
 
-/// Whether the bytes of keys depend on the latest version of a subject. Then another attempt may choose other partitions.
+/// Whether the bytes of keys depend on the latest version of a subject. Then another attempt may choose other
+/// partitions.
 pub(super) fn may_move_keys(config: &TopicConfig, request: &ProduceRequest) -> bool {
     let is_asked = request.encoding.as_ref().is_some_and(|encoding| encoding.names_schema(RecordPart::Key));
     (is_asked || config.schema_required.has(RecordPart::Key))

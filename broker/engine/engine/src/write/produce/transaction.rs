@@ -1,7 +1,8 @@
 //! Records of a transaction: its coordinator learns of each partition before the first record is stored there, and
 //! explains why a partition rejected one.
 //!
-//! Not here: whether the transaction belongs to the client (`calls`) and is open (the coordinator), and sequences (the log).
+//! Not here: whether the transaction belongs to the client (`calls`) and is open (the coordinator), and sequences (the
+//! log).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,7 +58,8 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), ProduceError> {
     if acks == Acks::None { Err(ProduceError::TransactionAcks) } else { Ok(()) }
 }
 
-/// Records of a transaction always wait for the in-sync replicas. Else a failover could lose them, and the rest would commit.
+/// Records of a transaction always wait for the in-sync replicas. Else a failover could lose them, and the rest would
+/// commit.
 pub(super) fn acks_for(requested: Acks, is_transactional: bool) -> Acks {
     if is_transactional { Acks::All } else { requested }
 }

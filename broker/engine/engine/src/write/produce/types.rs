@@ -43,8 +43,8 @@ pub enum Idempotence {
 }
 
 impl Idempotence {
-    /// A key for the id of an inlet's delivery. It lasts for `INLET_ID_MS`, and belongs to no principal. A partition that has the key
-    /// takes any records with it for a repeat.
+    /// A key for the id of an inlet's delivery. It lasts for `INLET_ID_MS`, and belongs to no principal. A partition
+    /// that has the key takes any records with it for a repeat.
     pub fn lasting_key(key: String) -> Self {
         Self::Key { key, body_digest: LASTING_DIGEST }
     }
@@ -77,8 +77,8 @@ pub struct ProduceRequest {
     pub keyless_to: Option<PartitionIndex>,
     /// As [`NewAppend::waits_for_next`](levada_partition::NewAppend::waits_for_next).
     pub waits_for_next: bool,
-    /// Whether invalid records are reported before a reused key. The earlier attempt may have had only the valid records, with
-    /// another digest.
+    /// Whether invalid records are reported before a reused key. The earlier attempt may have had only the valid
+    /// records, with another digest.
     pub checks_repeats: bool,
     /// Whether a request without idempotence fails if a lost leader may have stored it. Otherwise the node repeats it.
     pub fails_in_doubt: bool,

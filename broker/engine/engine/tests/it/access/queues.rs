@@ -1,5 +1,5 @@
-//! The workers of queues: waits that lose their permission, and who may have dead letters written. Not here: each call's permissions
-//! (`table`).
+//! The workers of queues: waits that lose their permission, and who may have dead letters written. Not here: each
+//! call's permissions (`table`).
 
 use levada_engine::{ShareFetch, TopicPartition, new_lock_id};
 use levada_harness::queues::{Worker, receiving, summary};

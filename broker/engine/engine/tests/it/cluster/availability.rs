@@ -1,4 +1,5 @@
-//! Requests continue although links are broken, replicas catch up, the controller stops, or another partition has no leader.
+//! Requests continue although links are broken, replicas catch up, the controller stops, or another partition has no
+//! leader.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Nodes that all have one configuration: they found exactly one cluster, and a node with a new disk replaces its predecessor.
+//! Nodes that all have one configuration: they found exactly one cluster, and a node with a new disk replaces its
+//! predecessor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -81,7 +82,8 @@ impl Founding {
         self.on_disk.remove(&node);
     }
 
-    /// Lets time pass. It returns early when a node has stored an id or a cluster begins to serve, because a fault hurts most then.
+    /// Lets time pass. It returns early when a node has stored an id or a cluster begins to serve, because a fault
+    /// hurts most then.
     async fn watch(&mut self, ms: u64) {
         let before = self.ever_stored.len() + self.served.len();
         for _ in 0..ms.div_ceil(10) {

@@ -36,7 +36,8 @@ pub(crate) async fn set_offset(engine: &Engine, of: &str, topic: &str, offset: u
     engine.commit_group_offsets(&me(), &group(of), vec![commit], false).await.map(drop)
 }
 
-/// Lets the members fetch and commit, each request at the next node, until all have their partitions and no new records.
+/// Lets the members fetch and commit, each request at the next node, until all have their partitions and no new
+/// records.
 async fn work(cluster: &Cluster, members: &mut [Member]) {
     let mut nodes = cluster.running().into_iter().cycle().map(|node| cluster.node(node));
     eventually("the members have read everything", async || {

@@ -1,7 +1,7 @@
 //! A disk whose writes do not return counts as failed until it responds.
 //!
-//! Such a write blocks its thread, with the locks that it holds. So these nodes have real threads and real time, and their
-//! clients retry.
+//! Such a write blocks its thread, with the locks that it holds. So these nodes have real threads and real time, and
+//! their clients retry.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! The quorum of the metadata and the life of a node: joining, voters, a lost controller, a lost quorum, and nodes that must
-//! not take part. All nodes have a join secret. Not here: nodes that all have one `--join` (`founding`, `belonging`).
+//! The quorum of the metadata and the life of a node: joining, voters, a lost controller, a lost quorum, and nodes that
+//! must not take part. All nodes have a join secret. Not here: nodes that all have one `--join` (`founding`,
+//! `belonging`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

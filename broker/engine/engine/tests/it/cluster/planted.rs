@@ -1,5 +1,6 @@
-//! Planted faults that need whole engines: disks, compaction, coordinators. Each scenario passes without its fault, and shows
-//! the harm with it. The model of `levada_replication` finds the faults of the rules, and the log's tests those of the log.
+//! Planted faults that need whole engines: disks, compaction, coordinators. Each scenario passes without its fault, and
+//! shows the harm with it. The model of `levada_replication` finds the faults of the rules, and the log's tests those
+//! of the log.
 
 use std::time::Duration;
 
@@ -65,8 +66,8 @@ fn a_leader_or_follower_that_counts_unsynced_records_is_found() {
     }
 }
 
-/// Node 2 leads, so its proposals cross the network. These followers leave the in-sync set one after the other. Returns the
-/// rules that keep them out.
+/// Node 2 leads, so its proposals cross the network. These followers leave the in-sync set one after the other. Returns
+/// the rules that keep them out.
 async fn start_without(followers: &[u32]) -> (Cluster, Vec<RuleId>) {
     let cluster = Cluster::start(3).await;
     let mut rules = Vec::new();

@@ -1,4 +1,5 @@
-//! Replication between whole engines: failover, the in-sync set, catching up, and copies that are damaged or no longer needed.
+//! Replication between whole engines: failover, the in-sync set, catching up, and copies that are damaged or no longer
+//! needed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::groups::Member;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
-/// Three nodes with the topic `t`, whose one partition has the record `first`. Also returns the leader and the two followers.
+/// Three nodes with the topic `t`, whose one partition has the record `first`. Also returns the leader and the two
+/// followers.
 async fn started() -> (Cluster, [u32; 3]) {
     let cluster = Cluster::start(3).await;
     create(&cluster.node(1), "t", 1, &[]).await;

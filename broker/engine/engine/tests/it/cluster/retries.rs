@@ -1,5 +1,5 @@
-//! A former leader has the first attempt of a request, and its successor does not. The topic grows, so a retry goes to another
-//! partition. The first attempt must not be committed after that.
+//! A former leader has the first attempt of a request, and its successor does not. The topic grows, so a retry goes to
+//! another partition. The first attempt must not be committed after that.
 
 use std::time::Duration;
 
@@ -22,8 +22,9 @@ pub(super) fn request() -> ProduceRequest {
     keyed("k", vec![record(&key, "once")])
 }
 
-/// In a cluster of five, node 4 leads the only partition and stores the first attempt. `lacking` do not copy it. Then node 4 dies,
-/// node 5 leads, and the topic gets a second partition. Node 3 is the third replica, and cannot fetch from node 5 yet.
+/// In a cluster of five, node 4 leads the only partition and stores the first attempt. `lacking` do not copy it. Then
+/// node 4 dies, node 5 leads, and the topic gets a second partition. Node 3 is the third replica, and cannot fetch from
+/// node 5 yet.
 pub(super) async fn fail_first_attempt(cluster: &Cluster, minimum: u32, lacking: &[u32]) {
     fail_requests(cluster, minimum, lacking, vec![request()]).await;
     let assignments = vec![[1, 2, 3].map(NodeId).into()];

@@ -1,6 +1,7 @@
-//! Seeded runs: clients work at random nodes while faults occur. Then all heals, or all but one node, and the cluster must
-//! get in sync and answer within a bound. The history's checks judge the transactions, `writers` the plain records,
-//! `consumers` idempotency keys and a group, and `invariants` the logs of all replicas. `queues` has runs of its own.
+//! Seeded runs: clients work at random nodes while faults occur. Then all heals, or all but one node, and the cluster
+//! must get in sync and answer within a bound. The history's checks judge the transactions, `writers` the plain
+//! records, `consumers` idempotency keys and a group, and `invariants` the logs of all replicas. `queues` has runs of
+//! its own.
 //!
 //! A soak: `LEVADA_SOAK=2000`, from `LEVADA_FIRST_SEED` on. It runs all its seeds, and then names those that failed.
 

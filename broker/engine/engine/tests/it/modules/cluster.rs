@@ -107,7 +107,8 @@ fn records_of_which_a_node_learns_during_a_read_pass_its_filter() {
     });
 }
 
-/// The first attempt is stored and not committed. Then another version of the topic's module becomes active, and the client retries.
+/// The first attempt is stored and not committed. Then another version of the topic's module becomes active, and the
+/// client retries.
 async fn retry_with_other_version(
     (setting, world): (&str, &str),
     second_version: Value,

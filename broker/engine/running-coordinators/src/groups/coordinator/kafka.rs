@@ -192,8 +192,8 @@ impl GroupCoordinator {
         self.context().metadata.image().nodes.has(Feature::SkippedAssignments)
     }
 
-    /// The topics that match and that `who` may read, without the broker's own. Only a node that has allowed everything to the
-    /// client sends `anonymous`.
+    /// The topics that match and that `who` may read, without the broker's own. Only a node that has allowed everything
+    /// to the client sends `anonymous`.
     async fn match_topics(&self, who: &Principal, pattern: String) -> Result<Vec<TopicName>, PatternError> {
         if pattern.is_empty() {
             return Ok(Vec::new());

@@ -107,8 +107,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The partitions to read now. Each one gets an outline, so that all have their turn. A longer one is read only if too few
-    /// records are ready.
+    /// The partitions to read now. Each one gets an outline, so that all have their turn. A longer one is read only if
+    /// too few records are ready.
     async fn due_outlines(
         &self,
         queue: &GroupName,

@@ -1,4 +1,5 @@
-//! What a coordinator does for the workers of a queue. It gets no records: the worker's node reads those that were locked.
+//! What a coordinator does for the workers of a queue. It gets no records: the worker's node reads those that were
+//! locked.
 
 use std::sync::Arc;
 
@@ -50,8 +51,8 @@ impl GroupCoordinator {
         Ok(self.step(|machine, now, _| outcomes.apply(machine, now, &queue)).await?)
     }
 
-    /// Applies the outcomes and locks records, usually in one batch. If `is_last`, the worker gets an empty result, so the
-    /// leaders must confirm that there are no records.
+    /// Applies the outcomes and locks records, usually in one batch. If `is_last`, the worker gets an empty result, so
+    /// the leaders must confirm that there are no records.
     pub(crate) async fn receive(
         &self,
         queue: GroupName,
@@ -104,8 +105,8 @@ impl GroupCoordinator {
         Ok(result)
     }
 
-    /// Returns about how many records receives could lock, up to `most`, as soon as there are any. Locks nothing, and returns 0
-    /// after a while.
+    /// Returns about how many records receives could lock, up to `most`, as soon as there are any. Locks nothing, and
+    /// returns 0 after a while.
     pub(crate) async fn wait_for_records(
         &self,
         queue: GroupName,
@@ -153,7 +154,8 @@ impl GroupCoordinator {
         Ok(self.step(|machine, now, _| machine.expire_locks(now, &queue, lock)).await?)
     }
 
-    /// After a receive without records, whether another round may find some. Waits for the store, and once for the leaders.
+    /// After a receive without records, whether another round may find some. Waits for the store, and once for the
+    /// leaders.
     async fn may_find_more(
         &self,
         queue: &GroupName,

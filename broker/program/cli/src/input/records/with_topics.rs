@@ -31,8 +31,8 @@ pub(crate) struct LineRecord {
 }
 
 impl RecordArgs {
-    /// Reads all records. JSON is read as with `--format records` if it has a whole record, and no flag is about values. Otherwise
-    /// the field or column `topic` of a value is its topic, but only if the records `need_topics`.
+    /// Reads all records. JSON is read as with `--format records` if it has a whole record, and no flag is about
+    /// values. Otherwise the field or column `topic` of a value is its topic, but only if the records `need_topics`.
     pub(crate) fn read_with_topics(&self, need_topics: bool) -> anyhow::Result<Vec<LineRecord>> {
         let says_records = self.format == Some(InputFormat::Records);
         let as_values =
@@ -73,8 +73,8 @@ fn members(record: &NewRecord) -> Members<'_> {
     serde_json::from_str(json).unwrap_or_default()
 }
 
-/// `{"key":"a","value":3}` is a record, but `{"value":3}` and `{"sensor":"a","timestamp":5,"value":3}` are values. An object with a
-/// topic and a value is a record with any other fields, so that a misspelled field is an error.
+/// `{"key":"a","value":3}` is a record, but `{"value":3}` and `{"sensor":"a","timestamp":5,"value":3}` are values. An
+/// object with a topic and a value is a record with any other fields, so that a misspelled field is an error.
 fn is_record(members: &Members<'_>) -> bool {
     let (values, others): (Vec<_>, Vec<_>) =
         members.keys().map(String::as_str).partition(|name| VALUE_FIELDS.contains(name));

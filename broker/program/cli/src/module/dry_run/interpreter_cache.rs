@@ -1,7 +1,7 @@
 //! Keeps the compiled interpreter between runs of `levada module test`, in the user's folder for caches.
 //!
-//! Each temporary broker gets a copy, so several tests can run at once. The host checks the copy, and compiles again if it is
-//! damaged or from another program. So an error here costs only time, and is ignored.
+//! Each temporary broker gets a copy, so several tests can run at once. The host checks the copy, and compiles again if
+//! it is damaged or from another program. So an error here costs only time, and is ignored.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;

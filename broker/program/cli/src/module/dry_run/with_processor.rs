@@ -1,5 +1,5 @@
-//! `levada module test --processor`: the dry run of a processor's document, with local files for its modules and local records in
-//! its sources. Each topic has one partition. Not here: the temporary broker.
+//! `levada module test --processor`: the dry run of a processor's document, with local files for its modules and local
+//! records in its sources. Each topic has one partition. Not here: the temporary broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -85,8 +85,8 @@ fn parse_document(text: &str) -> anyhow::Result<ProcessorDocument> {
     Ok(document)
 }
 
-/// Removes the versions of a document's modules, and sets `--config`. Returns the name of the module that is tested: the only one
-/// that no `--module` names.
+/// Removes the versions of a document's modules, and sets `--config`. Returns the name of the module that is tested:
+/// the only one that no `--module` names.
 fn prepare(document: &mut ProcessorDocument, command: &Test) -> anyhow::Result<String> {
     let mut uses = module_uses(document);
     for used in &mut uses {

@@ -77,7 +77,8 @@ impl Source {
         };
         let client = match Client::with_options(&self.from_url, options) {
             Ok(client) if !client.url().contains('@') => client,
-            // A password with `/`, `?` or `#` looks like a part of the address, so this message must not repeat the address.
+            // A password with `/`, `?` or `#` looks like a part of the address, so this message must not repeat the
+            // address.
             Ok(_) | Err(ClientError::Url { .. }) => bail!(Usage(
                 "invalid --from-url: expected http:// or https:// with a host; give a login with --from-login-file"
                     .to_owned()

@@ -1,5 +1,5 @@
-//! Other names for the targets of `--log-level`. A target is the path of a module, and filters that were written for a release
-//! keep working when the module has another path.
+//! Other names for the targets of `--log-level`. A target is the path of a module, and filters that were written for a
+//! release keep working when the module has another path.
 
 /// The path in a release, and the path in this program. The rows cover the modules that log.
 const ALIASES: &[(&str, &str)] = &[

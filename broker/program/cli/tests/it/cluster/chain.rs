@@ -1,5 +1,5 @@
-//! A chain of a join and two aggregates, whose state is larger than the memory, gives the answer of a bounded query: under load,
-//! over kills of each node, and over a backup and its restore.
+//! A chain of a join and two aggregates, whose state is larger than the memory, gives the answer of a bounded query:
+//! under load, over kills of each node, and over a backup and its restore.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! The data directories of the clusters of earlier releases open unchanged, and the clusters continue their work.
 //!
-//! The README in `broker/engine/engine/tests/fixtures` says what they contain, and why the date and free ports do not matter.
+//! The README in `broker/engine/engine/tests/fixtures` says what they contain, and why the date and free ports do not
+//! matter.
 
 mod inlets_scripts_and_rebuilds;
 mod large_groups;

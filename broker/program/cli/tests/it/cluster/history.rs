@@ -1,4 +1,5 @@
-//! Random transactions at all nodes while one node after the other fails. `levada_history` checks all requests and responses.
+//! Random transactions at all nodes while one node after the other fails. `levada_history` checks all requests and
+//! responses.
 
 use std::sync::Arc;
 
@@ -59,7 +60,8 @@ async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
     judge(&load, tasks, seed).await;
 }
 
-/// The first node of `order` has the fault until the cluster has reacted. Clients continue to use it, unless it is killed.
+/// The first node of `order` has the fault until the cluster has reacted. Clients continue to use it, unless it is
+/// killed.
 async fn fail_and_repair(nodes: &mut Nodes, links: &Links, broker: &HttpBroker, fault: Fault, order: [u32; 3]) {
     let [victim, witness, _] = order;
     let [own, second, third] = order.map(|node| nodes.address(node));

@@ -1,4 +1,5 @@
-//! A proxy in front of each node, which holds the calls of some other nodes. They arrive late, when the link works again.
+//! A proxy in front of each node, which holds the calls of some other nodes. They arrive late, when the link works
+//! again.
 
 use std::io;
 use std::net::SocketAddr;

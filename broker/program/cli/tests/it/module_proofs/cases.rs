@@ -1,5 +1,5 @@
-//! Modules that fail, never return, use too much memory or return special outputs, and files that are no module. Other systems lost
-//! records or stopped in such cases.
+//! Modules that fail, never return, use too much memory or return special outputs, and files that are no module. Other
+//! systems lost records or stopped in such cases.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! The hostile modules of `levada-fixtures` in a real broker. Each must have its expected outcome, and not disturb other producers.
+//! The hostile modules of `levada-fixtures` in a real broker. Each must have its expected outcome, and not disturb
+//! other producers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,5 @@
-//! Repeated kill -9 of a broker with processors. With exactly-once, each output and each dead letter is stored once and in order.
-//! With at-least-once, none is missing.
+//! Repeated kill -9 of a broker with processors. With exactly-once, each output and each dead letter is stored once and
+//! in order. With at-least-once, none is missing.
 
 use std::collections::{BTreeMap, HashMap};
 

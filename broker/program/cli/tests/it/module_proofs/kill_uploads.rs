@@ -1,5 +1,5 @@
-//! Repeated kill -9 during uploads of modules: an acknowledged upload is stored, another one is stored completely or not at all,
-//! the active version works, and no compiler process continues.
+//! Repeated kill -9 during uploads of modules: an acknowledged upload is stored, another one is stored completely or
+//! not at all, the active version works, and no compiler process continues.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -161,7 +161,8 @@ async fn send(server: &Server, upload: &Upload, bytes: usize) -> TcpStream {
     connection
 }
 
-/// Checks that all acknowledged versions are stored, and at most the last upload more. Returns whether the last upload is stored.
+/// Checks that all acknowledged versions are stored, and at most the last upload more. Returns whether the last upload
+/// is stored.
 async fn check(
     broker: &Broker,
     modules: &BTreeMap<String, KnownVersions>,

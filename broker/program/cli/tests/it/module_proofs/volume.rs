@@ -1,5 +1,5 @@
-//! Many records through modules in a real broker, compared with native code. The tests of the module host do the same with
-//! assignors and aggregators.
+//! Many records through modules in a real broker, compared with native code. The tests of the module host do the same
+//! with assignors and aggregators.
 
 use std::collections::HashMap;
 

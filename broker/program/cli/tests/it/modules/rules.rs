@@ -1,4 +1,5 @@
-//! Rules from a topic, with a real module: `module test --rules`, `processor put --create-topics` and `processor dry-run --rules`.
+//! Rules from a topic, with a real module: `module test --rules`, `processor put --create-topics` and
+//! `processor dry-run --rules`.
 
 use levada_fixtures::THRESHOLDS;
 

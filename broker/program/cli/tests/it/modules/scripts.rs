@@ -1,5 +1,5 @@
-//! Scripts in the real interpreter. One test has all cases, because each broker compiles the interpreter. Dry runs would compile it
-//! again, so the tests of the dashboard have those.
+//! Scripts in the real interpreter. One test has all cases, because each broker compiles the interpreter. Dry runs
+//! would compile it again, so the tests of the dashboard have those.
 
 mod cuts;
 

@@ -8,7 +8,8 @@ use super::DOORS;
 const TABLE: &str = "broker/program/cli/tests/it/one_meaning.rs";
 const IN_SQL: &str = "each_other_place_in_sql_doubts_a_time_in_seconds";
 
-/// The doors that take no value of a record, or no number without a unit: each file, and the file and the name of its test.
+/// The doors that take no value of a record, or no number without a unit: each file, and the file and the name of its
+/// test.
 const OTHER_DOORS: &[(&str, &str, &str)] = &[
     ("broker/base/api/src/time.rs", TABLE, "a_timestamp_in_seconds_is_stored_with_a_note"),
     (

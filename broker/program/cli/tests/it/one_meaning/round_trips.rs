@@ -1,5 +1,5 @@
-//! Random schemas and records go through a processor that sets one field, and through `SELECT *`. All other bytes must come back.
-//! `LEVADA_SEED` chooses the schemas, and `LEVADA_SOAK` multiplies their number.
+//! Random schemas and records go through a processor that sets one field, and through `SELECT *`. All other bytes must
+//! come back. `LEVADA_SEED` chooses the schemas, and `LEVADA_SOAK` multiplies their number.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

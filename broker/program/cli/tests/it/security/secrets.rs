@@ -123,7 +123,8 @@ fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers()[name].to_str().expect("text").split(';').next().expect("a first part").to_owned()
 }
 
-/// Lets a node start with a damaged invitation, and then join with the whole one. Returns its secrets, and all that was printed.
+/// Lets a node start with a damaged invitation, and then join with the whole one. Returns its secrets, and all that was
+/// printed.
 fn invite_node(broker: &Broker<'_>) -> ([String; 2], String) {
     let guest = Home::new();
     let written = broker.levada("cluster invite invitation");

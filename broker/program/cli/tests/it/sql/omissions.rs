@@ -1,5 +1,6 @@
-//! A result that lacks records says so wherever it is read: each way to read it, for each cause, with and without the permission to
-//! read its source. Not here: failovers, and how long it says so (the tests of `levada-queries`), and the dashboard.
+//! A result that lacks records says so wherever it is read: each way to read it, for each cause, with and without the
+//! permission to read its source. Not here: failovers, and how long it says so (the tests of `levada-queries`), and the
+//! dashboard.
 
 use std::fs;
 
@@ -13,7 +14,8 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 
 use crate::program::{COUNTS_UNKNOWN, Printed, Server, http_client, run};
 
-/// The name of a result, the second record of its source, and the words for those who may read the source. The first record is good.
+/// The name of a result, the second record of its source, and the words for those who may read the source. The first
+/// record is good.
 const CAUSES: [(&str, &str, &[&str]); 4] = [
     ("r_good", r#"{"k":"a","t":1767300000001}"#, &[]),
     ("r_late", r#"{"k":"a","t":1767200000000}"#, &["1 record late", "raise GRACE PERIOD"]),

@@ -17,7 +17,8 @@ const PARTITIONS: u32 = 2;
 
 fn documents() -> [(&'static str, Value); 5] {
     let grace_ms = 6 * HOUR_MS;
-    // No report of the feed is a week late. While regrouped records are held, the moment of a release decides which are late.
+    // No report of the feed is a week late. While regrouped records are held, the moment of a release decides which are
+    // late.
     let tumbling = json!({ "tumbling": { "size_ms": HOUR_MS, "grace_ms": 7 * 24 * HOUR_MS } });
     let hopping = json!({ "hopping": { "size_ms": 3 * HOUR_MS, "advance_ms": HOUR_MS, "grace_ms": grace_ms } });
     let session = json!({ "session": { "gap_ms": HOUR_MS, "grace_ms": grace_ms } });

@@ -67,7 +67,8 @@ async fn a_window_that_is_open_at_kill_9_closes_once_by_records_of_another_key()
     assert_eq!(broker.rows("p", 2).await, ["a [0,10000)=3", "b [10000,20000)=1"]);
 }
 
-/// getsentry/arroyo#142: a dead letter had the half-processed record. apache/pulsar#24663: a rejected one was retried for ever.
+/// getsentry/arroyo#142: a dead letter had the half-processed record. apache/pulsar#24663: a rejected one was retried
+/// for ever.
 #[tokio::test]
 async fn a_dead_letter_is_the_original_record_and_a_rejected_one_stops_the_processor() {
     let broker = Broker::new(&[]);

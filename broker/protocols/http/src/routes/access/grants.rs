@@ -81,7 +81,8 @@ pub(super) async fn add(
 
 /// Revoke grants
 ///
-/// It removes operations from the grant with exactly this subject, resource, pattern and name. Another grant may still allow them.
+/// It removes operations from the grant with exactly this subject, resource, pattern and name. Another grant may still
+/// allow them.
 #[utoipa::path(post, path = "/v1/grants/revoke", operation_id = "revoke_grants", tag = "Access", request_body = ChangeGrants,
     responses(
         (status = 200, description = "The operations that were removed", body = ChangedGrants),

@@ -1,7 +1,8 @@
 //! The two redirects of the company login. Not here: the calls to the provider (`login`).
 //!
-//! Both are pages that a browser opens, so a failure is a redirect to the dashboard, which shows it. The browser does not send the new
-//! cookie with the last redirect, which began at another site. The dashboard's files need none, and its own requests then have it.
+//! Both are pages that a browser opens, so a failure is a redirect to the dashboard, which shows it. The browser does
+//! not send the new cookie with the last redirect, which began at another site. The dashboard's files need none, and
+//! its own requests then have it.
 
 use axum::extract::State;
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
@@ -41,8 +42,8 @@ pub(super) async fn begin(
 
 /// Finish the company login
 ///
-/// The provider redirects the browser to this path; register it there. It ends in a session of `jwt:SUB`, with the groups of the ID
-/// token or of `UserInfo`. Unknown query parameters are ignored, since providers add their own.
+/// The provider redirects the browser to this path; register it there. It ends in a session of `jwt:SUB`, with the
+/// groups of the ID token or of `UserInfo`. Unknown query parameters are ignored, since providers add their own.
 #[utoipa::path(get, path = "/v1/session/oidc/callback", operation_id = "finish_oidc_login", tag = "Access",
     params(
         ("code" = Option<String>, Query, description = "The provider's code"),

@@ -33,8 +33,8 @@ pub(super) async fn list(
 
 /// Change the quotas of a principal or group
 ///
-/// Each limit of a principal is its own, else the highest of its groups, else that of `everyone`. Each principal is counted alone,
-/// and at each node. The first limit turns the login on at all nodes.
+/// Each limit of a principal is its own, else the highest of its groups, else that of `everyone`. Each principal is
+/// counted alone, and at each node. The first limit turns the login on at all nodes.
 #[utoipa::path(patch, path = "/v1/quotas/{name}", operation_id = "alter_quotas", tag = "Access", request_body = AlterQuotas,
     params(("name" = String, Path, description = "A principal, `group:NAME` or `everyone`")),
     responses(

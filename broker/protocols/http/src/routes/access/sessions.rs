@@ -31,7 +31,8 @@ pub(super) async fn describe_login(OpenEngine(engine): OpenEngine, visitor: Visi
 
 /// Log in with a browser
 ///
-/// Exchanges a token, or the code of a one-time link, for a cookie. The session ends after 12 hours, or earlier with the token.
+/// Exchanges a token, or the code of a one-time link, for a cookie. The session ends after 12 hours, or earlier with
+/// the token.
 #[utoipa::path(post, path = "/v1/session", operation_id = "create_session", tag = "Access", request_body = CreateSession,
     responses(
         (status = 200, description = "The principal of the session", body = Whoami,

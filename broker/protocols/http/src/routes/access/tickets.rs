@@ -23,12 +23,12 @@ use crate::state::{Caller, NeedsReserve, OpenBackend};
 
 /// Create a ticket for a web page
 ///
-/// A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads its `topics`, runs its `queries`
-/// by name, and stores values in the topics of its `writes`. It allows nothing else. It works at any node, and only while the caller has
-/// these permissions. It ends with the caller's credential at the latest.
+/// A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads its `topics`, runs
+/// its `queries` by name, and stores values in the topics of its `writes`. It allows nothing else. It works at any
+/// node, and only while the caller has these permissions. It ends with the caller's credential at the latest.
 ///
-/// Each query is planned now, with `NULL` for the values of the page. An error in its text has `line`, `column` and `length`.
-/// `warnings` has what is probably a mistake in a valid query. Log them, because the page does not get them.
+/// Each query is planned now, with `NULL` for the values of the page. An error in its text has `line`, `column` and
+/// `length`. `warnings` has what is probably a mistake in a valid query. Log them, because the page does not get them.
 #[utoipa::path(post, path = "/v1/tickets", operation_id = "create_ticket", tag = "Access", request_body = CreateTicket,
     responses(
         (status = 201, description = "The ticket", body = CreatedTicket),
@@ -70,8 +70,8 @@ pub(super) async fn create_ticket(
     Ok((StatusCode::CREATED, Json(CreatedTicket { ticket, expires_at: issued.expires.0, warnings })))
 }
 
-/// The subject whose part of the reserve a request may use. All tickets that are their own subjects share one part, because each of
-/// them would look quiet.
+/// The subject whose part of the reserve a request may use. All tickets that are their own subjects share one part,
+/// because each of them would look quiet.
 fn paying_subject(request: &CreateTicket) -> Option<String> {
     match &request.subject {
         Some(name) => (name.len() <= TICKET_SUBJECT_BYTES_MAX).then(|| name.clone()),
@@ -112,7 +112,8 @@ fn topic(name: &str, pointer: String) -> Result<TopicName, Problem> {
     TopicName::new(name).map_err(|error| topic_name(&error).at(pointer, error.to_string()))
 }
 
-/// A value is null exactly where the page fills it. So a wrong position, or a variable without a value, opens no other user's rows.
+/// A value is null exactly where the page fills it. So a wrong position, or a variable without a value, opens no other
+/// user's rows.
 fn query(
     CreateTicketQuery { sql, params, page_params, from, idle_ms }: CreateTicketQuery,
 ) -> Result<TicketQuery, Problem> {

@@ -15,11 +15,11 @@ use crate::state::{Caller, OpenEngine};
 
 /// Create a token
 ///
-/// It has all permissions of its principal. A principal may create its own tokens. Those of others, and `groups`, need the permission
-/// to alter the cluster. The first principal turns the login on at all nodes.
+/// It has all permissions of its principal. A principal may create its own tokens. Those of others, and `groups`, need
+/// the permission to alter the cluster. The first principal turns the login on at all nodes.
 ///
-/// A caller with a company login can name its own principal, `jwt:SUB`. That token has the groups of the login, and ends with the
-/// login, after 12 hours at most. It has no description, is in no list, and does not work with SCRAM.
+/// A caller with a company login can name its own principal, `jwt:SUB`. That token has the groups of the login, and
+/// ends with the login, after 12 hours at most. It has no description, is in no list, and does not work with SCRAM.
 #[utoipa::path(post, path = "/v1/tokens", operation_id = "create_token", tag = "Access", request_body = CreateToken,
     responses(
         (status = 201, description = "The token, which is shown only here", body = CreatedToken),

@@ -20,8 +20,9 @@ use crate::state::{AppState, Caller, OpenBackend};
 
 /// List the readers of topics
 ///
-/// Readers are consumer groups, processors, and the open WebSocket subscriptions, event streams and queries of all nodes. A client
-/// that reads with single requests and has no group is not listed, because the broker keeps nothing of it.
+/// Readers are consumer groups, processors, and the open WebSocket subscriptions, event streams and queries of all
+/// nodes. A client that reads with single requests and has no group is not listed, because the broker keeps nothing of
+/// it.
 #[utoipa::path(get, path = "/v1/readers", operation_id = "list_readers", tag = "Read",
     params(("topic" = Option<String>, Query, description = "Only the readers of this topic")),
     responses((status = 200, description = "The readers", body = ReaderList)))]
@@ -60,7 +61,8 @@ pub(super) async fn list(
     Ok(Json(ReaderList { readers, omitted: omitted + all.count() as u64, missing_nodes }))
 }
 
-/// A description waits for seconds for a node that is silent. Then the metadata say what the processors read, without their lag.
+/// A description waits for seconds for a node that is silent. Then the metadata say what the processors read, without
+/// their lag.
 async fn of_processors(
     backend: &Backend,
     who: &Principal,

@@ -32,7 +32,8 @@ struct Snapshot {
     processors: ProcessorTotals,
 }
 
-/// Adds a sample to the ring in each interval, also without viewers: the first viewer wants to see the past. Never returns.
+/// Adds a sample to the ring in each interval, also without viewers: the first viewer wants to see the past. Never
+/// returns.
 pub(crate) async fn take_samples(state: AppState) {
     let _vital = Vital;
     let backend = state.opened_backend().await;
@@ -59,7 +60,8 @@ pub(crate) async fn take_samples(state: AppState) {
 }
 
 impl Snapshot {
-    /// The positions of processors wait for the disk. If it is slow, the `earlier` totals stay, and a later sample has the counts.
+    /// The positions of processors wait for the disk. If it is slow, the `earlier` totals stay, and a later sample has
+    /// the counts.
     async fn take(Backend { engine, processors, .. }: &Backend, earlier: &ProcessorTotals) -> Self {
         let activity = engine.activity().await;
         let at = Instant::now();

@@ -15,8 +15,9 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Turn on TLS between the nodes
 ///
-/// All nodes must run. They exchange their keys, and then accept no call without TLS: the shared secret ends for ever. Clients
-/// notice nothing. The first principal and the first invitation do this too. It needs a login, also on a broker that has none.
+/// All nodes must run. They exchange their keys, and then accept no call without TLS: the shared secret ends for ever.
+/// Clients notice nothing. The first principal and the first invitation do this too. It needs a login, also on a broker
+/// that has none.
 #[utoipa::path(post, path = "/v1/cluster/secure", operation_id = "secure_cluster", tag = "Cluster",
     responses((status = 204, description = "The nodes call each other only over TLS")))]
 async fn secure(

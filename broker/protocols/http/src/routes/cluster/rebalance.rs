@@ -39,8 +39,8 @@ async fn describe(
 
 /// Begin a rebalance
 ///
-/// It spreads the replicas and leaders of each topic over the nodes, and copies as little as it can. If one runs, that one
-/// continues, with the new limit.
+/// It spreads the replicas and leaders of each topic over the nodes, and copies as little as it can. If one runs, that
+/// one continues, with the new limit.
 #[utoipa::path(post, path = "/v1/cluster/rebalance", operation_id = "begin_rebalance", tag = "Cluster",
     request_body = BeginRebalance,
     responses(

@@ -71,8 +71,8 @@ async fn describe(
 
 /// Drain a node
 ///
-/// Its leaders and replicas begin to move to other nodes. A replica stays if no other node can take it: `obstacles` in the
-/// description of the cluster says so at once.
+/// Its leaders and replicas begin to move to other nodes. A replica stays if no other node can take it: `obstacles` in
+/// the description of the cluster says so at once.
 #[utoipa::path(post, path = "/v1/cluster/nodes/{node}/drain", operation_id = "drain_node", tag = "Cluster",
     params(("node" = u32, Path, description = "The node's id")),
     responses(
@@ -175,8 +175,8 @@ async fn elect(
 
 /// Finalize an upgrade
 ///
-/// Nodes with `--hold-upgrade` keep the feature level of the cluster until this call. Afterwards no node can return to the older
-/// version. While a node is down or not upgraded, the call fails with `upgrade-pending`.
+/// Nodes with `--hold-upgrade` keep the feature level of the cluster until this call. Afterwards no node can return to
+/// the older version. While a node is down or not upgraded, the call fails with `upgrade-pending`.
 #[utoipa::path(post, path = "/v1/cluster/finalize", operation_id = "finish_upgrade", tag = "Cluster",
     responses((status = 204, description = "The cluster has the feature level of its programs")))]
 async fn finalize(

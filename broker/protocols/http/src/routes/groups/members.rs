@@ -27,8 +27,9 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// Join a group
 ///
-/// This request never waits: the member gets its partitions with its first fetch. The group removes a member that does not
-/// fetch, commit or send heartbeats within its session time-out, or that does not fetch within its `max_poll_interval_ms`.
+/// This request never waits: the member gets its partitions with its first fetch. The group removes a member that does
+/// not fetch, commit or send heartbeats within its session time-out, or that does not fetch within its
+/// `max_poll_interval_ms`.
 #[utoipa::path(post, path = "/v1/groups/{group}/members", operation_id = "join_group", tag = "Consumer groups", request_body = JoinGroup,
     params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
     responses(
@@ -61,8 +62,8 @@ pub(super) async fn join(
 
 /// Send a heartbeat
 ///
-/// A fetch or commit counts as a heartbeat too. A member that only sends heartbeats for longer than its `max_poll_interval_ms`
-/// is removed.
+/// A fetch or commit counts as a heartbeat too. A member that only sends heartbeats for longer than its
+/// `max_poll_interval_ms` is removed.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/heartbeat", operation_id = "heartbeat_group", tag = "Consumer groups",
     params(
         ("group" = String, Path, description = "The group's name"),
@@ -86,8 +87,8 @@ pub(super) async fn heartbeat(
 
 /// Commit offsets as a member
 ///
-/// Either with the cursor of a fetch, which commits everything that was delivered up to it, or with offsets. The committed offset
-/// is the one to read next. Each partition is accepted if the member has owned it since the delivery.
+/// Either with the cursor of a fetch, which commits everything that was delivered up to it, or with offsets. The
+/// committed offset is the one to read next. Each partition is accepted if the member has owned it since the delivery.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/commit", operation_id = "commit_group", tag = "Consumer groups", request_body = CommitGroup,
     params(
         ("group" = String, Path, description = "The group's name"),
@@ -140,10 +141,10 @@ fn commit_request(group: &GroupName, commit: CommitGroup) -> Result<CommitWhat, 
 
 /// Reject records
 ///
-/// Copies records that a member cannot process to the topic `<topic>.dead-letter`. Each copy has the key, value and headers of its
-/// record, and the headers `error`, `original_topic`, `original_partition`, `original_offset`, `original_timestamp` (milliseconds
-/// since 1970), `group` and `attempts`. A record is copied once, also if the request is sent several times. The request commits
-/// nothing: the member continues as after any other record.
+/// Copies records that a member cannot process to the topic `<topic>.dead-letter`. Each copy has the key, value and
+/// headers of its record, and the headers `error`, `original_topic`, `original_partition`, `original_offset`,
+/// `original_timestamp` (milliseconds since 1970), `group` and `attempts`. A record is copied once, also if the request
+/// is sent several times. The request commits nothing: the member continues as after any other record.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/reject", operation_id = "reject_records", tag = "Consumer groups", request_body = RejectRecords,
     params(
         ("group" = String, Path, description = "The group's name"),

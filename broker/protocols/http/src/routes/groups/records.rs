@@ -32,10 +32,10 @@ struct MemberParams {
 
 /// Read as a member
 ///
-/// Waits at most `wait_ms` for records, and for the assignment. The same cursor returns the same records again until they are
-/// committed, except those of partitions that the member has lost. Without a cursor, and in partitions that are new to the
-/// member, it begins at the committed offsets, or else where the group started. The next fetch gives up the partitions in
-/// `revoked`.
+/// Waits at most `wait_ms` for records, and for the assignment. The same cursor returns the same records again until
+/// they are committed, except those of partitions that the member has lost. Without a cursor, and in partitions that
+/// are new to the member, it begins at the committed offsets, or else where the group started. The next fetch gives up
+/// the partitions in `revoked`.
 #[utoipa::path(get, path = "/v1/groups/{group}/members/{member}/records", operation_id = "read_group", tag = "Consumer groups",
     params(
         MemberParams,
@@ -60,8 +60,8 @@ pub(super) async fn read(
 
 /// Read as a member, with the cursor in the body
 ///
-/// As with `GET`, whose URL can contain cursors of up to 64000 characters. A member that owns more than 10000 partitions may get
-/// a longer one.
+/// As with `GET`, whose URL can contain cursors of up to 64000 characters. A member that owns more than 10000
+/// partitions may get a longer one.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/records", operation_id = "read_group_from", tag = "Consumer groups",
     request_body = ReadGroup,
     params(MemberParams, SizeParams),

@@ -48,8 +48,9 @@ pub(super) async fn list(
 
 /// Create or replace an inlet
 ///
-/// The inlet receives the requests of a sender at `/in/NAME` and all paths below it. It checks their signatures, and stores each
-/// delivery once. It responds with 200 only if each value is stored, or is a dead letter. The client becomes its owner.
+/// The inlet receives the requests of a sender at `/in/NAME` and all paths below it. It checks their signatures, and
+/// stores each delivery once. It responds with 200 only if each value is stored, or is a dead letter. The client
+/// becomes its owner.
 #[utoipa::path(put, path = "/v1/inlets/{inlet}", operation_id = "put_inlet", tag = "Inlets",
     params(
         ("inlet" = String, Path, description = "The inlet's name"),

@@ -237,7 +237,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The key of all attempts with this id and the same valid and invalid values. Their headers may differ, such as a trace.
+    /// The key of all attempts with this id and the same valid and invalid values. Their headers may differ, such as a
+    /// trace.
     async fn attempt_key(&self, pending: &[PendingRecord], letters: &[RefusedRecord]) -> Idempotence {
         let Storing { target, inlet, redriven, .. } = self.storing;
         let Contents { id, values, whole, .. } = self.contents;

@@ -27,9 +27,9 @@ use crate::state::{Caller, OpenProcessors};
 
 /// Try a version of a module
 ///
-/// Runs it on the records of the request, or on stored records of a topic; an assignor on members and topics. It runs as in
-/// production, but in its own instance, which counts instructions. Nothing is stored. With `compare_with` another version gets the
-/// same records.
+/// Runs it on the records of the request, or on stored records of a topic; an assignor on members and topics. It runs
+/// as in production, but in its own instance, which counts instructions. Nothing is stored. With `compare_with` another
+/// version gets the same records.
 ///
 /// The world `stateful` has no dry run of its own, and gets `invalid-field`. Use the dry run of a processor.
 #[utoipa::path(post, path = "/v1/modules/{module}/dry-run", operation_id = "dry_run_module", tag = "Modules",

@@ -17,9 +17,9 @@ use crate::state::{AppState, Caller, OpenEngine};
 
 /// Upload a version of a module
 ///
-/// The body is a WebAssembly component, a core module as the SDKs build it, or a script in JavaScript. The first version becomes
-/// active at once, later ones when they are activated. The same bytes are the same version.
-/// A module that is rejected changes nothing.
+/// The body is a WebAssembly component, a core module as the SDKs build it, or a script in JavaScript. The first
+/// version becomes active at once, later ones when they are activated. The same bytes are the same version. A module
+/// that is rejected changes nothing.
 #[utoipa::path(put, path = "/v1/modules/{module}", operation_id = "put_module", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name; the same rule as for topics"),
@@ -117,9 +117,9 @@ pub(super) async fn alter(
 
 /// Make a version the active one
 ///
-/// Any version, also an earlier one. Topics, groups and processors that name the module without a version use it from the next
-/// call on. With `trial_ms`, the previous version repeats each call of a transform or a stateful module that fails, and becomes
-/// active again if it succeeds. An activation without `trial_ms` ends a running trial.
+/// Any version, also an earlier one. Topics, groups and processors that name the module without a version use it from
+/// the next call on. With `trial_ms`, the previous version repeats each call of a transform or a stateful module that
+/// fails, and becomes active again if it succeeds. An activation without `trial_ms` ends a running trial.
 #[utoipa::path(post, path = "/v1/modules/{module}/versions/{version}/activate", operation_id = "activate_module", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),
@@ -172,7 +172,8 @@ pub(super) async fn delete(
 
 /// Delete a version
 ///
-/// The version must not be active, and no use, running trial, function or script may need it. The module never gives its number again.
+/// The version must not be active, and no use, running trial, function or script may need it. The module never gives
+/// its number again.
 #[utoipa::path(delete, path = "/v1/modules/{module}/versions/{version}", operation_id = "delete_module_version", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),

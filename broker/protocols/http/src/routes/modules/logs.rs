@@ -23,10 +23,10 @@ use crate::state::{AppState, Caller, OpenBackend};
 
 /// Read a module's log
 ///
-/// The broker keeps the newest 1000 lines of each version in memory until it restarts. With `Accept: text/event-stream` the response
-/// does not end, and continues with the log of another version when that becomes active. Its lines are events without a name
-/// (`data`: the line, `id`: its position, for `Last-Event-ID`). The other events are `dropped` (lines that were removed),
-/// `heartbeat` and `problem` (the last event).
+/// The broker keeps the newest 1000 lines of each version in memory until it restarts. With `Accept: text/event-stream`
+/// the response does not end, and continues with the log of another version when that becomes active. Its lines are
+/// events without a name (`data`: the line, `id`: its position, for `Last-Event-ID`). The other events are `dropped`
+/// (lines that were removed), `heartbeat` and `problem` (the last event).
 #[utoipa::path(get, path = "/v1/modules/{module}/logs", operation_id = "read_module_logs", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),

@@ -19,7 +19,8 @@ macro_rules! files {
     };
 }
 
-/// The files of the package. The first one declares it; the others follow it, so that all of them together are one WIT file too.
+/// The files of the package. The first one declares it; the others follow it, so that all of them together are one WIT
+/// file too.
 const WIT: [(&str, &str); 7] = files!["0.1.0":
     "types.wit",
     "module.wit",
@@ -54,11 +55,12 @@ pub(super) fn routes() -> ApiRouter {
 /// Read the contract of modules
 ///
 /// As text: the whole WIT package `levada:plugin` in one file, for `wit-bindgen` and similar tools
-/// (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`: each file, with the layouts of the bytes and test
-/// vectors for them.
+/// (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`: each file, with the layouts of the bytes
+/// and test vectors for them.
 ///
-/// Stateful modules have a second package, which depends on the first. Save `/v1/wit/stateful.wit` in a folder, and the text of
-/// `/v1/wit` as `deps/plugin.wit` in that folder. `/v1/wit/records.wit` has the newest worlds, and depends on both packages.
+/// Stateful modules have a second package, which depends on the first. Save `/v1/wit/stateful.wit` in a folder, and the
+/// text of `/v1/wit` as `deps/plugin.wit` in that folder. `/v1/wit/records.wit` has the newest worlds, and depends on
+/// both packages.
 #[utoipa::path(get, path = "/v1/wit", operation_id = "read_wit", tag = "Modules",
     responses((status = 200, description = "The contract", content(
         (String = "text/plain"),

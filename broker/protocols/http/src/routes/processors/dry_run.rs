@@ -30,10 +30,10 @@ const RULES_EXCLUDE_COMPARISON: &str = "a dry run with rules is compared with to
 
 /// Try a document
 ///
-/// Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
-/// another than the processor's, and the processor need not exist. An aggregate and a stateful module begin with an empty
-/// state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
-/// With `rules`, it returns the rows that these changes of the rules would alter.
+/// Returns the records that the processor would write for stored records of its sources. Nothing is stored. The
+/// document may be another than the processor's, and the processor need not exist. An aggregate and a stateful module
+/// begin with an empty state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against
+/// `active` before you activate it. With `rules`, it returns the rows that these changes of the rules would alter.
 #[utoipa::path(post, path = "/v1/processors/{processor}/dry-run", operation_id = "dry_run_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The name of a processor"),
@@ -112,7 +112,8 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
     Ok(CompareWith::Document(Box::new(spec)))
 }
 
-/// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be much longer.
+/// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be
+/// much longer.
 fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
     let mut room = ResponseRoom { bytes: ENVELOPE_BYTES + to_line(&report.warning).len() };
     let failed = report.failed.into_iter().take_while(|failure| room.take(failure)).collect();

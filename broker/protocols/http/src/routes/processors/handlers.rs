@@ -18,9 +18,9 @@ use crate::state::{AppState, Caller, OpenProcessors};
 
 /// Create or replace a processor
 ///
-/// A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one at a commit,
-/// and continues with the same positions and state. If it has state, a change of `sources`, `timestamp`, `group_by`, `aggregate` or
-/// the kind or size of the windows needs a reset first.
+/// A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one
+/// at a commit, and continues with the same positions and state. If it has state, a change of `sources`, `timestamp`,
+/// `group_by`, `aggregate` or the kind or size of the windows needs a reset first.
 #[utoipa::path(put, path = "/v1/processors/{processor}", operation_id = "put_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name; as for topics, but with at most 200 characters")),
     request_body = ProcessorDocument,
@@ -144,8 +144,8 @@ pub(super) async fn pause(
 
 /// Resume a processor
 ///
-/// A processor that failed tries the same record again. If a processor does not fit a restored backup, `restore_warning` says what
-/// will be wrong.
+/// A processor that failed tries the same record again. If a processor does not fit a restored backup,
+/// `restore_warning` says what will be wrong.
 #[utoipa::path(post, path = "/v1/processors/{processor}/resume", operation_id = "resume_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     responses(

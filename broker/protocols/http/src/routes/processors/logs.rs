@@ -21,8 +21,9 @@ use crate::state::{AppState, Caller, OpenEngine, OpenProcessors};
 
 /// Read a processor's log
 ///
-/// It has errors, rejected and late records, and what the processor's modules log. The broker keeps the newest 1000 lines in memory
-/// until it restarts. With `Accept: text/event-stream` the response does not end; its events are those of a module's log.
+/// It has errors, rejected and late records, and what the processor's modules log. The broker keeps the newest 1000
+/// lines in memory until it restarts. With `Accept: text/event-stream` the response does not end; its events are those
+/// of a module's log.
 #[utoipa::path(get, path = "/v1/processors/{processor}/logs", operation_id = "read_processor_logs", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),

@@ -16,8 +16,9 @@ use crate::state::{Caller, OpenProcessors};
 
 /// Query the state of a processor
 ///
-/// Returns committed values, sorted by key and then by window. A closed window stays in the state for one more window length; older
-/// ones are only in the sink. A paused or failed processor answers too. While the state is being restored, the response is 503.
+/// Returns committed values, sorted by key and then by window. A closed window stays in the state for one more window
+/// length; older ones are only in the sink. A paused or failed processor answers too. While the state is being
+/// restored, the response is 503.
 #[utoipa::path(get, path = "/v1/processors/{processor}/state", operation_id = "read_processor_state", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),
@@ -55,8 +56,8 @@ pub(super) async fn state(
 
 /// Explain a window
 ///
-/// Returns the records and the modules that made the value of a window in the state. The broker reads these records again (at most
-/// 10000), and computes the value again to compare it.
+/// Returns the records and the modules that made the value of a window in the state. The broker reads these records
+/// again (at most 10000), and computes the value again to compare it.
 #[utoipa::path(get, path = "/v1/processors/{processor}/explain", operation_id = "explain_window", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),

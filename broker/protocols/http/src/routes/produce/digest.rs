@@ -1,4 +1,5 @@
-//! The digest by which a retry with an `Idempotency-Key` is recognized, where the body alone does not decide the records.
+//! The digest by which a retry with an `Idempotency-Key` is recognized, where the body alone does not decide the
+//! records.
 
 use levada_engine::{InvalidRecord, ProduceRecord};
 use sha2::{Digest, Sha256};

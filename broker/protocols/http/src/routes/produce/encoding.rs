@@ -1,4 +1,5 @@
-//! The schemas that a produce asks for: in its parameters, and in the fields of its records. Not here: the encoding (`levada_engine`).
+//! The schemas that a produce asks for: in its parameters, and in the fields of its records. Not here: the encoding
+//! (`levada_engine`).
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ pub(super) const NAMES: [[&str; 2]; 2] = [["key_schema", "key_message"], ["value
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "`read` takes the parameters from the request")]
 pub(super) struct EncodingParams {
-    /// Encode each value with this schema: `latest` of the subject `TOPIC-value`, or an id. A record's `value_schema_id` comes first
+    /// Encode each value with this schema: `latest` of the subject `TOPIC-value`, or an id. A record's
+    /// `value_schema_id` comes first
     value_schema: Option<String>,
     /// The full name of the values' Protobuf message; default: the schema's first one
     value_message: Option<String>,

@@ -13,8 +13,8 @@ const RECORD_HEADER: &str = "record-header-";
 /// The prefix of the attributes of a binary CloudEvent, in its HTTP binding and in its Kafka binding.
 const CLOUD_EVENT: (&str, &str) = ("ce-", "ce_");
 
-/// The headers `Record-Header-NAME` as NAME, and the attributes of a CloudEvent as its Kafka binding has them. Of two with the
-/// same name, the first kind wins.
+/// The headers `Record-Header-NAME` as NAME, and the attributes of a CloudEvent as its Kafka binding has them. Of two
+/// with the same name, the first kind wins.
 pub(super) fn record_headers(headers: &HeaderMap) -> Vec<Header> {
     let named = headers.iter().filter_map(|(name, value)| {
         Some(header(name.as_str().strip_prefix(RECORD_HEADER)?.to_owned(), value.as_bytes()))
@@ -41,8 +41,8 @@ pub(super) fn header(name: String, value: &[u8]) -> Header {
     Header { name, value: Some(Bytes::copy_from_slice(value)) }
 }
 
-/// The text of an attribute: without quotes, then percent-decoded once (CloudEvents 1.0.2, HTTP binding §3.1.3.2). Text that would
-/// not be UTF-8 then was not encoded, and stays.
+/// The text of an attribute: without quotes, then percent-decoded once (CloudEvents 1.0.2, HTTP binding §3.1.3.2). Text
+/// that would not be UTF-8 then was not encoded, and stays.
 fn attribute(value: &[u8]) -> Vec<u8> {
     let text = match value {
         [b'"', quoted @ .., b'"'] => {

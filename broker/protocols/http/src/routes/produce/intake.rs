@@ -1,7 +1,7 @@
 //! The reading half of a produce that streams: the lines of a body of any length, in batches, as they arrive.
 //!
-//! A quota slows the reading down, and rejects no line. When the login ends, the reading ends too. Not here: what a line means, and
-//! its result.
+//! A quota slows the reading down, and rejects no line. When the login ends, the reading ends too. Not here: what a
+//! line means, and its result.
 
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
@@ -188,8 +188,8 @@ impl Intake {
         }
     }
 
-    /// Sends `100 Continue`, for which some clients wait (curl for a second). hyper sends it only if the body is read before
-    /// the response begins, and this response begins at once.
+    /// Sends `100 Continue`, for which some clients wait (curl for a second). hyper sends it only if the body is read
+    /// before the response begins, and this response begins at once.
     async fn send_continue(&mut self) {
         if let Some(piece) = self.body.next().now_or_never() {
             self.handle(piece);

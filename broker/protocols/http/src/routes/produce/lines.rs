@@ -1,5 +1,5 @@
-//! Splits a stream of bytes into lines, without copying those that come in one piece, and without keeping those that are too
-//! long. In concatenated JSON, each object counts as a line.
+//! Splits a stream of bytes into lines, without copying those that come in one piece, and without keeping those that
+//! are too long. In concatenated JSON, each object counts as a line.
 
 use bytes::{Buf, Bytes, BytesMut};
 use levada_model::Unmarked as _;
@@ -29,7 +29,8 @@ pub(crate) struct Nesting {
 }
 
 impl Boundary {
-    /// Passes the bytes up to the next end. Returns how many of them belong to the line, and how many follow it as a separator.
+    /// Passes the bytes up to the next end. Returns how many of them belong to the line, and how many follow it as a
+    /// separator.
     fn find(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
         let Self::JsonEnd(nesting) = self else { return memchr::memchr(b'\n', bytes).map(|at| (at, 1)) };
         let at = bytes.iter().position(|byte| nesting.ends_with(*byte))?;

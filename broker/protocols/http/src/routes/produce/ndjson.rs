@@ -1,10 +1,12 @@
 //! `application/x-ndjson`: one record in each line, a stream of any length, with a result for each line while it comes.
 //!
-//! One loop does both directions: it collects the lines that have arrived, stores them, writes their results, and only then
-//! reads the next lines. So the disk and the client's own reading slow a sender down, and a stream costs one unfinished line, one
-//! batch and its results, however long it is. If the client disconnects, the lines that the engine has accepted are stored.
+//! One loop does both directions: it collects the lines that have arrived, stores them, writes their results, and only
+//! then reads the next lines. So the disk and the client's own reading slow a sender down, and a stream costs one
+//! unfinished line, one batch and its results, however long it is. If the client disconnects, the lines that the engine
+//! has accepted are stored.
 //!
-//! The response to a body of a known length begins only when a line is stored, so that its status can say that none was.
+//! The response to a body of a known length begins only when a line is stored, so that its status can say that none
+//! was.
 //! Not here: how the lines arrive (`intake`).
 
 use std::time::Duration;

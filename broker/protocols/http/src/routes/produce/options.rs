@@ -1,5 +1,5 @@
-//! The options of a produce besides its records: `acks`, the headers that store it once, at one offset, or in a transaction, and
-//! the trace that it belongs to.
+//! The options of a produce besides its records: `acks`, the headers that store it once, at one offset, or in a
+//! transaction, and the trace that it belongs to.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -197,7 +197,8 @@ fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(ErrorCode::InvalidParameter, detail)
 }
 
-/// The trace of a request (`traceparent` and `tracestate`, W3C Trace Context), if it has one. It is stored as headers of its records.
+/// The trace of a request (`traceparent` and `tracestate`, W3C Trace Context), if it has one. It is stored as headers
+/// of its records.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trace(Vec<Header>);
 

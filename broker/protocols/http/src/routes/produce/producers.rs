@@ -11,9 +11,10 @@ use crate::state::{Caller, OpenEngine};
 
 /// Get a producer id
 ///
-/// A producer can number its records (headers Producer-Id, Producer-Epoch and Producer-Sequence). Then each request is stored
-/// once, also if the producer sends it several times. A producer with a transactional id can begin transactions. This request
-/// fences all earlier producers with that transactional id, and aborts their open transaction before it returns.
+/// A producer can number its records (headers Producer-Id, Producer-Epoch and Producer-Sequence). Then each request is
+/// stored once, also if the producer sends it several times. A producer with a transactional id can begin transactions.
+/// This request fences all earlier producers with that transactional id, and aborts their open transaction before it
+/// returns.
 #[utoipa::path(
     post,
     path = "/v1/producers",

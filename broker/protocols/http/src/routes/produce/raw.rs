@@ -24,9 +24,9 @@ use crate::state::{AppState, Caller, OpenEngine};
 
 /// Store a body as one record
 ///
-/// The body is the value of the record; an empty body is an empty value. Its Content-Type is stored as the record's header
-/// `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case. The headers `ce-NAME` of
-/// a binary CloudEvent are stored as `ce_NAME`, as in its Kafka binding.
+/// The body is the value of the record; an empty body is an empty value. Its Content-Type is stored as the record's
+/// header `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case. The
+/// headers `ce-NAME` of a binary CloudEvent are stored as `ce_NAME`, as in its Kafka binding.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/raw",

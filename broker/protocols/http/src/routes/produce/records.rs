@@ -45,16 +45,16 @@ struct RecordList<T> {
 
 /// Store records
 ///
-/// `application/json`: stores all records of the body, or none if one of them is invalid. `application/x-ndjson`: one record in
-/// each line, a stream of any length, with one result for each line; an invalid line is rejected alone, and the last line of the
-/// response has the totals. Read the response while you send, or reduce it with `results`: the broker stops reading if the
-/// client does not read. If a body with a Content-Length has fewer than 10,000 lines and none is stored, the response
-/// is a problem. `application/jsonl` and `application/ndjson` are the same.
+/// `application/json`: stores all records of the body, or none if one of them is invalid. `application/x-ndjson`: one
+/// record in each line, a stream of any length, with one result for each line; an invalid line is rejected alone, and
+/// the last line of the response has the totals. Read the response while you send, or reduce it with `results`: the
+/// broker stops reading if the client does not read. If a body with a Content-Length has fewer than 10,000 lines and
+/// none is stored, the response is a problem. `application/jsonl` and `application/ndjson` are the same.
 /// `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are. A web page may send its JSON as
 /// `text/plain`, as `navigator.sendBeacon` does.
 ///
-/// Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values, see
-/// `/v1/topics/{topic}/values`.
+/// Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values,
+/// see `/v1/topics/{topic}/values`.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/records",
@@ -237,8 +237,8 @@ async fn produce_batches(
     if bytes.is_empty() {
         return Err(Problem::new(ErrorCode::InvalidBatch, "the body is empty; it needs at least one batch").into());
     }
-    // A body that came in pieces has its own memory, which is not copied here. Any other is a part of the connection's buffer,
-    // all of which would stay in the tail cache.
+    // A body that came in pieces has its own memory, which is not copied here. Any other is a part of the connection's
+    // buffer, all of which would stay in the tail cache.
     let bytes = match bytes.try_into_mut() {
         Ok(own) if own.capacity() == own.len() => own,
         Ok(part) => BytesMut::from(&part[..]),

@@ -25,7 +25,8 @@ impl Refusal {
 
     /// The problem of the request; `ended` is why its body was not read to the end. None for a body without lines.
     ///
-    /// It is 422 if the lines themselves are wrong. Otherwise it keeps its status, so that clients retry what may succeed.
+    /// It is 422 if the lines themselves are wrong. Otherwise it keeps its status, so that clients retry what may
+    /// succeed.
     pub(super) fn problem(self, ended: Option<Problem>) -> Option<Problem> {
         let Some((line, cause)) = self.cause else { return ended };
         if ended.is_some() && cause.effect == Effect::None {

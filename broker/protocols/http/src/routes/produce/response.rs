@@ -1,5 +1,5 @@
-//! The response to a produce: 200, 202 or 207, or a problem with the effect `partial`, with the records in the order of the
-//! request.
+//! The response to a produce: 200, 202 or 207, or a problem with the effect `partial`, with the records in the order of
+//! the request.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -121,7 +121,8 @@ fn with_fate(invalid: Problem, on_error: OnError) -> Problem {
     if on_error == OnError::DeadLetter { invalid.hint("it is stored as a dead letter") } else { invalid }
 }
 
-/// The result of each record. If none was stored, it is the problem of the first, or of the first that may have been stored.
+/// The result of each record. If none was stored, it is the problem of the first, or of the first that may have been
+/// stored.
 pub(crate) fn placements(produced: &Produced) -> Result<Vec<Placement>, Problem> {
     let mut errors = produced.records.iter().map_while(|record| record.as_ref().err());
     if errors.clone().count() == produced.records.len()
@@ -159,8 +160,8 @@ pub(super) fn raw(produced: &Produced, request: RequestInfo) -> Result<Response,
     Ok(json(stored(request.acks), &body, produced.duplicate && request.has_key))
 }
 
-/// The JSON of a [`ProduceAnswer`] that has only stored records; none if a record has failed. serde would check each name of each
-/// record for escapes.
+/// The JSON of a [`ProduceAnswer`] that has only stored records; none if a record has failed. serde would check each
+/// name of each record for escapes.
 fn line_of_placed(produced: &Produced) -> Option<Vec<u8>> {
     const RECORD_BYTES: usize = 64;
     let mut line = Vec::with_capacity((produced.records.len() + 1) * RECORD_BYTES);

@@ -36,8 +36,8 @@ pub(super) struct OnErrorParams {
     /// stores the invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with
     /// `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
     on_error: Option<String>,
-    /// If only some partitions store their records: `report` gives 207, and `fail` gives 503. The default is `fail` with
-    /// `on_error=dead-letter`, and an `Idempotency-Key` always gives 503. Not for NDJSON at `/records`
+    /// If only some partitions store their records: `report` gives 207, and `fail` gives 503. The default is `fail`
+    /// with `on_error=dead-letter`, and an `Idempotency-Key` always gives 503. Not for NDJSON at `/records`
     partial: Option<String>,
 }
 

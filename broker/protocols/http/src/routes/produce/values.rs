@@ -37,20 +37,22 @@ use reading::ReadingParams;
 
 /// Store plain values
 ///
-/// For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is stored, and the
-/// problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have more, and a body
-/// that cannot be read becomes one dead letter. Without `format` its Content-Type decides:
+/// For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is
+/// stored, and the problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have
+/// more, and a body that cannot be read becomes one dead letter. Without `format` its Content-Type decides:
 ///
-/// - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or several in a
-///   row; an array gives its elements. A form with the one field `payload` has them in this field.
+/// - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or
+///   several in a row; an array gives its elements. A form with the one field `payload` has them in this field.
 /// - `application/x-ndjson`, `application/jsonl`: the same, but an array is one value.
 /// - `text/csv`, `text/tab-separated-values`: a JSON object for each row.
 /// - `text/plain`: a text for each line, unless the body begins with a JSON object or an array of them.
 ///
-/// With `format=whole` the body is one value, byte for byte. If a schema encodes the rows of a table, its fields give the types of the cells.
+/// With `format=whole` the body is one value, byte for byte. If a schema encodes the rows of a table, its fields give
+/// the types of the cells.
 ///
-/// A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with each record,
-/// as for a raw body. The data of a binary CloudEvent are one value, unless `format` or `values_pointer` is given.
+/// A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with
+/// each record, as for a raw body. The data of a binary CloudEvent are one value, unless `format` or `values_pointer`
+/// is given.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/values",

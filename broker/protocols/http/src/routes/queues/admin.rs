@@ -13,8 +13,8 @@ use crate::state::{Caller, OpenEngine};
 
 /// Create a queue, or replace its settings
 ///
-/// The start of a new queue becomes offsets when this request returns. Its dead letters go to the topic `TOPIC.dead-letter`, unless
-/// `config` names another one.
+/// The start of a new queue becomes offsets when this request returns. Its dead letters go to the topic
+/// `TOPIC.dead-letter`, unless `config` names another one.
 #[utoipa::path(put, path = "/v1/queues/{queue}", operation_id = "put_queue", tag = "Queues",
     params(QueueParams),
     request_body = PutQueue,
@@ -129,7 +129,8 @@ pub(super) async fn resume(
 
 /// Reset a queue to a new start
 ///
-/// The queue forgets which records are accepted, locked or delayed, so it repeats or skips records. All receipts become invalid.
+/// The queue forgets which records are accepted, locked or delayed, so it repeats or skips records. All receipts become
+/// invalid.
 #[utoipa::path(post, path = "/v1/queues/{queue}/reset", operation_id = "reset_queue", tag = "Queues",
     params(QueueParams),
     request_body = ResetQueue,

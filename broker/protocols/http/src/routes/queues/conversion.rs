@@ -1,4 +1,5 @@
-//! Converts the requests of workers for the engine, with errors that point to their fields. The engine finds repeated receipts.
+//! Converts the requests of workers for the engine, with errors that point to their fields. The engine finds repeated
+//! receipts.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -11,9 +11,10 @@ use crate::state::{Caller, OpenBackend};
 
 /// Create or replace the webhook of a queue
 ///
-/// The broker posts each record to the URL, signed as Standard Webhooks describes. A status of 2xx accepts the record, 410 pauses the
-/// queue, and any other result releases the record. The broker calls only addresses that `--webhook-allow` lists. A webhook with
-/// a `reply_topic` stores the responses, and calls only addresses that `--webhook-reply-allow` lists.
+/// The broker posts each record to the URL, signed as Standard Webhooks describes. A status of 2xx accepts the record,
+/// 410 pauses the queue, and any other result releases the record. The broker calls only addresses that
+/// `--webhook-allow` lists. A webhook with a `reply_topic` stores the responses, and calls only addresses that
+/// `--webhook-reply-allow` lists.
 #[utoipa::path(put, path = "/v1/queues/{queue}/webhook", operation_id = "put_webhook", tag = "Queues",
     params(QueueParams),
     request_body = PutWebhook,

@@ -16,8 +16,9 @@ use crate::state::{Caller, OpenEngine};
 
 /// Receive records
 ///
-/// Locks ready records for this worker, and returns each with a `receipt`. A record returns to the queue if its lock expires before
-/// an acknowledgement. A request locks nothing while it waits. With `accept`, one request finishes the last records and gets the next.
+/// Locks ready records for this worker, and returns each with a `receipt`. A record returns to the queue if its lock
+/// expires before an acknowledgement. A request locks nothing while it waits. With `accept`, one request finishes the
+/// last records and gets the next.
 #[utoipa::path(post, path = "/v1/queues/{queue}/receive", operation_id = "receive_records", tag = "Queues",
     params(QueueParams),
     request_body = Receive,
@@ -49,8 +50,8 @@ pub(super) async fn receive(
 
 /// Acknowledge received records
 ///
-/// `release` and `extend` need the record's lock. `accept` and `reject` count until the record is delivered again or dead. If they
-/// are repeated, or the record is finished, they succeed without effect.
+/// `release` and `extend` need the record's lock. `accept` and `reject` count until the record is delivered again or
+/// dead. If they are repeated, or the record is finished, they succeed without effect.
 #[utoipa::path(post, path = "/v1/queues/{queue}/acknowledge", operation_id = "acknowledge_records", tag = "Queues",
     params(QueueParams),
     request_body = Acknowledge,

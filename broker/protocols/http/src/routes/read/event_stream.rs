@@ -1,8 +1,8 @@
 //! A topic as an event stream without an end (`text/event-stream`, WHATWG HTML §9.2), which a client can resume.
 //!
-//! The next chunk is read when the connection has accepted the last one. So a reader that stalls costs the buffers of its
-//! connection and one chunk, and is never closed for being slow. The stream ends when the client disconnects, reads nothing
-//! for `--write-timeout-ms`, or may not read any more. While a quota is used up, it sends only heartbeats.
+//! The next chunk is read when the connection has accepted the last one. So a reader that stalls costs the buffers of
+//! its connection and one chunk, and is never closed for being slow. The stream ends when the client disconnects, reads
+//! nothing for `--write-timeout-ms`, or may not read any more. While a quota is used up, it sends only heartbeats.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -79,8 +79,8 @@ enum State {
 
 struct EventStream {
     reader: FedReader,
-    /// Ends a wait for the feed, at a heartbeat or a lost permission. The set polls its one future only after that was woken.
-    /// Otherwise each delivery would take locks that all streams share.
+    /// Ends a wait for the feed, at a heartbeat or a lost permission. The set polls its one future only after that was
+    /// woken. Otherwise each delivery would take locks that all streams share.
     alarm: FuturesUnordered<BoxFuture<'static, ()>>,
     throttle: Throttle,
     /// The position after everything that was written.
@@ -114,8 +114,9 @@ impl EventStream {
         Some(events)
     }
 
-    /// Waits for the feed's next read, and returns the events that another stream has written for it. Nearly all deliveries to many
-    /// viewers are like this. None if anything else has happened, which [`step`](Self::step) then finds.
+    /// Waits for the feed's next read, and returns the events that another stream has written for it. Nearly all
+    /// deliveries to many viewers are like this. None if anything else has happened, which [`step`](Self::step) then
+    /// finds.
     async fn follow_feed(&mut self) -> Option<Bytes> {
         loop {
             if self.state == State::AtEnd {
@@ -156,8 +157,8 @@ impl EventStream {
         let mut out = Vec::new();
         match self.state {
             State::Ended => return None,
-            // Browsers keep an id without data and call no listener for it (§9.2.6). So a client that loses its connection
-            // before the first record still resumes from here.
+            // Browsers keep an id without data and call no listener for it (§9.2.6). So a client that loses its
+            // connection before the first record still resumes from here.
             State::New => {
                 self.state = State::Running;
                 out.extend_from_slice(format!("retry: {RETRY_MS}\n").as_bytes());
@@ -191,7 +192,8 @@ impl EventStream {
         Some(finished(out))
     }
 
-    /// Reads the next chunk, unless a part of the last one is left. Returns without records only when a heartbeat is due.
+    /// Reads the next chunk, unless a part of the last one is left. Returns without records only when a heartbeat is
+    /// due.
     async fn fill(&mut self) -> Result<(), FetchError> {
         if self.has_unwritten() {
             return Ok(self.reader.permissions.check()?);
@@ -280,7 +282,8 @@ fn positions_of(reader: &FedReader) -> Positions {
     reader.log.positions().pop().expect("it has one topic")
 }
 
-/// The events of a whole read, for all streams that have these positions. None if a batch is broken, or the text is too large.
+/// The events of a whole read, for all streams that have these positions. None if a batch is broken, or the text is too
+/// large.
 fn shared_events(fetched: Fetched, before: Positions, rendering: Rendering) -> Option<Events> {
     let mut text = Vec::new();
     let mut part = PartitionRead::new(fetched);

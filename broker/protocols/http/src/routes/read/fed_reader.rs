@@ -1,5 +1,6 @@
-//! The reader of an event stream or a subscription. It takes its records from the [feeds](Feeds) of its topics while these have them,
-//! and otherwise reads the logs itself. Its positions are the same either way, so it can change with each read.
+//! The reader of an event stream or a subscription. It takes its records from the [feeds](Feeds) of its topics while
+//! these have them, and otherwise reads the logs itself. Its positions are the same either way, so it can change with
+//! each read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,8 +70,8 @@ impl FedReader {
         Self { log, permissions, subscriptions: subscriptions.unwrap_or_default(), woken }
     }
 
-    /// As [`TopicsReader::next`], but a feed's read has any number of records. While it waits for a feed, it does not notice that a
-    /// permission is lost.
+    /// As [`TopicsReader::next`], but a feed's read has any number of records. While it waits for a feed, it does not
+    /// notice that a permission is lost.
     pub(crate) async fn next(
         &mut self,
         max_records: usize,
@@ -115,7 +116,8 @@ impl FedReader {
         Some(TextRead::new(objects, fetched, memory))
     }
 
-    /// The events of a part's records, if other streams share them. The first stream writes them for all, with its positions.
+    /// The events of a part's records, if other streams share them. The first stream writes them for all, with its
+    /// positions.
     pub(crate) async fn events(
         &self,
         part: &Part,
@@ -142,8 +144,8 @@ impl FedReader {
         Some(Bytes::from_owner(HeldText { _memory: self.hold(text.len())?, text }))
     }
 
-    /// For a stream of one topic that lacks one small read: the events that another stream has written, and the position after them.
-    /// The positions of the reader do not move.
+    /// For a stream of one topic that lacks one small read: the events that another stream has written, and the
+    /// position after them. The positions of the reader do not move.
     pub(super) fn written_events(
         &self,
         before: &Positions,
@@ -179,7 +181,8 @@ impl FedReader {
         objects.await.clone()
     }
 
-    /// Counts bytes as memory for the client's reads; none if that is full. A client that stalls keeps what the feed has dropped.
+    /// Counts bytes as memory for the client's reads; none if that is full. A client that stalls keeps what the feed
+    /// has dropped.
     fn hold(&self, bytes: usize) -> Option<HeldBytes> {
         let mut held = self.log.memory().join();
         held.set(bytes).then_some(held)

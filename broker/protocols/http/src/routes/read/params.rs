@@ -1,5 +1,5 @@
-//! The query parameters of reads: where they begin, how much they return and how long they wait, the form of values, and
-//! filters.
+//! The query parameters of reads: where they begin, how much they return and how long they wait, the form of values,
+//! and filters.
 
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ pub(crate) struct FilterParams {
     /// `read_committed` (the default) or `read_uncommitted`
     #[param(inline)]
     isolation: Option<IsolationWord>,
-    /// `module:NAME` or `module:NAME@2`: return only the records that this module accepts, as it changes them. The position
-    /// also moves past the others. Not with record batches
+    /// `module:NAME` or `module:NAME@2`: return only the records that this module accepts, as it changes them. The
+    /// position also moves past the others. Not with record batches
     #[param(pattern = "^module:[a-zA-Z0-9._-]{1,249}(@[1-9][0-9]*)?$")]
     filter: Option<String>,
     /// The config of the module, as JSON

@@ -21,9 +21,9 @@ use crate::state::{Caller, OpenEngine, PlainSocket};
 /// Read a partition
 ///
 /// The response is JSON, one record in each line (`application/x-ndjson`), or record batches as they are stored
-/// (`application/vnd.levada.record-batch`). The last two have the offsets in headers. Record batches begin with the batch that
-/// contains the offset, and include the markers of transactions. The first record is always returned whole, however small
-/// `max_bytes` is.
+/// (`application/vnd.levada.record-batch`). The last two have the offsets in headers. Record batches begin with the
+/// batch that contains the offset, and include the markers of transactions. The first record is always returned whole,
+/// however small `max_bytes` is.
 #[utoipa::path(get, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "read_partition",
     tag = "Read",
     params(

@@ -1,7 +1,7 @@
 //! What a stream of records needs as long as it is open.
 //!
-//! The engine checks the same with each read. A stream also checks it while it does not read: while it has no credit, is paused by a
-//! quota, or still has records of its last read.
+//! The engine checks the same with each read. A stream also checks it while it does not read: while it has no credit,
+//! is paused by a quota, or still has records of its last read.
 
 use levada_engine::Engine;
 use levada_model::{Denied, ModuleRef, Operation, Principal, Resource, TopicName};

@@ -1,4 +1,5 @@
-//! `GET …/records/{offset}` and `GET …/lookup`: one record by its offset or its key, as JSON or (`?raw`) its value alone.
+//! `GET …/records/{offset}` and `GET …/lookup`: one record by its offset or its key, as JSON or (`?raw`) its value
+//! alone.
 
 use std::time::Duration;
 
@@ -25,8 +26,8 @@ use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
 use crate::state::{Caller, OpenBackend, OpenEngine};
 
-/// Types that a browser shows without running anything. Browsers download all other types, so that a record can never be a page
-/// of this origin.
+/// Types that a browser shows without running anything. Browsers download all other types, so that a record can never
+/// be a page of this origin.
 const SHOWN: [&str; 8] =
     [OCTET_STREAM, JSON, "text/plain", "text/csv", "image/png", "image/jpeg", "image/gif", "image/webp"];
 /// Forbids everything to a record that a browser shows all the same.
@@ -96,11 +97,11 @@ pub(super) async fn read_record(
 
 /// Look up a key
 ///
-/// Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted topic is a
-/// key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that takes more than 20
-/// seconds, the response is 503, and the node continues. If processors or queries write the topic and it lacks records, the header
-/// `Levada-Omissions` says so, also for a key without a record. So it does if the key is in two partitions, or if the
-/// default retention has deleted rows of a table.
+/// Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted
+/// topic is a key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that
+/// takes more than 20 seconds, the response is 503, and the node continues. If processors or queries write the topic
+/// and it lacks records, the header `Levada-Omissions` says so, also for a key without a record. So it does if the key
+/// is in two partitions, or if the default retention has deleted rows of a table.
 #[utoipa::path(get, path = "/v1/topics/{topic}/lookup", operation_id = "find_record", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),

@@ -1,5 +1,5 @@
-//! Responses that consist of records, written piece by piece: for a reader that stalls, one piece waits and not the whole
-//! response.
+//! Responses that consist of records, written piece by piece: for a reader that stalls, one piece waits and not the
+//! whole response.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

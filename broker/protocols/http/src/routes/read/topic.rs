@@ -22,15 +22,16 @@ use crate::state::{AppState, Caller, OpenEngine};
 
 /// Read a topic
 ///
-/// Returns records of all partitions, those of each partition in order. To continue, send the `cursor` of the response as
-/// `from`.
+/// Returns records of all partitions, those of each partition in order. To continue, send the `cursor` of the response
+/// as `from`.
 ///
-/// With `Accept: text/event-stream`, as a browser's `EventSource` sends it, the response is a stream that does not end; it has no
-/// `max_records`, `max_bytes` and `wait_ms`. Records are events without a name (`data`: the record, `id`: the cursor after it).
-/// The other events are `gap` (offsets that cannot be read any more), `heartbeat` and `problem`. A `problem` with an `id` is
-/// about one record on which the filter failed, and the stream continues after that record; one without an `id` is the last
-/// event. `Last-Event-ID` continues after that event and wins over `from`. An error that may pass also comes as a `problem` and
-/// not as a status, because browsers do not connect again after an error status.
+/// With `Accept: text/event-stream`, as a browser's `EventSource` sends it, the response is a stream that does not end;
+/// it has no `max_records`, `max_bytes` and `wait_ms`. Records are events without a name (`data`: the record, `id`: the
+/// cursor after it). The other events are `gap` (offsets that cannot be read any more), `heartbeat` and `problem`. A
+/// `problem` with an `id` is about one record on which the filter failed, and the stream continues after that record;
+/// one without an `id` is the last event. `Last-Event-ID` continues after that event and wins over `from`. An error
+/// that may pass also comes as a `problem` and not as a status, because browsers do not connect again after an error
+/// status.
 #[utoipa::path(get, path = "/v1/topics/{topic}/records", operation_id = "read_topic", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
@@ -131,8 +132,8 @@ fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
 
 /// Find the offsets of a time
 ///
-/// In each partition, this is the offset of the first record with this time or a later one. If there is none, it is the end of
-/// the partition.
+/// In each partition, this is the offset of the first record with this time or a later one. If there is none, it is the
+/// end of the partition.
 #[utoipa::path(get, path = "/v1/topics/{topic}/offsets", operation_id = "find_offsets", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),

@@ -18,9 +18,9 @@ use crate::state::{Caller, OpenEngine};
 
 /// Read the volume of a topic over time
 ///
-/// A bucket counts the offsets from the position `time:START` to the position `time:END`, in all partitions. So transaction markers
-/// and aborted or compacted records count too. A record that is older than one before it counts in the bucket of that newer record.
-/// A count that takes more than 15 seconds ends with 503 `overloaded`.
+/// A bucket counts the offsets from the position `time:START` to the position `time:END`, in all partitions. So
+/// transaction markers and aborted or compacted records count too. A record that is older than one before it counts in
+/// the bucket of that newer record. A count that takes more than 15 seconds ends with 503 `overloaded`.
 #[utoipa::path(get, path = "/v1/topics/{topic}/volume", operation_id = "read_volume", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),

@@ -90,7 +90,8 @@ pub(super) async fn list_versions(
 
 /// Register a schema
 ///
-/// It becomes the next version of the subject, unless a version has it already. The same schema has the same id in all subjects.
+/// It becomes the next version of the subject, unless a version has it already. The same schema has the same id in all
+/// subjects.
 #[utoipa::path(post, path = "/subjects/{subject}/versions", operation_id = "add_schema", tag = "Schemas",
     params(SubjectSegment, Normalize), request_body = SchemaBody,
     responses(

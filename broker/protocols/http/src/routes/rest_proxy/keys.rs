@@ -1,5 +1,5 @@
-//! The bytes of a key that is stored as JSON. REST Proxy parses it and writes it again with Jackson, and these bytes select the
-//! partition. A value keeps its spelling, because Jackson would round its numbers.
+//! The bytes of a key that is stored as JSON. REST Proxy parses it and writes it again with Jackson, and these bytes
+//! select the partition. A value keeps its spelling, because Jackson would round its numbers.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;

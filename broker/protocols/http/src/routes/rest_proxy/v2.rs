@@ -92,8 +92,8 @@ struct ProxyOffset {
 
 /// Store records (v2)
 ///
-/// The Content-Type is `application/vnd.kafka.FORMAT.v2+json`, with the format `binary` (base64), `json`, `avro`, `protobuf` or
-/// `jsonschema`. If one record is invalid, none is stored.
+/// The Content-Type is `application/vnd.kafka.FORMAT.v2+json`, with the format `binary` (base64), `json`, `avro`,
+/// `protobuf` or `jsonschema`. If one record is invalid, none is stored.
 #[utoipa::path(
     post,
     path = "/topics/{topic}",

@@ -1,6 +1,7 @@
 //! Version 3: concatenated objects as a stream, with a line for each object as soon as its record is stored.
 //!
-//! As with NDJSON, the objects that have arrived are stored together, and the next ones are read after their results are written.
+//! As with NDJSON, the objects that have arrived are stored together, and the next ones are read after their results
+//! are written.
 
 mod object;
 
@@ -130,9 +131,9 @@ pub(super) async fn list_clusters(OpenEngine(engine): OpenEngine) -> Json<Value>
 
 /// Store a stream of records (v3)
 ///
-/// The body has one object or more, one after the other. The response has a line for each, also while the body continues. An
-/// invalid record is rejected alone, so check each `error_code`. A text that is not JSON ends the stream. The same is under
-/// `/kafka/v3`.
+/// The body has one object or more, one after the other. The response has a line for each, also while the body
+/// continues. An invalid record is rejected alone, so check each `error_code`. A text that is not JSON ends the stream.
+/// The same is under `/kafka/v3`.
 #[utoipa::path(
     post,
     path = "/v3/clusters/{cluster}/topics/{topic}/records",
@@ -184,7 +185,8 @@ pub(super) async fn produce_stream(
 }
 
 impl Upload {
-    /// Stores the next objects, and returns their results. A body that ends early has one more result. None after the last.
+    /// Stores the next objects, and returns their results. A body that ends early has one more result. None after the
+    /// last.
     async fn step(&mut self) -> Option<Vec<Result<ProxyReport, ConfluentProblem>>> {
         if self.is_lost {
             return None;

@@ -9,9 +9,9 @@ use crate::state::{Caller, OpenBackend};
 
 /// Apply files of SQL
 ///
-/// Plans all statements together, and compares them with the stored definitions. New ones are created. A changed query is rebuilt
-/// with all queries that depend on it; the response does not wait for that. Nothing changes unless all statements are valid. An error
-/// in a file has `line` and `column`, and the pointer to that file in `errors`.
+/// Plans all statements together, and compares them with the stored definitions. New ones are created. A changed query
+/// is rebuilt with all queries that depend on it; the response does not wait for that. Nothing changes unless all
+/// statements are valid. An error in a file has `line` and `column`, and the pointer to that file in `errors`.
 #[utoipa::path(post, path = "/v1/sql/apply", operation_id = "apply_sql", tag = "SQL",
     request_body = ApplySql,
     responses(

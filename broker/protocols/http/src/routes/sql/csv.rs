@@ -1,7 +1,7 @@
 //! The rows of a query that runs once, as CSV. Not here: the text of a cell (`levada_api`).
 //!
-//! CSV has no place for a warning or an error. So the first rows wait, and a result that ends within them gets a true status. A later
-//! failure breaks the response off, so that no client takes a part for the whole.
+//! CSV has no place for a warning or an error. So the first rows wait, and a result that ends within them gets a true
+//! status. A later failure breaks the response off, so that no client takes a part for the whole.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io;
@@ -67,7 +67,8 @@ pub(super) async fn respond(
         let detail = format!("CSV is only for a query that runs once: remove LIVE or EMIT, or accept {NDJSON}");
         return Err(Problem::new(ErrorCode::NotAcceptable, detail));
     }
-    // The warnings of the first chunk are about the text. A named query has no such warnings, but perhaps one from its memberships.
+    // The warnings of the first chunk are about the text. A named query has no such warnings, but perhaps one from its
+    // memberships.
     let of_first = if output.is_named() { completeness } else { Completeness::Optional };
     let mut waiting: VecDeque<_> = next_chunk(&mut output, of_first).await?.into_iter().collect();
     let mut bytes = 0;

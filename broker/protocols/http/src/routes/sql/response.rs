@@ -1,6 +1,7 @@
 //! The lines of statements as a response: NDJSON, one JSON object, or an event stream.
 //!
-//! The next chunk is taken when the connection has accepted the last one, so a client that reads slowly only slows its query.
+//! The next chunk is taken when the connection has accepted the last one, so a client that reads slowly only slows its
+//! query.
 
 use std::convert::Infallible;
 use std::time::Duration;

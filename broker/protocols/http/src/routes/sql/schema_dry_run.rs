@@ -12,9 +12,9 @@ use crate::state::{Caller, OpenBackend};
 
 /// Try a schema
 ///
-/// Shows what a schema would do as the next version of the subject: whether it is compatible, which stored records it cannot encode,
-/// and which columns of declarations, queries and Iceberg tables it would break. Nothing is stored, and the subject need not exist.
-/// A subject that ends with `-key` is tried on the keys.
+/// Shows what a schema would do as the next version of the subject: whether it is compatible, which stored records it
+/// cannot encode, and which columns of declarations, queries and Iceberg tables it would break. Nothing is stored, and
+/// the subject need not exist. A subject that ends with `-key` is tried on the keys.
 #[utoipa::path(post, path = "/v1/subjects/{subject}/dry-run", operation_id = "dry_run_schema", tag = "Schemas",
     params(
         ("subject" = String, Path, description = "The name of a subject"),

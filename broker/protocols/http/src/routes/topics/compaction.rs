@@ -18,12 +18,12 @@ use crate::state::{Caller, OpenEngine};
 
 /// Compact a topic now
 ///
-/// First closes the active segments, so that all records can be compacted, except those that `min.compaction.lag.ms` keeps. The
-/// compaction continues if the client does not wait for it.
+/// First closes the active segments, so that all records can be compacted, except those that `min.compaction.lag.ms`
+/// keeps. The compaction continues if the client does not wait for it.
 ///
-/// Damaged records stop the compaction of their partition. If there is no copy of the file to restore, compact the topic
-/// once with `accept_loss=true`: these records are given up, and readers still get the gap. For the broker's own topics only
-/// this form of the request is accepted.
+/// Damaged records stop the compaction of their partition. If there is no copy of the file to restore, compact the
+/// topic once with `accept_loss=true`: these records are given up, and readers still get the gap. For the broker's own
+/// topics only this form of the request is accepted.
 #[utoipa::path(post, path = "/v1/topics/{topic}/compact", operation_id = "compact_topic", tag = "Topics",
     params(
         ("topic" = String, Path, description = "The topic's name"),

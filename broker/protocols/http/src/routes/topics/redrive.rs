@@ -15,22 +15,24 @@ use crate::state::{AppState, Caller, OpenEngine};
 
 /// Send dead letters back
 ///
-/// Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and timestamp.
-/// Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait for the next run.
+/// Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and
+/// timestamp. Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait
+/// for the next run.
 ///
 /// All other readers of that topic then get the record twice. The response names them, also that of a dry run, and
 /// their stored results are marked. With `to_queue`, the dead letter of a queue or webhook returns to that queue alone,
 /// which needs the permission to alter the queue. A dead letter that is a whole request to an inlet passes through the
 /// inlet's present document, with your permissions.
 ///
-/// Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter` goes only to T.
-/// One in a topic that a processor names goes only to a source of that processor to which its owner may write. Others are skipped.
+/// Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter`
+/// goes only to T. One in a topic that a processor names goes only to a source of that processor to which its owner may
+/// write. Others are skipped.
 ///
-/// A request handles at most 1,000 dead letters, for about `wait_ms`. While `remaining` of the response is not empty, send it with
-/// the next request. A request is safe to repeat: within a day, no dead letter is stored twice.
+/// A request handles at most 1,000 dead letters, for about `wait_ms`. While `remaining` of the response is not empty,
+/// send it with the next request. A request is safe to repeat: within a day, no dead letter is stored twice.
 ///
-/// The committed offsets of the group `redrive.TOPIC` keep the progress: the dead letters below them were sent or skipped, and the
-/// next run begins there.
+/// The committed offsets of the group `redrive.TOPIC` keep the progress: the dead letters below them were sent or
+/// skipped, and the next run begins there.
 #[utoipa::path(post, path = "/v1/topics/{topic}/redrive", operation_id = "redrive_dead_letters", tag = "Topics",
     request_body = Redrive,
     params(("topic" = String, Path, description = "The topic of the dead letters")),

@@ -34,7 +34,8 @@ struct Candidate {
 
 /// Sum up topics, and describe the first ones
 ///
-/// Only topics that the caller may describe count. Rates are those of the newest sample, and need `describe` on the cluster.
+/// Only topics that the caller may describe count. Rates are those of the newest sample, and need `describe` on the
+/// cluster.
 #[utoipa::path(get, path = "/v1/topic-summary", operation_id = "describe_all_topics", tag = "Topics",
     params(
         ("prefix" = Option<String>, Query, description = "Only topics whose names begin with this"),

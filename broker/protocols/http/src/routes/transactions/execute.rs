@@ -29,10 +29,11 @@ const RECEIPTS: &str = "/accept/receipts";
 
 /// Execute a whole transaction in one request
 ///
-/// Stores records in any topics, commits offsets of a group and accepts records of a queue: all of it or nothing. Readers see
-/// the records of a partition at once, or when an earlier transaction that wrote there has ended. With an `Idempotency-Key`, a
-/// retry gets the first response and changes nothing. The broker keeps a response for a day. All responses together use at most
-/// 128 MiB, which is about 100,000 short ones; then the oldest are removed earlier, and a retry is executed again.
+/// Stores records in any topics, commits offsets of a group and accepts records of a queue: all of it or nothing.
+/// Readers see the records of a partition at once, or when an earlier transaction that wrote there has ended. With an
+/// `Idempotency-Key`, a retry gets the first response and changes nothing. The broker keeps a response for a day. All
+/// responses together use at most 128 MiB, which is about 100,000 short ones; then the oldest are removed earlier, and
+/// a retry is executed again.
 #[utoipa::path(post, path = "/v1/transactions/execute", operation_id = "execute_transaction", tag = "Transactions",
     params(
         ("Idempotency-Key" = Option<String>, Header, description = "Execute the transaction once, also if the request is sent again. The description has the limits", min_length = 1, max_length = 255),

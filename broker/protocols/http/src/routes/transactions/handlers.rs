@@ -15,8 +15,8 @@ use crate::state::{Caller, OpenEngine};
 
 /// Begin a transaction
 ///
-/// The producer id and epoch come from `POST /v1/producers` with a transactional id, or from the end of the transaction before.
-/// Each epoch has one transaction, so the same request returns the same transaction.
+/// The producer id and epoch come from `POST /v1/producers` with a transactional id, or from the end of the transaction
+/// before. Each epoch has one transaction, so the same request returns the same transaction.
 #[utoipa::path(post, path = "/v1/transactions", operation_id = "begin_transaction", tag = "Transactions",
     request_body = BeginTransaction,
     responses(
@@ -39,9 +39,9 @@ pub(super) async fn begin(
 
 /// Commit a transaction
 ///
-/// Returns when the records and offsets are committed in all partitions, with the producer of the next transaction. Readers see
-/// the records of a partition at once, or when an earlier transaction that wrote there has ended (`last_stable_offset`). The same
-/// request returns the same response.
+/// Returns when the records and offsets are committed in all partitions, with the producer of the next transaction.
+/// Readers see the records of a partition at once, or when an earlier transaction that wrote there has ended
+/// (`last_stable_offset`). The same request returns the same response.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/commit", operation_id = "commit_transaction", tag = "Transactions",
     params(("transaction" = String, Path, description = "The transaction's id")),
     responses(
@@ -62,9 +62,9 @@ pub(super) async fn commit(
 
 /// Abort a transaction
 ///
-/// Returns when readers cannot see its records and do not wait for it, with the producer of the next transaction. The same
-/// request returns the same response. An operator aborts any transaction in the same way, with the id from the list. Then its
-/// producer gets `transaction-ended`, aborts it too, and continues with the epoch of this response.
+/// Returns when readers cannot see its records and do not wait for it, with the producer of the next transaction. The
+/// same request returns the same response. An operator aborts any transaction in the same way, with the id from the
+/// list. Then its producer gets `transaction-ended`, aborts it too, and continues with the epoch of this response.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/abort", operation_id = "abort_transaction", tag = "Transactions",
     params(("transaction" = String, Path, description = "The transaction's id")),
     responses(
@@ -85,9 +85,9 @@ pub(super) async fn abort(
 
 /// List transactions that are open or being ended, sorted by transactional id
 ///
-/// Each transaction has its first 100 partitions and their number. If a coordinator cannot be read now, its transactions are
-/// missing, and `unread_coordinators` says so. The broker forgets a transaction without records and offsets when it restarts;
-/// the next request of the transaction begins it again.
+/// Each transaction has its first 100 partitions and their number. If a coordinator cannot be read now, its
+/// transactions are missing, and `unread_coordinators` says so. The broker forgets a transaction without records and
+/// offsets when it restarts; the next request of the transaction begins it again.
 #[utoipa::path(get, path = "/v1/transactions", operation_id = "list_transactions", tag = "Transactions",
     params(PageParams),
     responses((status = 200, description = "A page of transactions", body = TransactionList)))]

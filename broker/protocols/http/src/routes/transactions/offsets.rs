@@ -13,9 +13,9 @@ use crate::state::{Caller, OpenEngine};
 
 /// Commit offsets of a group with a transaction
 ///
-/// The offsets are committed with the transaction, and not if it is aborted; until then the group's offsets do not change. With
-/// `member_id` they have the same rules as the member's own commit; without it the group must have no members. Later offsets of a
-/// partition replace earlier ones of the same transaction.
+/// The offsets are committed with the transaction, and not if it is aborted; until then the group's offsets do not
+/// change. With `member_id` they have the same rules as the member's own commit; without it the group must have no
+/// members. Later offsets of a partition replace earlier ones of the same transaction.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/offsets", operation_id = "add_transaction_offsets", tag = "Transactions",
     params(("transaction" = String, Path, description = "The transaction's id")),
     request_body = TransactionOffsets,

@@ -149,8 +149,8 @@ impl Backlog {
         matches!(self.parts.front(), Some((_, Rest::Text(_))))
     }
 
-    /// The next frame: a gap, or as many records as fit and as the credit allows. It is none if nothing is left, or if the credit
-    /// does not suffice. `lag` is the number of offsets after everything that was read.
+    /// The next frame: a gap, or as many records as fit and as the credit allows. It is none if nothing is left, or if
+    /// the credit does not suffice. `lag` is the number of offsets after everything that was read.
     ///
     /// # Errors
     /// When a stored batch cannot be decoded.

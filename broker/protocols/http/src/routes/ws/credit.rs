@@ -1,8 +1,10 @@
-//! How much a subscription may still send. The credit begins at zero, grows with each grant, and does not depend on commits.
+//! How much a subscription may still send. The credit begins at zero, grows with each grant, and does not depend on
+//! commits.
 
 use levada_api::Credit;
 
-/// The rest of the granted credit. Records or bytes limit only if a grant has named them. Without any grant nothing is sent.
+/// The rest of the granted credit. Records or bytes limit only if a grant has named them. Without any grant nothing is
+/// sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CreditBalance {
     records: Option<u64>,
@@ -25,8 +27,8 @@ impl CreditBalance {
         was_granted && self.records != Some(0) && self.bytes != Some(0)
     }
 
-    /// Subtracts records with so many bytes, and returns whether they may be sent. A record that is larger than the rest of the
-    /// bytes is still sent if it is `alone` in its frame, and uses all of the rest.
+    /// Subtracts records with so many bytes, and returns whether they may be sent. A record that is larger than the
+    /// rest of the bytes is still sent if it is `alone` in its frame, and uses all of the rest.
     pub(super) fn spend(&mut self, records: u64, bytes: u64, alone: bool) -> bool {
         let is_enough = self.records.is_none_or(|left| left >= records) && self.bytes.is_none_or(|left| left >= bytes);
         if !self.has_credit() || !(is_enough || alone) {

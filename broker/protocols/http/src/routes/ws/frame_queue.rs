@@ -80,8 +80,9 @@ impl FrameQueue {
             || (!self.backlog.is_empty() && (self.credit.has_credit() || self.backlog.begins_with_gap_or_error()))
     }
 
-    /// Adds the next frame of the records that were read, if one may be sent. `lag` is the number of offsets after these records.
-    /// Of shared text it adds the frames for a whole write, because they usually need no memory of their own.
+    /// Adds the next frame of the records that were read, if one may be sent. `lag` is the number of offsets after
+    /// these records. Of shared text it adds the frames for a whole write, because they usually need no memory of their
+    /// own.
     ///
     /// # Errors
     /// When a stored batch cannot be decoded.

@@ -1,4 +1,5 @@
-//! The opening handshake (RFC 6455 §4.2), up to the response. `connection` has checked whether the client may open a socket.
+//! The opening handshake (RFC 6455 §4.2), up to the response. `connection` has checked whether the client may open a
+//! socket.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

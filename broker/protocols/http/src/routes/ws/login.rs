@@ -10,8 +10,8 @@ use levada_model::{Denied, Principal};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-/// How long before the end of its login the client is notified. For a login of less than twice this time it is half of that
-/// login, so that a client with short credentials does not renew them without a pause.
+/// How long before the end of its login the client is notified. For a login of less than twice this time it is half of
+/// that login, so that a client with short credentials does not renew them without a pause.
 const NOTICE: Duration = Duration::from_millis(LOGIN_NOTICE_MS);
 
 /// What happens to a login.

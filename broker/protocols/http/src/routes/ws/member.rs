@@ -1,8 +1,9 @@
-//! A subscription as a member of a group: a task that fetches for the client, sends heartbeats, commits, and gives up revoked
-//! partitions when the client has finished them.
+//! A subscription as a member of a group: a task that fetches for the client, sends heartbeats, commits, and gives up
+//! revoked partitions when the client has finished them.
 //!
-//! The engine gives up revoked partitions with the member's next fetch. So while the client has not committed all delivered records
-//! of such a partition, the task only sends heartbeats: until the commit comes, or the deadline passes.
+//! The engine gives up revoked partitions with the member's next fetch. So while the client has not committed all
+//! delivered records of such a partition, the task only sends heartbeats: until the commit comes, or the deadline
+//! passes.
 
 mod positions;
 
@@ -35,8 +36,8 @@ use positions::MemberPositions;
 const HEARTBEATS_A_SESSION: u64 = 3;
 /// Longest time between two heartbeats, which also return revoked partitions.
 const HEARTBEAT_MS_MAX: u64 = 1_000;
-/// How many fetches in a row, one for each heartbeat, may fail with errors that pass. (Heartbeats have no such limit: the group
-/// removes a member without heartbeats, which ends it.)
+/// How many fetches in a row, one for each heartbeat, may fail with errors that pass. (Heartbeats have no such limit:
+/// the group removes a member without heartbeats, which ends it.)
 const FAILED_FETCHES_MAX: u32 = 60;
 
 /// A running fetch, when it began, and whether it waits for records.
@@ -63,8 +64,8 @@ pub(super) struct Member {
     fetching: Option<Fetching>,
     /// Whether the last fetch returned no records, so that the next one waits for them.
     was_empty: bool,
-    /// Whether to fetch again only after the next heartbeat: a waiting fetch returned at once without news, a fetch failed, or the
-    /// quota is used up.
+    /// Whether to fetch again only after the next heartbeat: a waiting fetch returned at once without news, a fetch
+    /// failed, or the quota is used up.
     waits_for_heartbeat: bool,
     /// How many fetches in a row have failed.
     failed_fetches: u32,
@@ -245,7 +246,8 @@ impl Member {
         self.out.backlog().clear();
         let waits = self.was_empty && !self.has_revoked();
         let wait = if waits { Duration::from_millis(READ_WAIT_MS_MAX) } else { Duration::ZERO };
-        // A cursor without positions means that the client knows no partition yet, so the fetch returns the first ones at once.
+        // A cursor without positions means that the client knows no partition yet, so the fetch returns the first ones
+        // at once.
         let cursor = Some(self.positions.group_cursor().clone());
         // Many bytes at a time: a batch that has to be cut is decompressed again for each piece.
         let max_bytes = READ_BYTES_DEFAULT;
@@ -303,8 +305,8 @@ impl Member {
         }
     }
 
-    /// Sets the membership. If it has changed, notifies the client, and drops records of partitions that the member has lost.
-    /// Returns whether it has changed.
+    /// Sets the membership. If it has changed, notifies the client, and drops records of partitions that the member has
+    /// lost. Returns whether it has changed.
     fn set_membership(&mut self, membership: Membership) -> bool {
         let before = std::mem::replace(&mut self.membership, membership);
         let was_idle = before.state == MemberState::Idle;
@@ -429,7 +431,8 @@ impl MemberCalls {
 
     /// Leaves the group. An error means that the group has removed the member before.
     ///
-    /// The broker does this itself: the client may have lost its login or its permission, and the other members wait for its partitions.
+    /// The broker does this itself: the client may have lost its login or its permission, and the other members wait
+    /// for its partitions.
     async fn leave(&self) {
         if let Err(error) = self.engine.leave_group(&Principal::broker(), &self.group, &self.member).await {
             tracing::debug!(%error, group = %self.group, member = %self.member, "a member did not leave");

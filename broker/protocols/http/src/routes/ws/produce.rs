@@ -29,8 +29,8 @@ pub(super) struct FinishedProduce {
 /// About how many bytes one record takes in a response: a partition, an offset and a time.
 const PLACEMENT_BYTES: usize = 64;
 
-/// Starts to store records. Also returns the bytes that count until the response is there: those of the frame, and those of the
-/// response, which is the larger of the two if the records are tiny.
+/// Starts to store records. Also returns the bytes that count until the response is there: those of the frame, and
+/// those of the response, which is the larger of the two if the records are tiny.
 pub(super) async fn begin(
     engine: &Engine,
     state: &AppState,

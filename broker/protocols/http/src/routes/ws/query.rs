@@ -72,7 +72,8 @@ async fn run(
         state.metrics().quota_exceeded(exceeded.quota);
         return Some(queue.fail(quota_exceeded(&exceeded)));
     }
-    // The start may wait for writers, and the session must not wait for it with its commands. Its future is large, so it is freed.
+    // The start may wait for writers, and the session must not wait for it with its commands. Its future is large, so
+    // it is freed.
     let mut starting = Box::pin(async move { QueryLines::start(queries, who, *request, FieldsIn::Json).await });
     let started = loop {
         tokio::select! {

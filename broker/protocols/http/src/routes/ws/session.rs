@@ -1,6 +1,7 @@
 //! The task of a socket: reads frames, handles them, sends responses, and detects closed connections.
 //!
-//! Its memory is bounded: it stops reading while too many produces are not finished, or too many responses are not sent.
+//! Its memory is bounded: it stops reading while too many produces are not finished, or too many responses are not
+//! sent.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
@@ -231,7 +232,8 @@ impl Session {
             && self.response_bytes < WS_ANSWER_BYTES_MAX
     }
 
-    /// Whether every subscription has ended (and every member has left that has to), and the peer has read all responses.
+    /// Whether every subscription has ended (and every member has left that has to), and the peer has read all
+    /// responses.
     fn is_done(&self) -> bool {
         self.tasks.is_empty() && self.deliveries.is_empty() && self.has_sent_all()
     }

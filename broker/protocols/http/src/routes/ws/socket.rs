@@ -1,7 +1,7 @@
 //! The socket itself: messages in and out, a bounded amount at a time, and the close with its reason.
 //!
-//! Outgoing messages are cut into frames of [`FRAME_BYTES`], so that a large message fills no buffer, the peer gets pongs
-//! meanwhile, and the socket can detect a peer that reads nothing. Not here: what the messages contain.
+//! Outgoing messages are cut into frames of [`FRAME_BYTES`], so that a large message fills no buffer, the peer gets
+//! pongs meanwhile, and the socket can detect a peer that reads nothing. Not here: what the messages contain.
 
 mod transport;
 
@@ -38,8 +38,8 @@ const FRAME_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 4;
 pub(super) const WRITE_BYTES: usize = 4 * PIECE_BYTES;
 /// If more bytes than these wait for the peer, including pongs, nothing more is read from it.
 const PENDING_BYTES_MAX: usize = WRITE_BYTES + 2 * FRAME_BYTES;
-/// How long a close waits until the peer closes too, and how many bytes it reads meanwhile: closing a connection with unread bytes
-/// would take the reason away from the peer.
+/// How long a close waits until the peer closes too, and how many bytes it reads meanwhile: closing a connection with
+/// unread bytes would take the reason away from the peer.
 const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 
 const FULL: Close = Close { code: 1013, reason: "the messages of all clients together exceed max_all_messages_bytes" };
@@ -173,7 +173,8 @@ impl Socket {
         self.send_control(Message::Ping(Bytes::new()));
     }
 
-    /// Waits for the next event; reads only if `reads`. The future may be dropped, and the function called again, at any time.
+    /// Waits for the next event; reads only if `reads`. The future may be dropped, and the function called again, at
+    /// any time.
     pub(super) async fn event(&mut self, reads: bool) -> Event {
         poll_fn(|cx| self.poll_event(cx, reads)).await
     }
@@ -263,7 +264,8 @@ impl Socket {
         })
     }
 
-    /// The library keeps a buffer for its largest frame for ever. So a new instance replaces it, when it has no unread bytes.
+    /// The library keeps a buffer for its largest frame for ever. So a new instance replaces it, when it has no unread
+    /// bytes.
     fn free_large_buffer(&mut self) {
         if self.is_buffer_large && self.buffered_bytes == 0 {
             let config = *self.inner.get_config();

@@ -28,8 +28,9 @@ use crate::routes::read::params::{FILTER_RULE, open_filter};
 use crate::routes::read::{FedReader, Part, ReadPermissions, set_position};
 use crate::routes::throttle::{Throttle, pause};
 
-/// Stored bytes of one read of records; the first record is read whatever its size. Reads of older records run on another thread,
-/// and the switch costs more than reading 64 KiB. Batches larger than this are read once for each piece of them.
+/// Stored bytes of one read of records; the first record is read whatever its size. Reads of older records run on
+/// another thread, and the switch costs more than reading 64 KiB. Batches larger than this are read once for each piece
+/// of them.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// How long records are kept for a client that gives no credit.
@@ -62,7 +63,8 @@ pub(super) struct Subscription {
     out: FrameQueue,
     form: StreamForm,
     replays: Arc<ReplayTexts>,
-    /// The next read begins when only so many offsets are left to send: while one half of a read is sent, the next read runs.
+    /// The next read begins when only so many offsets are left to send: while one half of a read is sent, the next read
+    /// runs.
     refill_at: u64,
     /// Whether to read once without credit, because the first frame may be a gap.
     reads_without_credit: bool,
@@ -71,7 +73,8 @@ pub(super) struct Subscription {
     has_filter: bool,
     /// Whether the client wants `progress` frames.
     reports_progress: bool,
-    /// The number of dropped records, if no frame has it yet. Only the newest number waits for a client that does not read.
+    /// The number of dropped records, if no frame has it yet. Only the newest number waits for a client that does not
+    /// read.
     unreported: Option<u64>,
     _registration: Registration,
 }
@@ -198,7 +201,8 @@ impl Subscription {
         }
     }
 
-    /// Begins a read if more records are needed and none is running. While a quota is used up, a read pauses and finds nothing.
+    /// Begins a read if more records are needed and none is running. While a quota is used up, a read pauses and finds
+    /// nothing.
     fn read_more(&mut self, throttle: &Throttle) {
         // Before all is sent, only if more records are there.
         let is_ahead = self.lag > 0 && self.out.backlog().left() <= self.refill_at;
@@ -256,8 +260,8 @@ impl Subscription {
         self.check_end();
     }
 
-    /// Drops the records that were read and wait for credit, which may never come. They are read again from the client's
-    /// position.
+    /// Drops the records that were read and wait for credit, which may never come. They are read again from the
+    /// client's position.
     fn drop_backlog(&mut self) {
         if let Reader::Idle(Some(reader)) = &mut self.reader {
             reader.log.go_back(&self.positions);
@@ -297,8 +301,8 @@ impl Subscription {
 }
 
 impl Reader {
-    /// The result of the running read; never returns if none is running. The future may be dropped, and the function called
-    /// again.
+    /// The result of the running read; never returns if none is running. The future may be dropped, and the function
+    /// called again.
     async fn read(&mut self) -> (Box<FedReader>, Result<Vec<Read>, FetchError>) {
         match self {
             Self::Reading(reading) => reading.await,

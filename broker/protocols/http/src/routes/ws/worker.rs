@@ -1,7 +1,9 @@
-//! A subscription of a queue: a task that receives records while there is credit, and passes on the client's acknowledgements.
+//! A subscription of a queue: a task that receives records while there is credit, and passes on the client's
+//! acknowledgements.
 //!
-//! A received record is locked, so it must not wait for credit. The task therefore receives only as much as the credit allows, and
-//! sends all that it gets. All its locks have one id, so that they expire together when the subscription ends.
+//! A received record is locked, so it must not wait for credit. The task therefore receives only as much as the credit
+//! allows, and sends all that it gets. All its locks have one id, so that they expire together when the subscription
+//! ends.
 
 use std::time::Duration;
 

@@ -13,8 +13,8 @@ use Outcome::{Lists, Status};
 
 /// The method, the path and an optional body; the permissions; the outcome.
 ///
-/// A permission is `OPERATION KIND NAME`. Operations after a `|` would allow the request too. The rows run in this order on what
-/// `prepare` has created, which also has the values for `$NAME`.
+/// A permission is `OPERATION KIND NAME`. Operations after a `|` would allow the request too. The rows run in this
+/// order on what `prepare` has created, which also has the values for `$NAME`.
 pub(super) type Row = (&'static str, &'static [&'static str], Outcome);
 
 const SEES_CLUSTER: &[&str] = &["describe cluster"];

@@ -1,4 +1,5 @@
-//! Every operation that can stream ends when its login or one of its permissions does. No other request waits beyond its login.
+//! Every operation that can stream ends when its login or one of its permissions does. No other request waits beyond
+//! its login.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::{document, put};
 use crate::harness::Harness;
 
-/// A document that counts from `in` to `out` in windows of 10 ms. The fields of `more` replace others, and null removes one.
+/// A document that counts from `in` to `out` in windows of 10 ms. The fields of `more` replace others, and null removes
+/// one.
 pub(crate) fn counting(more: Value) -> Value {
     let mut document = document("in", "out", json!([]));
     document["window"] = json!({ "tumbling": { "size_ms": 10 } });

@@ -1,4 +1,5 @@
-//! Users who lose their access or reach a quota, and their streams: what the tests of long connections add to [`Secured`].
+//! Users who lose their access or reach a quota, and their streams: what the tests of long connections add to
+//! [`Secured`].
 
 use std::convert::Infallible;
 use std::num::NonZeroU64;

@@ -1,5 +1,5 @@
-//! The requests of Confluent's serializers and converters, and what its registry holds. The texts and the bytes are those of its
-//! release 8.3.1.
+//! The requests of Confluent's serializers and converters, and what its registry holds. The texts and the bytes are
+//! those of its release 8.3.1.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -39,7 +39,8 @@ async fn import(broker: &Harness, subject: &str, body: Value, id: u32) -> Value 
     imported
 }
 
-/// The message of a record with this nested index: for the broker, and for Java, which counts the messages in the text of the id.
+/// The message of a record with this nested index: for the broker, and for Java, which counts the messages in the text
+/// of the id.
 async fn nested_message(broker: &Harness, id: u8, index: u8) -> [String; 2] {
     let topic = format!("t{id}-{index}");
     let created = json!({ "name": topic, "partitions": 1, "config": { "schema.decode": "any" } });

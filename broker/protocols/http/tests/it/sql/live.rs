@@ -1,4 +1,5 @@
-//! Push queries and live queries as event streams and through the WebSocket: cursors, credit, tickets, quotas, and the loss of access.
+//! Push queries and live queries as event streams and through the WebSocket: cursors, credit, tickets, quotas, and the
+//! loss of access.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Queries of one principal that would compute for hours: those of another one continue, and each ends when it is no longer wanted.
+//! Queries of one principal that would compute for hours: those of another one continue, and each ends when it is no
+//! longer wanted.
 
 use http::Method;
 use levada_harness::Wait;

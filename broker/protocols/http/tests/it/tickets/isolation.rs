@@ -1,4 +1,5 @@
-//! The holder of a ticket gets every route and every frame, and never sees a marker that only another customer's records have.
+//! The holder of a ticket gets every route and every frame, and never sees a marker that only another customer's
+//! records have.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -67,7 +68,8 @@ fn params_of(sql: &str) -> Value {
     sql.matches('?').map(|_| 7).collect()
 }
 
-/// A shop with the records of two customers, and the ticket of the first. It has each query also with `EMIT CHANGES`, as `live-NAME`.
+/// A shop with the records of two customers, and the ticket of the first. It has each query also with `EMIT CHANGES`,
+/// as `live-NAME`.
 async fn prepare() -> (Shop, String) {
     let shop = Shop::start().await;
     let table =

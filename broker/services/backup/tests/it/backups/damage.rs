@@ -1,4 +1,5 @@
-//! Each kind of object with each kind of damage, at each door: the sweep, a backup, `verify`, a dry run, a restore, and a repair.
+//! Each kind of object with each kind of damage, at each door: the sweep, a backup, `verify`, a dry run, a restore, and
+//! a repair.
 
 use levada_backup::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOptions};
 use levada_engine::{ColdReadError, FetchError, TransactionOutcome};

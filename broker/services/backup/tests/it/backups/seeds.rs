@@ -1,5 +1,5 @@
-//! Random runs of a cluster whose nodes die and pause while half of the store's calls fail. All that an image or an own backup
-//! reaches must exist at every moment.
+//! Random runs of a cluster whose nodes die and pause while half of the store's calls fail. All that an image or an own
+//! backup reaches must exist at every moment.
 
 use levada_engine::{CreateTopic, ProduceRecord};
 use levada_harness::simulate;

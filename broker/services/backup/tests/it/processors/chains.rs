@@ -1,4 +1,5 @@
-//! Chains of queries and processors in a cluster, with backups at random moments under load. The last one follows the death of a node.
+//! Chains of queries and processors in a cluster, with backups at random moments under load. The last one follows the
+//! death of a node.
 
 use std::cell::Cell;
 use std::time::Duration;

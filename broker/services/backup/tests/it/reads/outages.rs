@@ -1,4 +1,5 @@
-//! While the store is down, hangs or has a damaged object, cold reads fail clearly, hot ones continue, and no position moves.
+//! While the store is down, hangs or has a damaged object, cold reads fail clearly, hot ones continue, and no position
+//! moves.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

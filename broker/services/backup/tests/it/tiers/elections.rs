@@ -58,7 +58,8 @@ fn a_single_node_whose_log_is_deleted_continues_where_the_store_ends() {
     });
 }
 
-/// Node 3 leads first and keeps so many records that no other node has. Node 2 uploads 7 others, stores one more, and dies.
+/// Node 3 leads first and keeps so many records that no other node has. Node 2 uploads 7 others, stores one more, and
+/// dies.
 async fn elect_stray(site: &Site, own_records: usize) -> Result<(), String> {
     let mut invariants = Invariants::default();
     create_on(site, &[&[3, 2]], &[]).await;

@@ -1,7 +1,7 @@
 //! What must be true of the topic `t` at any moment, also after an unclean election:
 //!
-//! - O1: the objects and the leader's log have all offsets from the log start on. They agree where they overlap, and so do the
-//!   replicas that are in sync. What the store has once had at an offset never changes.
+//! - O1: the objects and the leader's log have all offsets from the log start on. They agree where they overlap, and so
+//!   do the replicas that are in sync. What the store has once had at an offset never changes.
 //! - O2: the log start never falls.
 //! - O3: all that the row reaches exists.
 //! - O4: no object has a record of an open transaction, whether it is published or not.

@@ -1,5 +1,6 @@
-//! Seeded runs in which half of the store's calls fail. Backups, sweeps and retention run, nodes crash, replicas move, and
-//! operators truncate. Partition 0 also has unclean elections, and partition 1 has transactions. Node 1 has the clients, and stays up.
+//! Seeded runs in which half of the store's calls fail. Backups, sweeps and retention run, nodes crash, replicas move,
+//! and operators truncate. Partition 0 also has unclean elections, and partition 1 has transactions. Node 1 has the
+//! clients, and stays up.
 //!
 //! A soak: `LEVADA_SOAK=200`, from `LEVADA_FIRST_SEED` on.
 

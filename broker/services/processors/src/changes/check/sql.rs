@@ -1,5 +1,5 @@
-//! Checks the row of a document's sink against the registry. Not here: the fields of an operator (`kinds`), and expressions, which
-//! are checked by compiling them.
+//! Checks the row of a document's sink against the registry. Not here: the fields of an operator (`kinds`), and
+//! expressions, which are checked by compiling them.
 
 use levada_api::SinkRow;
 use levada_engine::EngineHandle;

@@ -1,4 +1,5 @@
-//! Checks the ranges and JSON pointers in a document. Not here: what depends on the cluster, such as topics and modules.
+//! Checks the ranges and JSON pointers in a document. Not here: what depends on the cluster, such as topics and
+//! modules.
 
 use levada_extension::JsonPointer;
 use levada_metadata::{

@@ -1,6 +1,8 @@
-//! The groups that a live query keeps from one bounded run to the next, so that the next run needs only the new records.
+//! The groups that a live query keeps from one bounded run to the next, so that the next run needs only the new
+//! records.
 //!
-//! Rows can leave with the clock. Then each row has an *end*, and a group also has one partial state for each end, to subtract later.
+//! Rows can leave with the clock. Then each row has an *end*, and a group also has one partial state for each end, to
+//! subtract later.
 //!
 //! The groups also keep the counts of their records, so that a warning about one record does not make each run read all
 //! of them.
@@ -90,7 +92,8 @@ impl KeptGroups {
         Self(Box::default())
     }
 
-    /// No groups yet. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may have so many bytes.
+    /// No groups yet. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may have so many
+    /// bytes.
     pub fn expiring(bytes_max: usize) -> Self {
         let partials =
             Partials { of_groups: Vec::new(), ends: BTreeMap::new(), bytes: 0, bytes_max, warning_end: None };

@@ -1,4 +1,5 @@
-//! The jobs of a run in memory: each gives a slice of the merged outputs to the operator, or to the groups that replace it.
+//! The jobs of a run in memory: each gives a slice of the merged outputs to the operator, or to the groups that replace
+//! it.
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, ModuleCallError, Moment};
@@ -196,7 +197,8 @@ impl State {
         }
     }
 
-    /// Adds the next outputs to their groups. Without outputs, it gives the next rows. After these, each output gives a change.
+    /// Adds the next outputs to their groups. Without outputs, it gives the next rows. After these, each output gives a
+    /// change.
     fn fold_groups(&mut self, moment: Moment, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
         let (groups, queues) = self.groups.as_mut().zip(self.queues.for_groups.as_mut()).expect("the run has groups");
         let sql = self.aggregator.sql().expect("only an SQL aggregate has groups");

@@ -35,7 +35,8 @@ impl State {
         }
     }
 
-    /// Adds the results and the failures of an outcome. `first` is the index of the first output that the outcome has used.
+    /// Adds the results and the failures of an outcome. `first` is the index of the first output that the outcome has
+    /// used.
     pub(super) fn add_results(
         &self,
         first: usize,

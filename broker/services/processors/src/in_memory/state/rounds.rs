@@ -1,5 +1,5 @@
-//! What the rounds of a run in memory do to its operator: they end a bounded one, and advance the stream time of the others. Not
-//! here: when a held time is released ([`StageClock`](levada_streams::StageClock)).
+//! What the rounds of a run in memory do to its operator: they end a bounded one, and advance the stream time of the
+//! others. Not here: when a held time is released ([`StageClock`](levada_streams::StageClock)).
 
 use levada_model::Timestamp;
 use levada_streams::{PendingRows, ReleasedTime};
@@ -20,7 +20,8 @@ impl State {
         }
     }
 
-    /// Called without [work](Self::has_work), when each open input has outputs. Returns whether the round needs another job.
+    /// Called without [work](Self::has_work), when each open input has outputs. Returns whether the round needs another
+    /// job.
     pub(in crate::in_memory) fn prepare(&mut self, is_open: &dyn Fn(usize) -> bool, now: Timestamp) -> bool {
         self.queues.set_open(is_open);
         if self.queues.has_outputs() {

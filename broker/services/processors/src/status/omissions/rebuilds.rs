@@ -7,7 +7,8 @@ use levada_model::{Offset, TopicName};
 use crate::kinds::join::join_of;
 use crate::types::Omission;
 
-/// The warning for a stream's look-up in a table whose history has rows from before a rebuild. The document began at `starts`.
+/// The warning for a stream's look-up in a table whose history has rows from before a rebuild. The document began at
+/// `starts`.
 pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePosition]) -> Option<&'static str> {
     let table =
         spec.sources.iter().map(|source| &source.topic).filter(|topic| image.rebuilds_of(topic) > 0).find(|topic| {

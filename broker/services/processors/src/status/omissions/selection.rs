@@ -13,8 +13,8 @@ use crate::parts::from_text;
 use crate::state::version_note::VersionNote;
 use crate::steps::findings::Findings;
 
-/// Empties the findings about records that `term`, a condition on `topic`, excludes. `all` are the processors that lead to the topic,
-/// each before its own writers. `answers` has their findings, and `notes` those of the views among them.
+/// Empties the findings about records that `term`, a condition on `topic`, excludes. `all` are the processors that lead
+/// to the topic, each before its own writers. `answers` has their findings, and `notes` those of the views among them.
 pub(super) fn drop_unselected(
     image: &Image,
     (topic, term): (&TopicName, &RoutingTerm),

@@ -1,5 +1,5 @@
-//! Makes the stages of a document. Consecutive built-in steps share one pass over the records, and so do consecutive SQL steps.
-//! The file is long because one builder makes the stages for all kinds of documents.
+//! Makes the stages of a document. Consecutive built-in steps share one pass over the records, and so do consecutive
+//! SQL steps. The file is long because one builder makes the stages for all kinds of documents.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -55,7 +55,8 @@ impl Pipeline {
         Self::of_results(document, columns, operator.steps)
     }
 
-    /// For the records of a source. Without state, the outputs are the records for the sink. Otherwise they have a group and a role.
+    /// For the records of a source. Without state, the outputs are the records for the sink. Otherwise they have a
+    /// group and a role.
     ///
     /// # Errors
     /// When a pointer or an expression is invalid.
@@ -67,7 +68,8 @@ impl Pipeline {
         }
     }
 
-    /// The same for a task. Its outputs keep the [stored bytes](crate::steps::outcome::Output::stored) that the task may write.
+    /// The same for a task. Its outputs keep the [stored bytes](crate::steps::outcome::Output::stored) that the task
+    /// may write.
     pub(crate) fn for_task(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let mut pipeline = Self::new(spec, topic)?;
         if let Some(decoding) = &mut pipeline.decoding {

@@ -20,7 +20,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::steps::input::Input;
 
-/// How long a call waits for an open transaction in the topic. That is enough for the commit of a processor that writes the rules.
+/// How long a call waits for an open transaction in the topic. That is enough for the commit of a processor that writes
+/// the rules.
 const TRANSACTION_WAIT: Duration = Duration::from_millis(250);
 /// After this time, a partition that could not be read is read again from its start.
 const REREAD_WAIT: Duration = Duration::from_secs(10);
@@ -127,8 +128,8 @@ impl RulesEnd {
 }
 
 impl RulesReader {
-    /// The rules at an end or later, as a JSON object that is sorted by key. Unchanged rules are the same `Arc`. After `time_max`
-    /// it fails as busy, and the next call continues.
+    /// The rules at an end or later, as a JSON object that is sorted by key. Unchanged rules are the same `Arc`. After
+    /// `time_max` it fails as busy, and the next call continues.
     pub(crate) async fn read_to(
         &self,
         engine: &EngineHandle,
@@ -291,7 +292,8 @@ impl PartitionRules {
         }
     }
 
-    /// Returns whether a rule has changed, and the first offset for which the decoder had no room. None for a malformed record.
+    /// Returns whether a rule has changed, and the first offset for which the decoder had no room. None for a malformed
+    /// record.
     fn apply_section(&mut self, stored: &CallSection, decoder: Option<&mut Decoder>) -> Option<(bool, Option<Offset>)> {
         let decoded = decoder.map(|decoder| decoder.decode_section(stored, MODULE_CALL_BYTES_MAX));
         let faults = decoded.as_ref().map_or(&[][..], |decoded| &decoded.faults[..]);
@@ -343,7 +345,8 @@ fn check_rules_size(rules: &BTreeMap<&str, &RawValue>) -> Result<(), String> {
     ))
 }
 
-/// Checks that a config can have this value. The syntax of JSON allows more: `1e999`, half of a surrogate pair, and any depth.
+/// Checks that a config can have this value. The syntax of JSON allows more: `1e999`, half of a surrogate pair, and any
+/// depth.
 fn check_value(key: &str, value: &RawValue) -> Result<(), String> {
     // In the config, a rule is two levels deep.
     let Err(error) = serde_json::from_str::<Value>(&format!("[[{value}]]")) else { return Ok(()) };
@@ -352,8 +355,8 @@ fn check_value(key: &str, value: &RawValue) -> Result<(), String> {
     Err(describe_rule(key.as_bytes(), &format!("a config cannot have its value: {cause}")))
 }
 
-/// Waits until all transactions before the high watermark have ended, and returns the end of the decided records. An acknowledged
-/// rule can be behind an open transaction, or in one whose marker is not written yet.
+/// Waits until all transactions before the high watermark have ended, and returns the end of the decided records. An
+/// acknowledged rule can be behind an open transaction, or in one whose marker is not written yet.
 async fn decided_end(partition: &PartitionHandle) -> Offset {
     let high_watermark = partition.high_watermark();
     loop {

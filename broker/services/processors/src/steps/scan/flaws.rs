@@ -11,8 +11,8 @@ use crate::steps::findings::{WarningRule, excerpt};
 use crate::steps::outcome::{BatchOutcome, Flaw, FlawKind, Rejection};
 
 impl Scan {
-    /// Rejects a record in which a field of the document finds nothing because its value is not JSON, if the scan needs JSON.
-    /// Returns whether it has.
+    /// Rejects a record in which a field of the document finds nothing because its value is not JSON, if the scan needs
+    /// JSON. Returns whether it has.
     pub(super) fn reject_non_json(&self, record: &CallRecord<'_>, field: &str, judged: &mut BatchOutcome) -> bool {
         if !self.needs_json {
             return false;
@@ -38,7 +38,8 @@ impl Scan {
         });
     }
 
-    /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be meant.
+    /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be
+    /// meant.
     pub(super) fn note_unit(&self, record: &CallRecord<'_>, at: usize, doubt: TimeDoubt, judged: &mut BatchOutcome) {
         let kind = if doubt == TimeDoubt::CompactDate { FlawKind::CompactDate } else { FlawKind::OtherUnit };
         judged.note(kind, record.offset, || {

@@ -1,5 +1,5 @@
-//! Writes the change log of an operator task, which is the only durable copy of its state. Not here: how it is read (`restore`), what a
-//! block contains, and when a sweep begins (`levada_streams`).
+//! Writes the change log of an operator task, which is the only durable copy of its state. Not here: how it is read
+//! (`restore`), what a block contains, and when a sweep begins (`levada_streams`).
 //!
 //! The change log always uses the transaction. Otherwise the blocks of a killed task would count with the next commit.
 
@@ -59,8 +59,9 @@ impl Store {
         task.prepare_commit(processors, None).await?;
         let offset = task.session.last_internal.expect("the blocks were appended last");
 
-        // Queries wait from here on, so that none is older than a row that can be read. After an error, the transaction may be
-        // committed or not. Only the log knows, so the windows then need a restore, which continues at their last commit.
+        // Queries wait from here on, so that none is older than a row that can be read. After an error, the transaction
+        // may be committed or not. Only the log knows, so the windows then need a restore, which continues at their
+        // last commit.
         let mut state = self.lock().await.expect("the task has restored it");
         state.is_current = false;
         task.session.commit(processors).await?;
@@ -89,7 +90,8 @@ impl Store {
         }
     }
 
-    /// Writes a step of a migration, so that its groups can leave memory. The next [`commit`](Self::commit) ends the transaction.
+    /// Writes a step of a migration, so that its groups can leave memory. The next [`commit`](Self::commit) ends the
+    /// transaction.
     pub(super) async fn write_migration_step(&self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let mut state = self.lock().await.expect("the task has restored it");
         state.is_migrating = true;
@@ -131,8 +133,8 @@ impl Store {
         Ok(WrittenChanges { changes, log_end, log_epoch })
     }
 
-    /// The note before the first commit with this input. It begins where the metadata say, and not at the group's offset, which a
-    /// task of an earlier generation could have written.
+    /// The note before the first commit with this input. It begins where the metadata say, and not at the group's
+    /// offset, which a task of an earlier generation could have written.
     pub(super) fn first_note(&self) -> Note {
         let layout = &self.shared.layout;
         let topic = self.shared.input_id;

@@ -1,5 +1,5 @@
-//! How the stream time of an operator task advances without records: by a release, after `idle_ms`, or with the wall clock. Behind a
-//! regroup task, the last two follow its time records.
+//! How the stream time of an operator task advances without records: by a release, after `idle_ms`, or with the wall
+//! clock. Behind a regroup task, the last two follow its time records.
 
 use std::time::Duration;
 
@@ -34,7 +34,8 @@ impl OperatorTask {
         }
     }
 
-    /// Comes before each turn. With the wall clock, stream time jumps to the present if the task has read all stored records.
+    /// Comes before each turn. With the wall clock, stream time jumps to the present if the task has read all stored
+    /// records.
     pub(super) async fn follow_wall_clock(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };
         if let Some(present) = clock.follow(task, processors).await? {
@@ -83,7 +84,8 @@ impl OperatorTask {
     }
 }
 
-/// Reports a stream time that has changed nothing. It follows from the last commit and the clock, so it needs no commit of its own.
+/// Reports a stream time that has changed nothing. It follows from the last commit and the clock, so it needs no commit
+/// of its own.
 fn report_stream_time(state: &OperatorState, source: &Source) {
     if !state.operator.has_changes() && !source.has_moved() {
         source.progress.lock().position = Some(state.position());

@@ -29,7 +29,8 @@ struct TopicRecords<'a> {
     latest: Timestamp,
 }
 
-/// Stores and counts the records, and applies the document's rule to those that a topic refuses. `inputs` is what the operator got.
+/// Stores and counts the records, and applies the document's rule to those that a topic refuses. `inputs` is what the
+/// operator got.
 pub(super) async fn store_emitted(
     task: &mut Task,
     processors: &Processors,

@@ -1,5 +1,5 @@
-//! The attempts for what fails in an operator and is no record of the current batch: a window, a timer, or a record that has waited to
-//! be sorted. Not here: the dead letters of windows and timers (`output`).
+//! The attempts for what fails in an operator and is no record of the current batch: a window, a timer, or a record
+//! that has waited to be sorted. Not here: the dead letters of windows and timers (`output`).
 
 use levada_metadata::Then;
 use levada_streams::{Outcome, WaitingRecord};
@@ -14,7 +14,8 @@ use crate::tasks::task::Task;
 use crate::types::ProcessorWaiting;
 
 impl OperatorTask {
-    /// Reverts the last call of the operator if its failure gets another attempt, and returns for what the task then waits.
+    /// Reverts the last call of the operator if its failure gets another attempt, and returns for what the task then
+    /// waits.
     ///
     /// # Errors
     /// If the failure pauses the processor. The call is reverted too.

@@ -29,7 +29,8 @@ pub(super) enum FoldOutcome {
 }
 
 impl OperatorTask {
-    /// Gives a range of the outputs to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an effect.
+    /// Gives a range of the outputs to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an
+    /// effect.
     pub(super) async fn fold(
         &mut self,
         task: &mut Task,
@@ -106,8 +107,8 @@ impl OperatorTask {
         Ok(FoldOutcome::Outputs(used))
     }
 
-    /// Runs the steps that follow the operator. None if they make too much of so many rows. Then, and if a module cannot be called
-    /// now, it reverts the last call of the operator.
+    /// Runs the steps that follow the operator. None if they make too much of so many rows. Then, and if a module
+    /// cannot be called now, it reverts the last call of the operator.
     async fn run_after(
         &mut self,
         task: &Task,

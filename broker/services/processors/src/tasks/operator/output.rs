@@ -37,8 +37,8 @@ const LATE_WINDOWS_MAX: usize = 100;
 const LATE_LINES_MAX: usize = 5;
 /// Most windows whose failure a task remembers.
 const FAILED_WINDOWS_MAX: usize = 10_000;
-/// Most rows that are records at the same time. Their buffers then stay in the CPU's cache, and below the size for which the
-/// allocator gets new pages from the system each time.
+/// Most rows that are records at the same time. Their buffers then stay in the CPU's cache, and below the size for
+/// which the allocator gets new pages from the system each time.
 const PORTION_ROWS_MAX: usize = 2_500;
 
 /// The outcome of one call of the operator, as records.
@@ -90,7 +90,8 @@ impl FailedWindows {
         self.0.contains(&(row.key.clone(), row.window))
     }
 
-    /// Applies the document's rule to a window. Its dead letter has the key of its row, and its accumulator as the value.
+    /// Applies the document's rule to a window. Its dead letter has the key of its row, and its accumulator as the
+    /// value.
     async fn reject(
         &mut self,
         task: &mut Task,
@@ -221,8 +222,8 @@ impl OperatorOutput {
 }
 
 impl Task {
-    /// Counts something that has failed and is no record of a source, and applies the document's rule. Its dead letter names the
-    /// change log as its origin, so that a redrive does not send it to a source.
+    /// Counts something that has failed and is no record of a source, and applies the document's rule. Its dead letter
+    /// names the change log as its origin, so that a redrive does not send it to a source.
     pub(super) async fn reject_result(
         &mut self,
         processors: &Processors,
@@ -237,7 +238,8 @@ impl Task {
         self.apply_rule(processors, 0, &failed, &rejection).await
     }
 
-    /// Adds the partitions of the next rows and late records to the transaction, in one call with that of the change log.
+    /// Adds the partitions of the next rows and late records to the transaction, in one call with that of the change
+    /// log.
     pub(super) async fn add_sink_partitions(
         &mut self,
         processors: &Processors,
@@ -260,7 +262,8 @@ impl Task {
     }
 }
 
-/// Rows of SQL skip steps that would not change them. Rows that are too large together do not, so that the next call gives fewer.
+/// Rows of SQL skip steps that would not change them. Rows that are too large together do not, so that the next call
+/// gives fewer.
 fn goes_straight_to_sink(plan: &Plan, operator_plan: &OperatorPlan, rows: &[Row]) -> bool {
     match operator_plan.form {
         ResultForm::Window { .. } => true,
@@ -311,8 +314,8 @@ fn timer_letter(Row { key, timestamp, accumulator, .. }: &Row) -> (Timestamp, Re
     (*timestamp, Record { key: Some(Bytes::copy_from_slice(key.as_bytes())), value, headers: Vec::new() })
 }
 
-/// Stores records in order. Returns those that the topic refuses, or on which its validator fails, by index. `build` creates the
-/// records of the items with some indexes.
+/// Stores records in order. Returns those that the topic refuses, or on which its validator fails, by index. `build`
+/// creates the records of the items with some indexes.
 pub(crate) async fn store_all<T>(
     task: &mut Task,
     processors: &Processors,
@@ -358,7 +361,8 @@ pub(crate) fn source_location(output: &Output, calls: Calls<'_>) -> RecordLocati
     output.origin().map_or_else(|| (calls.topic.clone(), calls.partition, output.offset), |(location, _)| location)
 }
 
-/// The record as it was after the steps, with headers that say why it is late. It gets only as many of them as a topic accepts.
+/// The record as it was after the steps, with headers that say why it is late. It gets only as many of them as a topic
+/// accepts.
 fn late_record(output: &Output, late: &LateRecord, (topic, partition, offset): &RecordLocation) -> Record {
     let headers = [
         (dead_letter::ORIGINAL_TOPIC, topic.to_string()),

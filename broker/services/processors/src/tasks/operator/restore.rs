@@ -1,5 +1,6 @@
-//! Brings the state of a task to the end of its change log. It continues the state in memory or the state file, if its place
-//! fits the log. After any doubt it drops both, and reads the whole log. Not here: the wait for further commits (`standby`).
+//! Brings the state of a task to the end of its change log. It continues the state in memory or the state file, if its
+//! place fits the log. After any doubt it drops both, and reads the whole log. Not here: the wait for further commits
+//! (`standby`).
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -72,7 +73,8 @@ impl Store {
         finished.await
     }
 
-    /// Prepares a state that fits the log, and a reader of the commits after it. The caller has refreshed the log's marks.
+    /// Prepares a state that fits the log, and a reader of the commits after it. The caller has refreshed the log's
+    /// marks.
     pub(super) async fn begin_reading(self: &Arc<Self>, engine: &EngineHandle) -> Result<LogReader, Halt> {
         let log = self.log();
         let mut reader = LogReader {
@@ -186,7 +188,8 @@ impl Store {
         Ok(engine.read(&self.shared.change_log, &self.log(), from, count, limits::READ_BYTES_DEFAULT).await?)
     }
 
-    /// Whether a commit has records that the regroup task reads again. A task that still read the source must not count them.
+    /// Whether a commit has records that the regroup task reads again. A task that still read the source must not count
+    /// them.
     fn is_beyond_input(&self, note: &Note) -> Result<bool, Halt> {
         let layout = &self.shared.layout;
         if note.input_version > layout.input_version() {
@@ -257,7 +260,8 @@ impl Store {
         self.report(state, &mut report);
     }
 
-    /// Drops a state that a commit does not fit. Only a restore from the start of the log shows that the log is the cause. Blocks.
+    /// Drops a state that a commit does not fit. Only a restore from the start of the log shows that the log is the
+    /// cause. Blocks.
     fn give_up(&self, slot: &mut Option<OperatorState>, is_continued: bool, halt: Halt) -> Halt {
         self.clear(slot);
         match halt {

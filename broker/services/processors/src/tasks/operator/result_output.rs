@@ -72,8 +72,8 @@ impl ResultOutput {
     }
 }
 
-/// Stores rows in a user's topic, and returns those that it refuses. The rows of a group's windows share a partition, and those
-/// without a key stay in that of their task.
+/// Stores rows in a user's topic, and returns those that it refuses. The rows of a group's windows share a partition,
+/// and those without a key stay in that of their task.
 async fn produce_rows(
     task: &mut Task,
     processors: &Processors,

@@ -1,5 +1,5 @@
-//! A standby is the restore, continued: it applies each commit of a task that runs on another node. It calls no module, and its
-//! state answers no query. Not here: which nodes have one (`definition`).
+//! A standby is the restore, continued: it applies each commit of a task that runs on another node. It calls no module,
+//! and its state answers no query. Not here: which nodes have one (`definition`).
 //!
 //! No error of a standby reaches its processor. While it waits, it keeps no engine alive.
 

@@ -1,5 +1,6 @@
-//! The steps of a regroup task's rounds: it reads the ends of its sources, and asks their writers. Not here: the order of these steps
-//! ([`RoundClock`](levada_streams::RoundClock)), the merge (`merge`), and the questions themselves (`writers`).
+//! The steps of a regroup task's rounds: it reads the ends of its sources, and asks their writers. Not here: the order
+//! of these steps ([`RoundClock`](levada_streams::RoundClock)), the merge (`merge`), and the questions themselves
+//! (`writers`).
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ pub(super) struct RoundWait {
 }
 
 impl RegroupTask {
-    /// If the task reads in rounds, brings a round to its reading. Returns the turn if the task must wait for the writers.
+    /// If the task reads in rounds, brings a round to its reading. Returns the turn if the task must wait for the
+    /// writers.
     pub(super) async fn prepare_round(&mut self, task: &Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
         if !self.operator_plan.properties.has_rounds {
             return Ok(None);
@@ -51,8 +53,8 @@ impl RegroupTask {
         ends.collect()
     }
 
-    /// Returns the turn unless the writers are done. The task waits without an open transaction, which would hide records from other
-    /// tasks.
+    /// Returns the turn unless the writers are done. The task waits without an open transaction, which would hide
+    /// records from other tasks.
     async fn wait_for_writers(&mut self, task: &Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
         let wait = self.round_wait.get_or_insert_with(|| {
             let writers = WriterWait::for_reader(&processors.engine.image(), &task.plan.definition.name);

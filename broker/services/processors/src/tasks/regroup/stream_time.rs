@@ -1,5 +1,5 @@
-//! The records with which a regroup task advances the stream time of its operator tasks: releases, and time records. Not here: when
-//! a release is due ([`TaskClock`](levada_streams::TaskClock)).
+//! The records with which a regroup task advances the stream time of its operator tasks: releases, and time records.
+//! Not here: when a release is due ([`TaskClock`](levada_streams::TaskClock)).
 
 use std::time::Duration;
 
@@ -87,7 +87,8 @@ impl RegroupTask {
         Ok(Turn::Nothing(next_step.into_iter().chain(next_time_records).min()))
     }
 
-    /// Whether a release can wait for the next records, and share their commit: no row waits for it, and records keep coming.
+    /// Whether a release can wait for the next records, and share their commit: no row waits for it, and records keep
+    /// coming.
     fn release_can_wait(&self) -> bool {
         self.clock.has_active_source() && !self.operator_plan.waits_for_time()
     }
@@ -104,8 +105,8 @@ impl RegroupTask {
         append(&self.groups, task, processors, all.collect()).await
     }
 
-    /// With `idle_ms`, reports to the operator tasks that got no record up to which time there was none. Returns the time until the
-    /// next report.
+    /// With `idle_ms`, reports to the operator tasks that got no record up to which time there was none. Returns the
+    /// time until the next report.
     async fn write_time_records(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Duration>, Halt> {
         if self.operator_plan.spec.idle_ms.is_none() {
             return Ok(None);
@@ -125,7 +126,8 @@ impl RegroupTask {
         Ok(Some(self.time_records_at.saturating_duration_since(Instant::now())))
     }
 
-    /// Whether the stream time of an operator task has had no record since the last time records, and waits for no release.
+    /// Whether the stream time of an operator task has had no record since the last time records, and waits for no
+    /// release.
     fn is_silent(&self, task: PartitionIndex) -> bool {
         if self.operator_plan.shares_time() {
             self.written.is_empty() && !self.clock.holds_any()

@@ -1,5 +1,5 @@
-//! The I/O of a regroup task's checks of mixed sources: it asks the writers, and surveys a long history. Not here: what a check
-//! allows ([`TaskClock`](levada_streams::TaskClock)), and which sources are mixed (`mixed_sources`).
+//! The I/O of a regroup task's checks of mixed sources: it asks the writers, and surveys a long history. Not here: what
+//! a check allows ([`TaskClock`](levada_streams::TaskClock)), and which sources are mixed (`mixed_sources`).
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -91,7 +91,8 @@ impl RegroupTask {
         Ok(())
     }
 
-    /// Adds a finding if the pending rows of a writer, which begin at `time`, are too late for a stream time of `limit`.
+    /// Adds a finding if the pending rows of a writer, which begin at `time`, are too late for a stream time of
+    /// `limit`.
     fn count_passed_rows(&mut self, task: &mut Task, writer: &ProcessorName, time: Timestamp, limit: Timestamp) {
         if self.operator_plan.has_passed(time, limit) && self.writer_check.passed.replace(time) != Some(time) {
             let location = (self.groups.name().clone(), PartitionIndex(0), Offset(0));
@@ -101,7 +102,8 @@ impl RegroupTask {
         }
     }
 
-    /// Runs the steps on the next batch of a source. They have no effects, and the task handles failed records when it reaches them.
+    /// Runs the steps on the next batch of a source. They have no effects, and the task handles failed records when it
+    /// reaches them.
     async fn survey(
         &mut self,
         task: &Task,

@@ -1,8 +1,9 @@
-//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and the rule for records that fail.
+//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and the rule for records that
+//! fail.
 //!
-//! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is retried, and
-//! after the last attempt the document's rule applies. Each turn processes one part, so that other tasks do not wait long for a
-//! permit.
+//! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is
+//! retried, and after the last attempt the document's rule applies. Each turn processes one part, so that other tasks
+//! do not wait long for a permit.
 
 use std::mem;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -48,8 +49,8 @@ pub(crate) struct FailedPart {
 }
 
 impl Plan {
-    /// Waits for work of a turn, but not for long after the tasks must stop. The turn is then given up: stored records are aborted,
-    /// or stored again with `at-least-once`.
+    /// Waits for work of a turn, but not for long after the tasks must stop. The turn is then given up: stored records
+    /// are aborted, or stored again with `at-least-once`.
     pub(crate) async fn unless_too_slow<T>(&self, work: impl Future<Output = T>) -> Result<T, Halt> {
         let too_slow = async {
             self.stopped().await;
@@ -128,8 +129,8 @@ impl Task {
         Ok(Turn::Done)
     }
 
-    /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs before it
-    /// must be stored.
+    /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs
+    /// before it must be stored.
     pub(crate) async fn settle(
         &mut self,
         processors: &Processors,
@@ -222,7 +223,8 @@ impl Task {
         Ok(())
     }
 
-    /// Stores records in a user's topic, all or none. The partition of a key that the topic encodes follows from the encoded key.
+    /// Stores records in a user's topic, all or none. The partition of a key that the topic encodes follows from the
+    /// encoded key.
     pub(crate) async fn produce(
         &mut self,
         processors: &Processors,
@@ -256,7 +258,8 @@ impl Task {
         if state.has_modules() { self.plan.unless_too_slow(stored).await? } else { stored.await }
     }
 
-    /// Checks before a turn that the quotas let it write. The turn itself may exceed them, so that it is never repeated for them.
+    /// Checks before a turn that the quotas let it write. The turn itself may exceed them, so that it is never repeated
+    /// for them.
     pub(super) fn check_allowance(&self, processors: &Processors) -> Result<(), Halt> {
         processors.engine.room_for_state(&self.plan.definition.name)?;
         // Without the wait, which differs each time: each new reason is a line of the log.
@@ -279,7 +282,8 @@ impl Task {
             .min(self.sources[source].pipeline.read_bytes_max())
     }
 
-    /// The next records of a source, after the steps; none if the position has moved instead, or the task must wait or stop.
+    /// The next records of a source, after the steps; none if the position has moved instead, or the task must wait or
+    /// stop.
     async fn run_steps(&mut self, engine: &EngineHandle, source: usize) -> Result<Option<SteppedInput>, Halt> {
         if let Some(stepped) = self.take_read_ahead(source).await? {
             return Ok(Some(stepped));
@@ -333,8 +337,8 @@ impl Task {
         }
     }
 
-    /// Skips a stored batch that cannot be read, if the document says that failed records are skipped. Otherwise the processor
-    /// stops: there is no record for a dead letter.
+    /// Skips a stored batch that cannot be read, if the document says that failed records are skipped. Otherwise the
+    /// processor stops: there is no record for a dead letter.
     fn pass_broken(&mut self, source: usize, broken: Range<Offset>) -> Result<(), Halt> {
         if self.plan.spec.on_error.then != Then::Skip {
             return Err(self.unreadable(source, "the stored batch cannot be read".to_owned()));
@@ -372,7 +376,8 @@ impl Task {
         self.source_record(engine, location, stored_at, output.as_stored()).await
     }
 
-    /// Reads a record of a source again. If it is deleted there, the result has `copy`, which is the record after the steps.
+    /// Reads a record of a source again. If it is deleted there, the result has `copy`, which is the record after the
+    /// steps.
     pub(crate) async fn source_record(
         &self,
         engine: &EngineHandle,

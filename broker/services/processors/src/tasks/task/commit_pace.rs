@@ -1,9 +1,9 @@
-//! When a task commits (`broker/docs/internals/design/streams.md#when-a-task-commits`). Not here: the commits that cannot wait, such
-//! as before a stop (`task`).
+//! When a task commits (`broker/docs/internals/design/streams.md#when-a-task-commits`). Not here: the commits that
+//! cannot wait, such as before a stop (`task`).
 //!
-//! Changes are committed at the node's next moment for the document's interval. A task that has caught up commits at once if it has
-//! *credit*: it earns one commit for each interval, and saves a few. A position without changes is *deferred* for some seconds, or
-//! until a request needs it.
+//! Changes are committed at the node's next moment for the document's interval. A task that has caught up commits at
+//! once if it has *credit*: it earns one commit for each interval, and saves a few. A position without changes is
+//! *deferred* for some seconds, or until a request needs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::registry::deferred_positions::DeferredPosition;
 
 /// The most commits that a task saves.
 const SAVED_COMMITS_MAX: u32 = 4;
-/// The time between two commits of a busy task is at least this many times the duration of the first one, so that commits use a small
-/// part of a busy machine.
+/// The time between two commits of a busy task is at least this many times the duration of the first one, so that
+/// commits use a small part of a busy machine.
 const PAUSE_FACTOR: u32 = 20;
 /// The limit of that time.
 const PAUSE_MAX: Duration = Duration::from_secs(5);

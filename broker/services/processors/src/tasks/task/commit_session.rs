@@ -1,8 +1,9 @@
-//! What a task has stored and not committed yet, and the transaction of it. A task does not wait for the disk after each append,
-//! but before its commit.
+//! What a task has stored and not committed yet, and the transaction of it. A task does not wait for the disk after
+//! each append, but before its commit.
 //!
-//! Each task has a transactional id of its own, so that the open transaction of an earlier task is aborted first, and the earlier
-//! task can store nothing more. If the result of a commit was lost, the committed position shows whether it succeeded.
+//! Each task has a transactional id of its own, so that the open transaction of an earlier task is aborted first, and
+//! the earlier task can store nothing more. If the result of a commit was lost, the committed position shows whether it
+//! succeeded.
 
 use std::sync::Arc;
 
@@ -184,8 +185,8 @@ impl CommitSession {
         Ok(Stored::All)
     }
 
-    /// Stores records in a partition of an internal topic, which was added to the transaction. No limit of a topic applies: they
-    /// come from records that were accepted once.
+    /// Stores records in a partition of an internal topic, which was added to the transaction. No limit of a topic
+    /// applies: they come from records that were accepted once.
     pub(crate) async fn append(
         &mut self,
         who: &Principal,
@@ -244,7 +245,8 @@ impl CommitSession {
         Ok(())
     }
 
-    /// Aborts uncommitted work at once, so that readers do not wait for its timeout. If this fails, the next task does it.
+    /// Aborts uncommitted work at once, so that readers do not wait for its timeout. If this fails, the next task does
+    /// it.
     pub(crate) async fn abort(self, processors: &Processors) {
         if let Some(transaction) = self.transaction
             && let Err(error) = processors.engine.transactions().end(transaction, TransactionOutcome::Abort).await

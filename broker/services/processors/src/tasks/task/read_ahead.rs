@@ -1,7 +1,8 @@
-//! The next batch of each source of a task, which passes the steps on another core while the task works on the batches before.
+//! The next batch of each source of a task, which passes the steps on another core while the task works on the batches
+//! before.
 //!
-//! Reads and steps have no effects, so the task has the same results as without this. If a read finds anything unusual, the task
-//! reads again itself (`batches`).
+//! Reads and steps have no effects, so the task has the same results as without this. If a read finds anything unusual,
+//! the task reads again itself (`batches`).
 
 use std::panic::resume_unwind;
 
@@ -21,8 +22,8 @@ pub(super) struct ReadAhead {
 }
 
 impl Task {
-    /// Starts the job for the records of a source from an offset on, if it needs one. Returns false if too many batches are
-    /// processed already. A job never waits for permits, because the task that waits for it has some.
+    /// Starts the job for the records of a source from an offset on, if it needs one. Returns false if too many batches
+    /// are processed already. A job never waits for permits, because the task that waits for it has some.
     pub(crate) fn read_ahead(&mut self, processors: &Processors, index: usize, from: Offset) -> bool {
         let source = &self.sources[index];
         let is_searching = source.bisection.end().is_some();

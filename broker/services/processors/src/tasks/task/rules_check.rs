@@ -1,7 +1,8 @@
 //! Pauses a processor whose rules cannot be used, and lets it continue when they are mended.
 //!
-//! Each batch gets its own rules, and waits if it cannot (`steps::rules`). This check finds the reason, also while the sources have
-//! no records. It keeps the rules of an idle task current too, so that the next record does not wait for new instances.
+//! Each batch gets its own rules, and waits if it cannot (`steps::rules`). This check finds the reason, also while the
+//! sources have no records. It keeps the rules of an idle task current too, so that the next record does not wait for
+//! new instances.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -26,7 +26,8 @@ pub(crate) struct Source {
     pub(crate) topic: Arc<Topic>,
     pub(crate) partition: Arc<PartitionHandle>,
     pub(crate) pipeline: Arc<Pipeline>,
-    /// Whether it is the second position in the table of a stream-table join. The first one counts and rejects the records.
+    /// Whether it is the second position in the table of a stream-table join. The first one counts and rejects the
+    /// records.
     pub(crate) is_copy: bool,
     pub(crate) progress: Arc<Progress>,
     pub(crate) position: Position,
@@ -117,7 +118,8 @@ impl Source {
         self.position.leader_epoch.is_some_and(|epoch| self.partition.is_unclean_since(epoch))
     }
 
-    /// Notes the partition's epoch after a read. After an unclean election the task must start again, and check its position.
+    /// Notes the partition's epoch after a read. After an unclean election the task must start again, and check its
+    /// position.
     pub(super) fn follow_epoch(&mut self) -> Result<(), Halt> {
         let epoch = self.partition.leader_epoch();
         if self.may_have_lost_records() {
@@ -149,7 +151,8 @@ impl Source {
         (self.position.next, self.position.next_copy) != (self.committed.next, self.committed.next_copy)
     }
 
-    /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that too.
+    /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that
+    /// too.
     pub(super) fn has_changed(&self, engine: &EngineHandle) -> bool {
         self.has_moved() || ((self.owes_findings || !self.counts.findings.is_empty()) && commits_counts(engine))
     }
@@ -192,7 +195,8 @@ impl Source {
         self.counts.findings.count(cause, WarningRule::Recent, count, || (first, detail.to_owned()));
     }
 
-    /// Counts offsets that are in the result, and that an unclean election has taken from the source. The range may be empty.
+    /// Counts offsets that are in the result, and that an unclean election has taken from the source. The range may be
+    /// empty.
     pub(super) fn count_taken_back(&mut self, offsets: Range<Offset>) {
         if self.is_copy {
             return;
@@ -241,7 +245,8 @@ impl Batch {
         self.outputs.get(index).map_or(self.input.next, |output| output.offset)
     }
 
-    /// The latest event time of the records in a range, without times that are more than `ahead_ms` after their timestamp.
+    /// The latest event time of the records in a range, without times that are more than `ahead_ms` after their
+    /// timestamp.
     pub(crate) fn latest_time(&self, offsets: Range<Offset>, ahead_ms: i64) -> Option<Timestamp> {
         let inputs = within(&self.judged.inputs, &offsets, |input| input.offset).iter();
         inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()

@@ -1,7 +1,8 @@
-//! The topic `__processor.NAME.rows`, which connects two stages of a query. Each task of the first stage writes its own partition,
-//! and the second stage deletes what it has read.
+//! The topic `__processor.NAME.rows`, which connects two stages of a query. Each task of the first stage writes its own
+//! partition, and the second stage deletes what it has read.
 //!
-//! The topic has no size limit. A writer that waits for its reader would never end the wait of that reader for its writers.
+//! The topic has no size limit. A writer that waits for its reader would never end the wait of that reader for its
+//! writers.
 
 use std::sync::Arc;
 
@@ -48,8 +49,8 @@ pub(super) async fn delete_read_rows(source: &Source, processors: &Processors) {
     }
 }
 
-/// Deletes records of an internal topic that no task needs. After an error they stay until the next time. While a backup is made,
-/// it returns at once, and they go after that.
+/// Deletes records of an internal topic that no task needs. After an error they stay until the next time. While a
+/// backup is made, it returns at once, and they go after that.
 pub(crate) async fn delete_before(processors: &Processors, partition: Arc<PartitionHandle>, before: Offset) {
     if processors.engine.is_closing() || processors.engine.is_fenced() {
         return;

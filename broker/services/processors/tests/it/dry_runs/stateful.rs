@@ -18,9 +18,9 @@ use levada_processors::CompareWith;
 
 use super::*;
 
-/// Passes each record, stores the name of its source, and sets the timer `after` ms later. The timer writes the state to the first
-/// output, and repeats after `every` ms. It fails on the value `0`, and on the timer of the key `bad`. With `by_clock`, it counts
-/// from the time of the call. With `stores_seed`, the state is the seed of the event.
+/// Passes each record, stores the name of its source, and sets the timer `after` ms later. The timer writes the state
+/// to the first output, and repeats after `every` ms. It fails on the value `0`, and on the timer of the key `bad`.
+/// With `by_clock`, it counts from the time of the call. With `stores_seed`, the state is the seed of the event.
 struct Reminder(Value);
 
 impl Reminder {

@@ -1,4 +1,5 @@
-//! Kills, power cuts, aborted transactions and failing disks: the sink has the same records as after an undisturbed run.
+//! Kills, power cuts, aborted transactions and failing disks: the sink has the same records as after an undisturbed
+//! run.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -54,7 +55,8 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
         (WindowShape::Sliding { difference_ms: 6 }, EmitSpec::Final, &["in", "silent"]),
     ];
     for (case, (shape, emit, sources)) in cases.into_iter().enumerate() {
-        // While a silent partition holds stream time back, the moment of a release decides whether a record beyond the grace is late.
+        // While a silent partition holds stream time back, the moment of a release decides whether a record beyond the
+        // grace is late.
         let spread_ms = if sources.len() == 1 { 25 } else { 5 };
         let mut results = Vec::new();
         for is_disturbed in [false, true] {

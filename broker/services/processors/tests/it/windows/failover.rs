@@ -1,5 +1,5 @@
-//! Processors in a simulated cluster whose nodes are killed and cut off while records arrive. Each key gets the same outputs, in
-//! the same order, as on a single node without faults.
+//! Processors in a simulated cluster whose nodes are killed and cut off while records arrive. Each key gets the same
+//! outputs, in the same order, as on a single node without faults.
 
 use levada_engine::{Idempotence, ProduceRequest};
 use levada_harness::{Cluster, Node, eventually, pass, request, simulate};
@@ -50,7 +50,8 @@ fn compare(first_seed: u64, spec: &ProcessorSpec, grows: bool) {
     }
 }
 
-/// Returns the outputs by key. A single node gets no faults. With `grows`, the source gets another partition before a fault.
+/// Returns the outputs by key. A single node gets no faults. With `grows`, the source gets another partition before a
+/// fault.
 async fn run(nodes: u32, seed: u64, spec: &ProcessorSpec, grows: bool) -> Vec<String> {
     let cluster = start(nodes, 3).await;
     let mut dice = Dice::new(seed);

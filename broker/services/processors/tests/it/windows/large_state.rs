@@ -1,5 +1,5 @@
-//! A state that is several times the memory limit, and a disk that fails under its file. Not here: which file a start may use
-//! (`starts`).
+//! A state that is several times the memory limit, and a disk that fails under its file. Not here: which file a start
+//! may use (`starts`).
 
 mod starts;
 

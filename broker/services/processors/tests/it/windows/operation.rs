@@ -188,7 +188,8 @@ fn deleting_a_processor_that_works_logs_no_warning() {
     let mut log = Arc::new(tempfile::tempfile().expect("a file"));
     simulate(0, async {
         let subscriber = tracing_subscriber::fmt().with_env_filter("warn,openraft=off").with_writer(log.clone());
-        // With only one subscriber, `tracing` lets the thread that first reaches an event disable it, also the thread of another test.
+        // With only one subscriber, `tracing` lets the thread that first reaches an event disable it, also the thread
+        // of another test.
         let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let _default = tracing::subscriber::set_default(subscriber.finish());
         let broker = Broker::new(3).await;

@@ -1,4 +1,5 @@
-//! Resets and deletions in a simulated cluster, whose node is delayed or killed while another node changes the processor.
+//! Resets and deletions in a simulated cluster, whose node is delayed or killed while another node changes the
+//! processor.
 
 use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 use tokio::task::JoinHandle;

@@ -1,4 +1,5 @@
-//! Sources and sinks with schemas, for all kinds of processors and their dry runs. An order decodes to `{"k":"a","n":1}`.
+//! Sources and sinks with schemas, for all kinds of processors and their dry runs. An order decodes to
+//! `{"k":"a","n":1}`.
 
 use std::collections::BTreeMap;
 

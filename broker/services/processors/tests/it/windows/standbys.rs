@@ -1,5 +1,5 @@
-//! Standbys in a simulated cluster. Unless a test says otherwise, the processor has one task, and each commit adds 1 to each of its
-//! windows.
+//! Standbys in a simulated cluster. Unless a test says otherwise, the processor has one task, and each commit adds 1 to
+//! each of its windows.
 
 use levada_engine::Election;
 use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};

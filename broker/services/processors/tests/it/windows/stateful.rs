@@ -1,5 +1,5 @@
-//! Stateful modules: their records, their state, and changes. Not here: their clocks (`clocks`), what fails (`errors`), and
-//! sorting, shared time and large states (`options`).
+//! Stateful modules: their records, their state, and changes. Not here: their clocks (`clocks`), what fails (`errors`),
+//! and sorting, shared time and large states (`options`).
 //!
 //! The modules are functions that return the JSON of the contract. All tests run in simulated time.
 
@@ -70,7 +70,8 @@ fn follow_instructions(_: &Value, event: &Event<'_>) -> Result<Value, &'static s
     }
 }
 
-/// Counts the records of each key, and emits each count. Its timer is `after_ms` after the last record, and emits `silent`.
+/// Counts the records of each key, and emits each count. Its timer is `after_ms` after the last record, and emits
+/// `silent`.
 #[expect(clippy::unnecessary_wraps, reason = "it is a Handle")]
 fn counter(config: &Value, event: &Event<'_>) -> Result<Value, &'static str> {
     if event.record.is_none() {

@@ -1,5 +1,5 @@
-//! Drops the records whose key or header a query's term excludes, before any step reads their values. So a value that is no JSON gives
-//! a warning only to the viewers of its own key, whether they are routed or not.
+//! Drops the records whose key or header a query's term excludes, before any step reads their values. So a value that
+//! is no JSON gives a warning only to the viewers of its own key, whether they are routed or not.
 
 use levada_engine::EngineHandle;
 use levada_extension::CallBatch;

@@ -1,5 +1,5 @@
-//! Reads the keys of a table that a join looks up: their current rows, or for a stream all their kept versions. Not here: how the keys
-//! are collected (`stages`).
+//! Reads the keys of a table that a join looks up: their current rows, or for a stream all their kept versions. Not
+//! here: how the keys are collected (`stages`).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -137,7 +137,8 @@ impl Sources {
         Ok(Some(Versions { batch, are_behind }))
     }
 
-    /// Whether compaction has removed one of these versions. The version that was replaced first is the first that it can remove.
+    /// Whether compaction has removed one of these versions. The version that was replaced first is the first that it
+    /// can remove.
     async fn has_compacted(&self, reader: &Reader, versions: &CallBatch) -> Result<bool, QueryCause> {
         if !reader.topic.state().config.cleanup.compact {
             return Ok(false);
@@ -149,8 +150,8 @@ impl Sources {
         Ok(stored.batch.record_count() == 0)
     }
 
-    /// The join gets the records of a partition in order. So a version that is behind arrives only at the time of another key's
-    /// record. That has no effect on a key with a single version, which is valid from the start.
+    /// The join gets the records of a partition in order. So a version that is behind arrives only at the time of
+    /// another key's record. That has no effect on a key with a single version, which is valid from the start.
     async fn depend_on_other_keys(
         &self,
         versions: &BTreeMap<PartitionIndex, Versions>,

@@ -1,4 +1,5 @@
-//! What the computation of a live query notes about each source, so that only a change of what it has read starts the next one.
+//! What the computation of a live query notes about each source, so that only a change of what it has read starts the
+//! next one.
 
 use levada_api::RowKindWord;
 use levada_engine::{EngineHandle, StartPosition, Topic};
@@ -109,7 +110,8 @@ impl TimeNotes {
 }
 
 impl Sources {
-    /// Notes records that a part has given, if the query is live. Returns their [ends](levada_processors::MemoryRun::note_ends).
+    /// Notes records that a part has given, if the query is live. Returns their
+    /// [ends](levada_processors::MemoryRun::note_ends).
     pub(in crate::query) async fn note_records(
         &mut self,
         part: usize,

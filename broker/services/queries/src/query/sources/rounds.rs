@@ -1,8 +1,8 @@
 //! The steps of a query's rounds, and the wait for new records between two rounds.
 //!
-//! A round reads up to the ends that it notes when it begins. Before that, it may wait for the *writers*: the processors whose sink
-//! is a source. Not here: the order of these steps ([`RoundClock`](levada_streams::RoundClock)), the end of one partition
-//! (`partition_part`), and the wait itself (`levada_processors`).
+//! A round reads up to the ends that it notes when it begins. Before that, it may wait for the *writers*: the
+//! processors whose sink is a source. Not here: the order of these steps ([`RoundClock`](levada_streams::RoundClock)),
+//! the end of one partition (`partition_part`), and the wait itself (`levada_processors`).
 
 use levada_engine::{FetchError, Isolation, refresh_marks};
 use levada_model::Offset;
@@ -31,8 +31,8 @@ impl Source {
 }
 
 impl Sources {
-    /// Notes how far the next round reads. With `needs_writers` it begins with a wait for the writers, as the first round always does.
-    /// After an error it may be called again.
+    /// Notes how far the next round reads. With `needs_writers` it begins with a wait for the writers, as the first
+    /// round always does. After an error it may be called again.
     pub(in crate::query) async fn begin_round(&mut self, needs_writers: bool) -> Result<(), QueryCause> {
         if self.service.engine.is_closing() {
             return Err(FetchError::Closing.into());
@@ -75,8 +75,8 @@ impl Sources {
 
     fn has_news_in_log(&self, source: usize) -> bool {
         let mut partitions = self.parts.iter().filter(|part| part.source == source).filter_map(Part::partition);
-        // This asks every partition, and does not stop at the first with records: the question also makes a leader on another node
-        // report its end to this one.
+        // This asks every partition, and does not stop at the first with records: the question also makes a leader on
+        // another node report its end to this one.
         let unnoted_offsets: u64 = partitions.clone().map(PartitionPart::unnoted_offsets).sum();
         unnoted_offsets > 0
             || self.sources[source].topic.is_deleted()

@@ -1,4 +1,5 @@
-//! Where a query begins to read each source, and each partition that is added later. Not here: how far it reads (`rounds`).
+//! Where a query begins to read each source, and each partition that is added later. Not here: how far it reads
+//! (`rounds`).
 
 use std::sync::Arc;
 

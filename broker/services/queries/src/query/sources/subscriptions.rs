@@ -1,5 +1,5 @@
-//! The subscriptions of a push query at the [feeds](crate::feed) of its topics. A subscription lets the query skip the records that its `WHERE` excludes,
-//! and gives it the others without a read of the log.
+//! The subscriptions of a push query at the [feeds](crate::feed) of its topics. A subscription lets the query skip the
+//! records that its `WHERE` excludes, and gives it the others without a read of the log.
 
 use levada_api::{ProcessorDocument, RowKindWord};
 use levada_model::{Offset, PartitionIndex};
@@ -10,8 +10,8 @@ use crate::feed::FeedSubscription;
 
 /// Whether a push query may skip the records that a term of one of its stages excludes.
 ///
-/// Such a record of a stream gives no output, and so does not advance stream time either. That of a table gives a tombstone, which
-/// only the state of a table ignores.
+/// Such a record of a stream gives no output, and so does not advance stream time either. That of a table gives a
+/// tombstone, which only the state of a table ignores.
 pub(crate) fn can_route(document: &ProcessorDocument, term: &RoutingTerm) -> bool {
     term.column.row().kind == RowKindWord::Stream || document.table.is_some()
 }
@@ -44,7 +44,8 @@ impl Sources {
         }
     }
 
-    /// Whether the subscription of a source has records that no round has noted. None if the query must watch the log itself.
+    /// Whether the subscription of a source has records that no round has noted. None if the query must watch the log
+    /// itself.
     pub(super) fn has_fed_news(&self, source: usize) -> Option<bool> {
         let mut has_news = None;
         for FedOffsets { part, next, end } in self.fed_offsets(source) {

@@ -1,5 +1,6 @@
-//! `tail:N` in the query of a ticket, which counts only the holder's records. Otherwise the records of other customers would push them
-//! out, and the holder would learn how many these are. Not here: all other start positions (`levada_engine`).
+//! `tail:N` in the query of a ticket, which counts only the holder's records. Otherwise the records of other customers
+//! would push them out, and the holder would learn how many these are. Not here: all other start positions
+//! (`levada_engine`).
 
 use std::sync::Arc;
 

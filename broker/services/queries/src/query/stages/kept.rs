@@ -1,5 +1,6 @@
-//! Lets the aggregate of a live query continue with the groups of its last computation, so that it reads only the new records. Not
-//! here: which plans can do that (`levada_sql::plan::LivePlan`), and the groups themselves (`levada_processors::KeptGroups`).
+//! Lets the aggregate of a live query continue with the groups of its last computation, so that it reads only the new
+//! records. Not here: which plans can do that (`levada_sql::plan::LivePlan`), and the groups themselves
+//! (`levada_processors::KeptGroups`).
 
 use levada_model::{Offset, Timestamp};
 use levada_processors::{KeptGroups, MemoryRun};
@@ -22,8 +23,8 @@ pub(crate) struct KeptAggregate {
 }
 
 impl Stages {
-    /// Gives the aggregate the earlier groups if they are still right, and else new ones. Call it when the round has begun. Returns
-    /// the starts of the partitions.
+    /// Gives the aggregate the earlier groups if they are still right, and else new ones. Call it when the round has
+    /// begun. Returns the starts of the partitions.
     pub(in crate::query) async fn continue_groups(
         &mut self,
         earlier: Option<Box<KeptAggregate>>,

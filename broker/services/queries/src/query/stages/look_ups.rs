@@ -1,5 +1,6 @@
-//! Collects the keys that the joins of a bounded query look up. The driver of each look-up runs first, and its records wait in memory
-//! until the join asks for them. Not here: which joins look up (`levada_sql`), and the reading of the table (`sources`).
+//! Collects the keys that the joins of a bounded query look up. The driver of each look-up runs first, and its records
+//! wait in memory until the join asks for them. Not here: which joins look up (`levada_sql`), and the reading of the
+//! table (`sources`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

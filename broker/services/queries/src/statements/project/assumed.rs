@@ -1,5 +1,5 @@
-//! What the client of a dry run will change itself. The statements need its topics and schemas, and its processors need the topics
-//! of the statements. So only this request can check all of them before the first change.
+//! What the client of a dry run will change itself. The statements need its topics and schemas, and its processors need
+//! the topics of the statements. So only this request can check all of them before the first change.
 
 use std::sync::Arc;
 

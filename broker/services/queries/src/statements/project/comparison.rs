@@ -1,5 +1,5 @@
-//! Decides what happens to each definition. The stored text and the new one are planned by the same planner, each with its own
-//! catalog. So an upgrade is no difference, and a changed view is one for each query that reads the view.
+//! Decides what happens to each definition. The stored text and the new one are planned by the same planner, each with
+//! its own catalog. So an upgrade is no difference, and a changed view is one for each query that reads the view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

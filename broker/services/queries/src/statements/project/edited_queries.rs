@@ -1,5 +1,6 @@
 //! An edit can give a query another name, and an `INSERT` without a name gets one with each new source. The query then
-//! counts as new, and would run beside its earlier definition. Not here: how an `INSERT` finds its name (`definitions`).
+//! counts as new, and would run beside its earlier definition. Not here: how an `INSERT` finds its name
+//! (`definitions`).
 
 use std::collections::BTreeSet;
 

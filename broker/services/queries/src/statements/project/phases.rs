@@ -52,7 +52,8 @@ impl Comparison<'_> {
         changes
     }
 
-    /// Which steps belong to the rebuild. Replaced views, functions and declarations take effect together with its rows.
+    /// Which steps belong to the rebuild. Replaced views, functions and declarations take effect together with its
+    /// rows.
     fn in_rebuild(&self, steps: &[Step]) -> Vec<bool> {
         let has_rebuild = self.has_rebuild(steps);
         let needed =

@@ -81,8 +81,8 @@ impl Comparison<'_> {
         ordered
     }
 
-    /// Completes the changes of the processors in a plan, and returns the updates of results that must be stored before the client
-    /// makes them.
+    /// Completes the changes of the processors in a plan, and returns the updates of results that must be stored before
+    /// the client makes them.
     pub(super) async fn report_processors(&self, plan: &mut SqlPlan) -> Vec<(TopicName, ResultUpdate)> {
         let mut updates = Vec::new();
         for (name, spec) in self.changed_processors() {

@@ -70,7 +70,8 @@ const FORMS: &[(Sort, &str, &[Sort])] = {
     ]
 };
 
-/// A random expression as one text, and with some of its parts as columns. `named` gets these parts, each after its own parts.
+/// A random expression as one text, and with some of its parts as columns. `named` gets these parts, each after its own
+/// parts.
 fn expression(sort: Sort, depth: usize, named: &mut Vec<String>, random: &mut Dice) -> [String; 2] {
     let forms: Vec<_> = FORMS.iter().filter(|form| form.0 == sort && (depth > 0 || form.2.is_empty())).collect();
     let (_, form, operands) = *random.pick(&forms);

@@ -15,10 +15,11 @@ const STREAM_TABLE: &str = "STREAM out AS SELECT l.v AS a, t.v AS b FROM l LEFT 
 const LEFT_WITH_GRACE: &str = "STREAM out AS SELECT l.v AS a, r.v AS b
     FROM l LEFT JOIN r WITHIN 5 MILLISECONDS GRACE PERIOD 2 MILLISECONDS ON l.k = r.k";
 
-/// Runs `CREATE query`, and compares the columns `a` and `b` of its records with `key:a,b@time`, or `key:@time` for a tombstone.
+/// Runs `CREATE query`, and compares the columns `a` and `b` of its records with `key:a,b@time`, or `key:@time` for a
+/// tombstone.
 ///
-/// In the steps, `topic:key=v@time` stores a record, `GO` creates the query, `|` waits until it has no lag, and `+N` lets N
-/// milliseconds pass.
+/// In the steps, `topic:key=v@time` stores a record, `GO` creates the query, `|` waits until it has no lag, and `+N`
+/// lets N milliseconds pass.
 fn check(query: &str, steps: &str, wanted: &str) {
     on_one_node(async |node| {
         node.sql(SOURCES).await;

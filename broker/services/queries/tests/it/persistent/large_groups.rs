@@ -127,7 +127,8 @@ fn the_extremes_of_a_large_table_follow_its_updates_and_deletes_also_after_power
         node.sql(&format!("CREATE TABLE t (id STRING PRIMARY KEY, name STRING); CREATE TABLE e AS {EXTREMES}")).await;
         let mut table = BTreeMap::new();
         for wave in 0..3 {
-            // The first wave fills the table. Later ones change or delete the rows with the smallest and the largest names.
+            // The first wave fills the table. Later ones change or delete the rows with the smallest and the largest
+            // names.
             let mut ids: Vec<usize> = (0..300).collect();
             if wave > 0 {
                 ids.retain(|id| table.contains_key(id));

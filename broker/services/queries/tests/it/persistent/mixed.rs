@@ -1,4 +1,5 @@
-//! Windows and joins over topics whose writers put sorted records out of order: no record is late, and windows still close.
+//! Windows and joins over topics whose writers put sorted records out of order: no record is late, and windows still
+//! close.
 
 use levada_engine::StartPosition;
 use levada_harness::{eventually, me, simulate};

@@ -1,4 +1,5 @@
-//! How long a result says that it lacks records, and at which nodes. Not here: each way to read it (the tests of the program).
+//! How long a result says that it lacks records, and at which nodes. Not here: each way to read it (the tests of the
+//! program).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,5 @@
-//! Rebuilds: what readers get, the confirmations, permissions and quotas, and what a failure leaves. Not here: kills (`seeded`).
+//! Rebuilds: what readers get, the confirmations, permissions and quotas, and what a failure leaves. Not here: kills
+//! (`seeded`).
 
 mod files;
 mod losses;

@@ -1,5 +1,5 @@
-//! State files and standbys under random faults: power cuts inside checkpoints, damaged files, unclean elections, and an upgrade node
-//! by node. After each fault, rows and state equal those of a model.
+//! State files and standbys under random faults: power cuts inside checkpoints, damaged files, unclean elections, and
+//! an upgrade node by node. After each fault, rows and state equal those of a model.
 
 mod workload;
 
@@ -105,8 +105,9 @@ fn standbys_take_over_after_power_cuts_inside_their_own_checkpoints_and_those_of
     assert!(seen.cuts_with_unsynced_pages > 0 && seen.starts_from_a_copy > 2, "{seen:?}");
 }
 
-/// The nodes 3 and 4 have the commits that the election loses. With the first sources, a standby on node 1 has applied them, and runs
-/// all the time. With the second ones, the source loses records too, so the lost commits differ from those that replace them.
+/// The nodes 3 and 4 have the commits that the election loses. With the first sources, a standby on node 1 has applied
+/// them, and runs all the time. With the second ones, the source loses records too, so the lost commits differ from
+/// those that replace them.
 #[test]
 fn after_an_unclean_election_no_standby_and_no_file_brings_lost_commits_back() {
     for (seed, source_replicas) in seeds(2).zip([[4, 1, 2], [4, 3, 2]].into_iter().cycle()) {

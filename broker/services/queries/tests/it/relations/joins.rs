@@ -276,7 +276,8 @@ fn a_join_keeps_only_its_smaller_side_and_a_query_in_an_expression_only_what_dif
     });
 }
 
-/// Each query has a first condition that warns for each pair that it is tested on, so the warning counts the comparisons.
+/// Each query has a first condition that warns for each pair that it is tested on, so the warning counts the
+/// comparisons.
 #[test]
 fn the_usual_joins_compare_only_rows_that_can_be_partners() {
     on_one_node(async |node| {

@@ -44,7 +44,8 @@ fn no_line_comes_because_of_another_customer_and_all_warnings_are_the_fixed_one(
     }
 }
 
-/// The holder's node has no replica of the notes, and is cut off from them while it computes. So it reads them much later than the orders.
+/// The holder's node has no replica of the notes, and is cut off from them while it computes. So it reads them much
+/// later than the orders.
 #[test]
 fn a_row_that_moves_during_a_computation_shows_no_partner_of_its_new_customer() {
     simulate(1, async {

@@ -1,4 +1,5 @@
-//! What the page of one customer writes neither removes the records of another customer from a result, nor warns that customer.
+//! What the page of one customer writes neither removes the records of another customer from a result, nor warns that
+//! customer.
 
 use std::sync::Arc;
 use std::time::Duration;

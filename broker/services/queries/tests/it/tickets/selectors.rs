@@ -1,5 +1,5 @@
-//! The query of a ticket either reveals nothing of the rows that it excludes, or is rejected. In the texts, `$` is a value of the
-//! page. Each `?` is 7, the holder's shop.
+//! The query of a ticket either reveals nothing of the rows that it excludes, or is rejected. In the texts, `$` is a
+//! value of the page. Each `?` is 7, the holder's shop.
 
 mod dashboards;
 mod memberships;

@@ -1,4 +1,5 @@
-//! What pages need of push queries: the order of a top, feeds over lost connections, notice of a stopped writer, and room for all.
+//! What pages need of push queries: the order of a top, feeds over lost connections, notice of a stopped writer, and
+//! room for all.
 
 use levada_api::SqlRequest;
 use levada_harness::{me, produce};

@@ -1,7 +1,8 @@
 //! The window that a zstd stream may use (RFC 8878, section 3.1.1.1).
 //!
-//! A producer that streams does not know the size of its batch, so it declares the whole window of its level: 128 MiB at level
-//! 22, also for one small record. The decoder reserves those addresses, and touches only as many bytes as it unpacks.
+//! A producer that streams does not know the size of its batch, so it declares the whole window of its level: 128 MiB
+//! at level 22, also for one small record. The decoder reserves those addresses, and touches only as many bytes as it
+//! unpacks.
 
 use levada_model::{Compression, limits};
 
@@ -20,7 +21,8 @@ impl BatchBuf {
     }
 }
 
-/// The limit for all frames of a stream. It is large only if the first frame needs that, because readers count it as their memory.
+/// The limit for all frames of a stream. It is large only if the first frame needs that, because readers count it as
+/// their memory.
 pub(super) fn allowed_log(stream: &[u8]) -> u32 {
     let needed = match *stream {
         [0x28, 0xb5, 0x2f, 0xfd, descriptor, window, ..] if descriptor & SINGLE_SEGMENT == 0 => {

@@ -1,7 +1,8 @@
 //! The newest offset of each key, within a given memory.
 //!
-//! A key is known by 128 bits of two hashes (std's SipHash with random keys), so a client that does not know them cannot make
-//! keys collide. The table is cut into shards that grow one by one, so that growing needs little room beside it.
+//! A key is known by 128 bits of two hashes (std's SipHash with random keys), so a client that does not know them
+//! cannot make keys collide. The table is cut into shards that grow one by one, so that growing needs little room
+//! beside it.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -48,8 +49,8 @@ impl OffsetMap {
         }
     }
 
-    /// Notes that a record with this key lies at `offset`, which is beyond all before. False if the map is full and does
-    /// not have the key.
+    /// Notes that a record with this key lies at `offset`, which is beyond all before. False if the map is full and
+    /// does not have the key.
     pub(super) fn note(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
         let shard = self.shard(hash);

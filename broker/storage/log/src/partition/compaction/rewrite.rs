@@ -1,7 +1,7 @@
 //! The long work of a pass: reads the newest offset of each dirty key, then writes what stays of the segments.
 //!
-//! A record is removed if a newer one of its key is known, a tombstone also once its horizon is over, and what was aborted at
-//! once. Not here: which segments a pass reads (`plan`).
+//! A record is removed if a newer one of its key is known, a tombstone also once its horizon is over, and what was
+//! aborted at once. Not here: which segments a pass reads (`plan`).
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -238,8 +238,8 @@ impl Rewrite<'_> {
         }
     }
 
-    /// When the tombstones or the marker of a batch may go, if that makes a pass due. Where the time is over already, they
-    /// stay for a producer or a replica.
+    /// When the tombstones or the marker of a batch may go, if that makes a pass due. Where the time is over already,
+    /// they stay for a producer or a replica.
     fn horizon_ahead(&self, header: &BatchHeader) -> Option<Timestamp> {
         header.delete_horizon().filter(|horizon| *horizon > self.plan.now.earliest)
     }
@@ -312,8 +312,8 @@ impl Aborted {
         Ok(this)
     }
 
-    /// Whether a batch belongs to one of them. A record whose marker is lost fails the pass, unless the loss is accepted:
-    /// its transaction may have been committed.
+    /// Whether a batch belongs to one of them. A record whose marker is lost fails the pass, unless the loss is
+    /// accepted: its transaction may have been committed.
     fn holds(&self, plan: &CompactionPlan, header: &BatchHeader) -> Result<bool, CompactionError> {
         let Some(all) = header.producer_id.and_then(|id| self.by_producer.get(&id)) else { return Ok(false) };
         // Those of one producer lie one after the other.

@@ -1,7 +1,7 @@
 //! How a cleaned segment replaces its sources, and how an opening finishes what a crash cut off.
 //!
-//! The new segment counts from one rename on; its name then has the offsets that it replaces. A source is removed only after
-//! the whole new segment was read. Steps and reasons: `broker/docs/internals/formats/log-directory.md`.
+//! The new segment counts from one rename on; its name then has the offsets that it replaces. A source is removed only
+//! after the whole new segment was read. Steps and reasons: `broker/docs/internals/formats/log-directory.md`.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -65,8 +65,8 @@ fn finish_index(storage: &dyn Storage, dir: &Path, base: Offset) -> Result<(), S
     rename_if_there(storage, &Kind::SwapIndex.path(dir, base), &Kind::Index.path(dir, base))
 }
 
-/// Finishes the swaps that a crash interrupted, and updates the listing. If a new segment is damaged and has fewer records
-/// than its sources, it is removed instead of them.
+/// Finishes the swaps that a crash interrupted, and updates the listing. If a new segment is damaged and has fewer
+/// records than its sources, it is removed instead of them.
 pub(in crate::partition) fn finish_all(
     storage: &dyn Storage,
     dir: &Path,
@@ -109,7 +109,8 @@ pub(in crate::partition) fn finish_all(
     Ok(())
 }
 
-/// Whether the segment of a swap may replace the segments in its range: it is complete, or has lost less than they have.
+/// Whether the segment of a swap may replace the segments in its range: it is complete, or has lost less than they
+/// have.
 pub(in crate::partition) fn may_replace(
     open: impl Fn(&Path) -> io::Result<Arc<dyn File>>,
     dir: &Path,

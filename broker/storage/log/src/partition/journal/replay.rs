@@ -1,4 +1,5 @@
-//! The replay: writes the journal's entries to their segments before any log is opened. It can be repeated after a crash.
+//! The replay: writes the journal's entries to their segments before any log is opened. It can be repeated after a
+//! crash.
 //!
 //! Not here: finding the end of a log, which its recovery does afterwards as after any crash.
 
@@ -49,8 +50,8 @@ pub(super) fn concerns_one_log(error: &OpenError) -> bool {
     }
 }
 
-/// The files in a log's directory, if it has a log. A replay creates none: a part of a log would hide from the cluster that this
-/// replica is lost.
+/// The files in a log's directory, if it has a log. A replay creates none: a part of a log would hide from the cluster
+/// that this replica is lost.
 pub(super) fn find_log(
     storage: &Arc<dyn Storage>,
     host: &dyn JournalHost,
@@ -72,7 +73,8 @@ pub(super) fn restore(state: &State, listing: &Listing, entries: &[&JournalEntry
     let (mut checkpoint_file, checkpoint) =
         if listing.has_checkpoint { CheckpointFile::open(storage, dir)? } else { (CheckpointFile::new(dir), None) };
     identity::check(state, listing, checkpoint.as_ref())?;
-    // A segment before the newest one was synced by its roll. Retention may have removed it, and compaction replaced it.
+    // A segment before the newest one was synced by its roll. Retention may have removed it, and compaction replaced
+    // it.
     let Some(last) = entries.last() else { return Ok(()) };
     let recovery_point = checkpoint.as_ref().map(|checkpoint| checkpoint.recovery_point).unwrap_or_default();
     if listing.segments.last().is_some_and(|newest| *newest > last.base_offset) || last.next_offset <= recovery_point {
@@ -87,7 +89,8 @@ pub(super) fn restore(state: &State, listing: &Listing, entries: &[&JournalEntry
     if listing.segments.last() != Some(&last.base_offset) {
         storage.sync_dir(dir).map_err(StorageError::at("sync", dir))?;
     }
-    // All before an entry was durable, so what is missing there is damage: the recovery must report it, and not cut the log.
+    // All before an entry was durable, so what is missing there is damage: the recovery must report it, and not cut the
+    // log.
     if let Some(checkpoint) = checkpoint {
         checkpoint_file.note(storage, &Checkpoint { recovery_point: last.next_offset, clean: false, ..checkpoint })?;
     }

@@ -1,5 +1,6 @@
-//! Waiting entries: those of a log that a replay could not open or find. They lie in a file of their own, so that the journal can
-//! be emptied and the other logs can work. A log is never changed while it has such a file, so the entries stay true.
+//! Waiting entries: those of a log that a replay could not open or find. They lie in a file of their own, so that the
+//! journal can be emptied and the other logs can work. A log is never changed while it has such a file, so the entries
+//! stay true.
 //!
 //! Not here: writing them to a segment (`replay`).
 
@@ -12,12 +13,14 @@ use super::{Journal, JournalContents, JournalEntry, NEW_FILE, format, replay};
 use crate::partition::recovery;
 use crate::{LogIdentity, OpenError, StorageError, replace_file};
 
-/// A file's name is this and `TOPIC_PARTITION`. It is not in the log's directory, which may be misplaced or closed to the broker.
+/// A file's name is this and `TOPIC_PARTITION`. It is not in the log's directory, which may be misplaced or closed to
+/// the broker.
 const PREFIX: &str = "journal-";
 
 impl Journal {
-    /// Writes the waiting entries of a log to its segment, and removes their file. Call this before each open of a log. If its
-    /// directory has no log, they continue to wait: [drop](Self::drop_waiting) them before the new log is written. Blocks.
+    /// Writes the waiting entries of a log to its segment, and removes their file. Call this before each open of a log.
+    /// If its directory has no log, they continue to wait: [drop](Self::drop_waiting) them before the new log is
+    /// written. Blocks.
     ///
     /// # Errors
     /// When the log cannot be opened or written, or their file is damaged. The log must not be opened then.
@@ -63,7 +66,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Durably stores all entries of one log. A file that it has is from a replay of the same entries that did not finish.
+    /// Durably stores all entries of one log. A file that it has is from a replay of the same entries that did not
+    /// finish.
     pub(super) fn store_waiting(&self, entries: &[&JournalEntry]) -> Result<(), StorageError> {
         let log = entries[0].log;
         let unfinished = self.path.with_file_name(NEW_FILE);

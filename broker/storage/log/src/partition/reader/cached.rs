@@ -15,8 +15,9 @@ const SMALL_BATCH_BYTES: usize = 8 << 10;
 const HEADERS_WINDOW_BYTES: usize = 64 << 10;
 
 impl LogReader {
-    /// What [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if the page cache has it. It never waits for
-    /// the disk. None for all that needs more than one short read: damage, transactions, a second segment, or an error.
+    /// What [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if the page cache has it. It
+    /// never waits for the disk. None for all that needs more than one short read: damage, transactions, a second
+    /// segment, or an error.
     pub fn read_cached(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
         let segments = self.state.segments();
         let end = bound.min(self.state.log_end());
@@ -45,9 +46,9 @@ impl LogReader {
         Some(gathering.chunk)
     }
 
-    /// The headers of consecutive batches below `bound`, from the one that holds `from`. The list ends before a batch that lacks
-    /// records or belongs to a transaction, and where the page cache or the segment ends. It is empty while the log has known damage.
-    /// A batch counts against `max_bytes` with at most 64 KiB.
+    /// The headers of consecutive batches below `bound`, from the one that holds `from`. The list ends before a batch
+    /// that lacks records or belongs to a transaction, and where the page cache or the segment ends. It is empty while
+    /// the log has known damage. A batch counts against `max_bytes` with at most 64 KiB.
     ///
     /// No CRC is computed, so a batch can be damaged, and this read never counts as its check.
     pub fn read_cached_headers(&self, from: Offset, max_bytes: usize, bound: Offset) -> Vec<BatchHeader> {

@@ -1,4 +1,5 @@
-//! The scan of a recovery: reads the segments from the snapshot on, finds where the log ends, and removes what lies beyond.
+//! The scan of a recovery: reads the segments from the snapshot on, finds where the log ends, and removes what lies
+//! beyond.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -50,8 +51,8 @@ impl Tail {
 }
 
 impl Opening<'_> {
-    /// Scans the segments from `scan_from` on; there is one at least. A segment beyond the recovery point stays only if the one
-    /// before it is complete. All that stays is durable afterwards.
+    /// Scans the segments from `scan_from` on; there is one at least. A segment beyond the recovery point stays only if
+    /// the one before it is complete. All that stays is durable afterwards.
     pub(super) fn scan(
         &mut self,
         file: &mut CheckpointFile,
@@ -90,8 +91,8 @@ impl Opening<'_> {
         Ok(tail)
     }
 
-    /// After a kill, neither the name of a segment nor a removal by the last recovery need be durable. Both are durable if the
-    /// newest segment is the checkpoint's active one, and has synced records.
+    /// After a kill, neither the name of a segment nor a removal by the last recovery need be durable. Both are durable
+    /// if the newest segment is the checkpoint's active one, and has synced records.
     fn may_have_unsynced_names(&self) -> bool {
         self.checkpoint.as_ref().is_some_and(|noted| {
             let is_newest = self.listing.segments.last() == Some(&noted.active_base);
@@ -99,8 +100,8 @@ impl Opening<'_> {
         })
     }
 
-    /// Notes the roll to the first of the `later` segments, if it may be unsettled. Without its snapshot, the removal of the segment
-    /// before it would lose sequences and the ends of transactions.
+    /// Notes the roll to the first of the `later` segments, if it may be unsettled. Without its snapshot, the removal
+    /// of the segment before it would lose sequences and the ends of transactions.
     fn pass_roll(&self, later: &[Arc<Segment>], replay: &mut Replay) {
         let offset = later[0].base_offset();
         if self.has_unsynced_rolls() && offset > replay.from && later.len() <= OPEN_SEGMENTS_MAX {
@@ -129,8 +130,8 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Scans a segment that may be the last: below the recovery point around damage, beyond it up to the first byte that is not
-    /// the next batch. The rest is cut off.
+    /// Scans a segment that may be the last: below the recovery point around damage, beyond it up to the first byte
+    /// that is not the next batch. The rest is cut off.
     fn scan_to_end(
         &mut self,
         segment: &Segment,

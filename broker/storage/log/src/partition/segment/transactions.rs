@@ -1,5 +1,5 @@
-//! What one segment knows of transactions: read from its index file, completed by a walk, or built again from what is open
-//! where it begins.
+//! What one segment knows of transactions: read from its index file, completed by a walk, or built again from what is
+//! open where it begins.
 
 use std::io::ErrorKind;
 
@@ -31,8 +31,8 @@ impl Segment {
         Ok(read(aborted.as_ref().expect("loaded above")))
     }
 
-    /// Completes the transactions of the index file by a walk from where they end, or from the start of the segment and what
-    /// is open there.
+    /// Completes the transactions of the index file by a walk from where they end, or from the start of the segment and
+    /// what is open there.
     pub(super) fn complete_aborted(
         &self,
         state: &State,

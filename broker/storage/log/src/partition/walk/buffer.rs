@@ -1,5 +1,5 @@
-//! The memory for one read of a file. A read needs initialised bytes, and to zero a megabyte takes a tenth of a fetch's CPU time.
-//! So the process keeps a few large buffers, and the next read overwrites one.
+//! The memory for one read of a file. A read needs initialised bytes, and to zero a megabyte takes a tenth of a fetch's
+//! CPU time. So the process keeps a few large buffers, and the next read overwrites one.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,8 @@ static KEPT: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 /// A buffer that is kept when its last user drops it.
 struct ReusedBuffer(Vec<u8>);
 
-/// Returns up to `size_bytes`. `read` gets a buffer with any content, and returns how many of its first bytes it has overwritten.
+/// Returns up to `size_bytes`. `read` gets a buffer with any content, and returns how many of its first bytes it has
+/// overwritten.
 pub(super) fn fill<E>(size_bytes: usize, read: impl FnOnce(&mut [u8]) -> Result<usize, E>) -> Result<Bytes, E> {
     if !KEPT_BYTES.contains(&size_bytes) {
         let mut buffer = vec![0; size_bytes];

@@ -1,4 +1,5 @@
-//! Appends: a batch is checked and staged, and all staged batches are written at once. Not here: what is remembered of producers.
+//! Appends: a batch is checked and staged, and all staged batches are written at once. Not here: what is remembered of
+//! producers.
 
 use std::sync::Arc;
 
@@ -14,8 +15,8 @@ use crate::producers::{AppendTimes, Judging, Verdict, is_derived};
 use crate::{Batch, Marker, SequenceCheck, StorageError};
 
 impl PartitionLog {
-    /// The offset and the largest timestamp of the first append with these numbers, if it is remembered. Nothing else is
-    /// checked: a repeat is found even if a new append would be rejected.
+    /// The offset and the largest timestamp of the first append with these numbers, if it is remembered. Nothing else
+    /// is checked: a repeat is found even if a new append would be rejected.
     ///
     /// # Errors
     /// [`AppendError::KeyReused`] if the idempotency key was used with another body.
@@ -27,18 +28,18 @@ impl PartitionLog {
         self.producers.find_repeat(numbers, self.judging(now))
     }
 
-    /// Checks a batch (producer, expected offset), assigns its offset and keeps it for the next [`write`](Self::write). Later
-    /// batches are checked as if it were written. Whether a producer has expired is judged by the earliest time that it may be
-    /// now, and its append is remembered with the latest.
+    /// Checks a batch (producer, expected offset), assigns its offset and keeps it for the next [`write`](Self::write).
+    /// Later batches are checked as if it were written. Whether a producer has expired is judged by the earliest time
+    /// that it may be now, and its append is remembered with the latest.
     ///
     /// # Errors
     /// When it is rejected; the log is as it was.
     ///
     /// # Panics
-    /// When a [`SequenceCheck::Key`] comes without a derived id, a derived id in a transaction, [`SequenceCheck::Assigned`]
-    /// outside of one, a control batch that is not a marker or comes under another check than [`SequenceCheck::Marker`], or a
-    /// batch that [`BatchBuf::check_records`](crate::BatchBuf::check_records) rejects by its header: without a record for each
-    /// offset, or with a delete horizon.
+    /// When a [`SequenceCheck::Key`] comes without a derived id, a derived id in a transaction,
+    /// [`SequenceCheck::Assigned`] outside of one, a control batch that is not a marker or comes under another check
+    /// than [`SequenceCheck::Marker`], or a batch that [`BatchBuf::check_records`](crate::BatchBuf::check_records)
+    /// rejects by its header: without a record for each offset, or with a delete horizon.
     pub fn stage(
         &mut self,
         mut append: Append,
@@ -88,14 +89,14 @@ impl PartitionLog {
         Ok(Appended::Stored(batch))
     }
 
-    /// Keeps a batch for the next [`write`](Self::write) that a leader has stored, as [`LogReader::read_stored`] returns it. Its
-    /// offset and leader epoch stay. The leader has checked its producer: here the batch is never rejected for that, and updates
-    /// the producers' state. Returns the batch as it will be stored: a batch without records that begins before the log's end (a
-    /// compaction covers adjacent batches by one) is stored from there on.
+    /// Keeps a batch for the next [`write`](Self::write) that a leader has stored, as [`LogReader::read_stored`]
+    /// returns it. Its offset and leader epoch stay. The leader has checked its producer: here the batch is never
+    /// rejected for that, and updates the producers' state. Returns the batch as it will be stored: a batch without
+    /// records that begins before the log's end (a compaction covers adjacent batches by one) is stored from there on.
     ///
     /// # Errors
-    /// [`AppendError::OffsetMismatch`] when it does not continue the log, [`AppendError::StaleEpoch`], or when the log accepts
-    /// no writes. The log is as it was.
+    /// [`AppendError::OffsetMismatch`] when it does not continue the log, [`AppendError::StaleEpoch`], or when the log
+    /// accepts no writes. The log is as it was.
     pub fn append_stored(&mut self, batch: Batch, now: Timestamp) -> Result<Batch, AppendError> {
         if let Some(poison) = &self.poison {
             return Err(AppendError::Poisoned(poison.clone()));
@@ -129,7 +130,8 @@ impl PartitionLog {
     }
 
     /// Whether to store batches of so many bytes and offsets in all may sync on the way: at the first write, at a new
-    /// leader epoch, and where a segment is full. A caller that must not wait for the disk checks this before it stages them.
+    /// leader epoch, and where a segment is full. A caller that must not wait for the disk checks this before it stages
+    /// them.
     pub fn may_sync(&self, size_bytes: u64, offsets: u64, leader_epoch: LeaderEpoch) -> bool {
         !self.is_on_disk
             || self.is_epoch_new
@@ -174,8 +176,8 @@ impl PartitionLog {
         self.staged.last_mut().expect("pushed above").batches.push(batch);
     }
 
-    /// Notes the epoch of a batch at `offset`, and returns the one to store it with. An older one than the newest is rejected:
-    /// a leader that does not know of its successor would write in that one's name.
+    /// Notes the epoch of a batch at `offset`, and returns the one to store it with. An older one than the newest is
+    /// rejected: a leader that does not know of its successor would write in that one's name.
     fn begin_epoch(&mut self, epoch: LeaderEpoch, offset: Offset) -> Result<LeaderEpoch, AppendError> {
         let raises = self.state.plants.raise_epochs;
         self.state.with_epochs(|epochs| match epochs.latest().filter(|latest| *latest > epoch) {

@@ -13,8 +13,8 @@ use crate::partition::listing::{Kind, Swap};
 use crate::partition::segment::{Extent, Segment};
 
 impl PartitionLog {
-    /// Whether the active segment has more than `bytes_min`, and more than all sealed segments. After a roll, a pass then reads at
-    /// most twice what was appended since the last one.
+    /// Whether the active segment has more than `bytes_min`, and more than all sealed segments. After a roll, a pass
+    /// then reads at most twice what was appended since the last one.
     pub fn is_outgrown(&self, bytes_min: u64) -> bool {
         self.active.end.position > bytes_min.max(self.reader().size_bytes() / 2)
     }
@@ -35,11 +35,11 @@ impl PartitionLog {
                 .map_or(true, |cleanable| cleanable.is_planned(false))
     }
 
-    /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if nothing
-    /// is due ([`LogReader::compaction_state`](crate::LogReader::compaction_state) returns why), if the log is not to be
-    /// compacted, or while an earlier pass is still there. Rolls the active segment when its first record is older than
-    /// `max_compaction_lag_ms`. `forced` rolls it anyway, and cleans all that may be cleaned, also what is clean; only
-    /// `min_compaction_lag_ms` and `bound` hold. Ages count up to the earliest time that it may be now.
+    /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if
+    /// nothing is due ([`LogReader::compaction_state`](crate::LogReader::compaction_state) returns why), if the log is
+    /// not to be compacted, or while an earlier pass is still there. Rolls the active segment when its first record is
+    /// older than `max_compaction_lag_ms`. `forced` rolls it anyway, and cleans all that may be cleaned, also what is
+    /// clean; only `min_compaction_lag_ms` and `bound` hold. Ages count up to the earliest time that it may be now.
     ///
     /// # Errors
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free

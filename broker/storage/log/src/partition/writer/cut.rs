@@ -1,7 +1,7 @@
 //! The log of a follower that differs from its leader's: cuts its tail, or starts over from the leader's log start.
 //!
-//! Each step is durable before the next. So a crash leaves a log that is longer than it should be, and never one with a hole
-//! or with batches whose leader epoch is forgotten. Not here: where the logs diverge.
+//! Each step is durable before the next. So a crash leaves a log that is longer than it should be, and never one with a
+//! hole or with batches whose leader epoch is forgotten. Not here: where the logs diverge.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::{File, StorageError};
 
 impl PartitionLog {
     /// Removes all batches from `end` on, durably, and forgets what they have changed of producers, transactions and
-    /// leader epochs. Returns the new end: `end`, or the first offset of the batch that holds it, and never an offset below the log
-    /// start. Batches that are staged are written before. A pass of compaction that runs meanwhile cannot be installed. A cut
-    /// below a [`FileRange`](crate::FileRange) needs space for a copy of one segment.
+    /// leader epochs. Returns the new end: `end`, or the first offset of the batch that holds it, and never an offset
+    /// below the log start. Batches that are staged are written before. A pass of compaction that runs meanwhile cannot
+    /// be installed. A cut below a [`FileRange`](crate::FileRange) needs space for a copy of one segment.
     ///
     /// # Errors
-    /// When the file system fails; the log then accepts no more writes, and the next open finds a log that ends at the new end
-    /// or later. When no file descriptor is free ([`StorageError::is_out_of_files`]), nothing was changed.
+    /// When the file system fails; the log then accepts no more writes, and the next open finds a log that ends at the
+    /// new end or later. When no file descriptor is free ([`StorageError::is_out_of_files`]), nothing was changed.
     pub fn truncate_back(&mut self, end: Offset) -> Result<Offset, Arc<StorageError>> {
         self.leave_journal()?;
         self.ready_to_roll()?;
@@ -53,7 +53,8 @@ impl PartitionLog {
         self.snapshot_at(Offset(0))
     }
 
-    /// What a follower needs to copy the log from the batch that holds a committed offset, or from its start if that is later.
+    /// What a follower needs to copy the log from the batch that holds a committed offset, or from its start if that is
+    /// later.
     ///
     /// # Errors
     /// When the file system fails.
@@ -66,11 +67,12 @@ impl PartitionLog {
     }
 
     /// Removes all batches and begins where the log of a leader does. What the leader has from there on follows by
-    /// [`append_stored`](Self::append_stored); then the log start can follow, too ([`truncate_front`](Self::truncate_front)).
+    /// [`append_stored`](Self::append_stored); then the log start can follow, too
+    /// ([`truncate_front`](Self::truncate_front)).
     ///
     /// # Errors
-    /// When the file system fails; the log then accepts no more writes, and the next open finds a log that ends where it did or
-    /// earlier, an empty one that begins at offset 0, or the new one. When no file descriptor is free
+    /// When the file system fails; the log then accepts no more writes, and the next open finds a log that ends where
+    /// it did or earlier, an empty one that begins at offset 0, or the new one. When no file descriptor is free
     /// ([`StorageError::is_out_of_files`]), the log may be empty already.
     pub fn begin_from(&mut self, leader: &LogSnapshot) -> Result<(), Arc<StorageError>> {
         self.truncate_back(Offset(0))?;
@@ -191,7 +193,8 @@ impl PartitionLog {
         self.snapshot = match (self.snapshot, older) {
             (SnapshotAt::Empty(offset) | SnapshotAt::File(offset), _) if offset <= end.offset => self.snapshot,
             (_, Some(older)) => SnapshotAt::File(*older),
-            // Nothing was remembered later, and nothing that is removed has changed that: the log need not be read for it.
+            // Nothing was remembered later, and nothing that is removed has changed that: the log need not be read for
+            // it.
             (SnapshotAt::Empty(_), None) if !self.has_producers_from(end.offset)? => SnapshotAt::Empty(end.offset),
             _ => SnapshotAt::Unknown,
         };

@@ -1,7 +1,8 @@
 //! Which files the writer holds open, and that it never begins what it has no file descriptors for.
 //!
-//! To run out of file descriptors is temporary and no failure of the disk. But in the middle of a roll it would leave the log in
-//! a state that only a restart repairs. So a step opens all that it may need before it changes anything, and fails until then.
+//! To run out of file descriptors is temporary and no failure of the disk. But in the middle of a roll it would leave
+//! the log in a state that only a restart repairs. So a step opens all that it may need before it changes anything, and
+//! fails until then.
 //! Not here: how many files the process may have open.
 
 use std::sync::Arc;
@@ -18,8 +19,9 @@ use crate::{File, StorageError};
 /// index and the directory.
 const ROLL_FILES: usize = OPEN_SEGMENTS_MAX + 3;
 
-/// Open files that only keep descriptors for those that a step opens on its way. They are closed when it begins. Another
-/// thread may then use the descriptors first, which fails only if the whole process has none left at that moment.
+/// Open files that only keep descriptors for those that a step opens on its way. They are closed when it begins.
+/// Another thread may then use the descriptors first, which fails only if the whole process has none left at that
+/// moment.
 pub(super) type Spares = Vec<Arc<dyn File>>;
 
 impl PartitionLog {

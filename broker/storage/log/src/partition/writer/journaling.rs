@@ -9,10 +9,12 @@ use crate::partition::journal::{Journal, NewEntry};
 use crate::{Batch, StorageError};
 
 impl PartitionLog {
-    /// Makes the batches that these logs have just written durable with one sync of the journal. Returns whether it synced.
+    /// Makes the batches that these logs have just written durable with one sync of the journal. Returns whether it
+    /// synced.
     ///
-    /// A log stays as it is if the batches are not all that it lacks, or if the journal cannot take them. So afterwards the caller
-    /// [syncs](Self::sync) each log that is not [durable](Self::is_durable). If the journal has failed, that returns the error.
+    /// A log stays as it is if the batches are not all that it lacks, or if the journal cannot take them. So afterwards
+    /// the caller [syncs](Self::sync) each log that is not [durable](Self::is_durable). If the journal has failed, that
+    /// returns the error.
     pub fn sync_together(journal: &Arc<Journal>, mut logs: Vec<(&mut Self, &[Batch])>) -> bool {
         let (places, entries): (Vec<_>, Vec<_>) = logs
             .iter()
@@ -46,8 +48,8 @@ impl PartitionLog {
         self.state.synced_end() == self.active.end.offset
     }
 
-    /// Makes sure that the journal has no entry of this log, by emptying it if it may have one. Call this before the log's
-    /// directory is removed or moved: a replay would write the entries into the next log there. Blocks.
+    /// Makes sure that the journal has no entry of this log, by emptying it if it may have one. Call this before the
+    /// log's directory is removed or moved: a replay would write the entries into the next log there. Blocks.
     ///
     /// # Errors
     /// As [`Journal::empty`]. The log is as it was.
@@ -59,7 +61,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The entry for the last batches of the log, if they begin where it is durable. A roll among them has synced the first ones.
+    /// The entry for the last batches of the log, if they begin where it is durable. A roll among them has synced the
+    /// first ones.
     fn new_entry<'a>(&'a self, batches: &'a [Batch]) -> Option<NewEntry<'a>> {
         let durable_end = self.state.durable_end();
         let end = self.active.end;

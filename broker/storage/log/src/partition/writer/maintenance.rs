@@ -1,5 +1,5 @@
-//! Maintenance: rolls old segments, forgets old producers, and removes old segments. These go whole, the oldest first, and only
-//! after the log start that removes them is durable.
+//! Maintenance: rolls old segments, forgets old producers, and removes old segments. These go whole, the oldest first,
+//! and only after the log start that removes them is durable.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ const POSTPONED_BYTES_MAX: u64 = 1 << 20;
 const EVICTION_WARNING_PAUSE_MS: i64 = 60 * 60 * 1000;
 
 impl PartitionLog {
-    /// Returns true if the syncs of this maintenance can wait for a later one: the log is durable, and keeps getting a few appends. The
-    /// caller then only applies [retention](Self::retain).
+    /// Returns true if the syncs of this maintenance can wait for a later one: the log is durable, and keeps getting a
+    /// few appends. The caller then only applies [retention](Self::retain).
     pub fn postpone_maintenance(&mut self, now: TimeRange) -> bool {
         let end = self.active.end.offset;
         let is_trickle = end != self.maintained_end && self.unsnapshotted_bytes < POSTPONED_BYTES_MAX;
@@ -33,9 +33,10 @@ impl PartitionLog {
         true
     }
 
-    /// Begins the regular maintenance: rolls an old active segment, forgets expired producers, and after enough appends begins to
-    /// settle the end. The caller then [settles](Self::continue_settling) the log, applies [retention](Self::retain) and closes
-    /// [quiet files](Self::close_quiet_files). Ages count up to the earliest time that it may be now.
+    /// Begins the regular maintenance: rolls an old active segment, forgets expired producers, and after enough appends
+    /// begins to settle the end. The caller then [settles](Self::continue_settling) the log, applies
+    /// [retention](Self::retain) and closes [quiet files](Self::close_quiet_files). Ages count up to the earliest time
+    /// that it may be now.
     ///
     /// # Errors
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
@@ -63,7 +64,8 @@ impl PartitionLog {
         self.active.first_append.is_some_and(|first| now.earliest.0.saturating_sub(first.0) > age_ms)
     }
 
-    /// Removes the settled segments that retention allows, never at or beyond `removable_end`. Needs no space on the disk.
+    /// Removes the settled segments that retention allows, never at or beyond `removable_end`. Needs no space on the
+    /// disk.
     ///
     /// # Errors
     /// As [`begin_maintenance`](Self::begin_maintenance).

@@ -47,9 +47,9 @@ impl PartitionLog {
         self.poison.as_ref().is_some_and(|poison| poison.is_out_of_space())
     }
 
-    /// Recovers a log that is [out of space](Self::is_out_of_space) from its files, as after a restart, so that it accepts
-    /// writes again. Readers continue. Records that were written but not acknowledged may be there. Any other log stays as
-    /// it is. No pass of compaction may run.
+    /// Recovers a log that is [out of space](Self::is_out_of_space) from its files, as after a restart, so that it
+    /// accepts writes again. Readers continue. Records that were written but not acknowledged may be there. Any other
+    /// log stays as it is. No pass of compaction may run.
     ///
     /// # Errors
     /// When the file system fails, or something is missing that readers have seen; the log still rejects writes.
@@ -98,7 +98,8 @@ impl PartitionLog {
         self.unsnapshotted_bytes = recovery.scanned_bytes;
     }
 
-    /// Adds the damage that was known before to what the scan has found: that does not read all. Repaired damage is forgotten.
+    /// Adds the damage that was known before to what the scan has found: that does not read all. Repaired damage is
+    /// forgotten.
     fn confirm_damage(&self, from: Offset, recovery: &mut Recovery) {
         let from = from.max(self.state.log_start());
         let end = self.state.log_end();

@@ -1,8 +1,8 @@
-//! Settling: the writer makes one end of its log durable, with index, snapshot and checkpoint. That keeps the scan after a crash
-//! short.
+//! Settling: the writer makes one end of its log durable, with index, snapshot and checkpoint. That keeps the scan
+//! after a crash short.
 //!
-//! A *settlement* has stages. In each the writer changes files, and hands out their syncs, so it appends while these run. Data is
-//! synced before anything here states that it is. Not here: the bytes of the files.
+//! A *settlement* has stages. In each the writer changes files, and hands out their syncs, so it appends while these
+//! run. Data is synced before anything here states that it is. Not here: the bytes of the files.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -74,8 +74,8 @@ enum Stage {
 }
 
 impl PartitionLog {
-    /// Whether so much was appended since the last snapshot that [`begin_settling`](Self::begin_settling) should be called. Check
-    /// it after the acks were sent.
+    /// Whether so much was appended since the last snapshot that [`begin_settling`](Self::begin_settling) should be
+    /// called. Check it after the acks were sent.
     pub fn is_settle_due(&self) -> bool {
         let due = (self.options.segment_bytes / SNAPSHOTS_PER_SEGMENT).clamp(SNAPSHOT_BYTES_MIN, SNAPSHOT_BYTES_MAX);
         self.unsnapshotted_bytes >= due
@@ -94,8 +94,8 @@ impl PartitionLog {
         self.opening(Self::settle_later)
     }
 
-    /// Continues the settlements of the ends up to `until`, and returns the syncs that they wait for. The caller runs these while
-    /// others append, and calls this again. None when they have ended.
+    /// Continues the settlements of the ends up to `until`, and returns the syncs that they wait for. The caller runs
+    /// these while others append, and calls this again. None when they have ended.
     ///
     /// # Errors
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
@@ -168,7 +168,8 @@ impl PartitionLog {
         self.begin_settlement(Cause::Progress, self.encode_snapshot(self.active.end.offset))
     }
 
-    /// Notes what is true at the end of what is written. `snapshot_bytes` is the producers' state there, if any are remembered.
+    /// Notes what is true at the end of what is written. `snapshot_bytes` is the producers' state there, if any are
+    /// remembered.
     pub(super) fn begin_settlement(
         &mut self,
         cause: Cause,
@@ -214,7 +215,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Waits for the syncs of the oldest settlement, and begins its next stage. It can be repeated if no file descriptor was free.
+    /// Waits for the syncs of the oldest settlement, and begins its next stage. It can be repeated if no file
+    /// descriptor was free.
     fn end_stage(&mut self) -> Result<(), Arc<StorageError>> {
         let Settlement { stage, syncs, .. } = self.oldest_settlement();
         let stage = *stage;
@@ -308,8 +310,8 @@ impl PartitionLog {
         self.settlements.front().is_some_and(|oldest| matches!(oldest.stage, Stage::Checkpoint(_)))
     }
 
-    /// Writes the checkpoint without a sync: it comes after the data's, so it can be stale and never ahead. A settlement that saves
-    /// the checkpoint does this when it ends.
+    /// Writes the checkpoint without a sync: it comes after the data's, so it can be stale and never ahead. A
+    /// settlement that saves the checkpoint does this when it ends.
     pub(super) fn note_recovery_point(&mut self) -> Result<(), StorageError> {
         if self.is_saving_checkpoint() {
             return Ok(());
@@ -318,8 +320,8 @@ impl PartitionLog {
         self.checkpoint.note(&*self.state.storage, &checkpoint)
     }
 
-    /// Removes snapshots that nothing falls back to: neither a recovery, nor a cut of what lies above the high watermark. The
-    /// checkpoint that names the newest must be saved before.
+    /// Removes snapshots that nothing falls back to: neither a recovery, nor a cut of what lies above the high
+    /// watermark. The checkpoint that names the newest must be saved before.
     fn remove_old_snapshots(&mut self) -> Result<(), StorageError> {
         let high_watermark = self.state.high_watermark();
         let (kept, is_committed) = match self.snapshot {

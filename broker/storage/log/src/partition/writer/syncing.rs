@@ -28,8 +28,8 @@ impl PartitionLog {
         self.unless_poisoned(|log| if log.is_synced() { Ok(None) } else { Ok(Some(log.syncs_of_written()?)) })
     }
 
-    /// The second half of [`sync`](Self::sync). It runs the syncs if the caller has not. Batches that were written after
-    /// [`begin_sync`](Self::begin_sync) stay unsynced.
+    /// The second half of [`sync`](Self::sync). It runs the syncs if the caller has not. Batches that were written
+    /// after [`begin_sync`](Self::begin_sync) stay unsynced.
     ///
     /// # Errors
     /// As [`sync`](Self::sync). So the later batches are never synced either.

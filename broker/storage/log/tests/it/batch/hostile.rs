@@ -1,5 +1,5 @@
-//! Bytes that are sent to make a server use too much memory or panic. Memory is counted by thread, so these run beside other
-//! tests; what zstd's C code takes is bounded by its window and not counted here.
+//! Bytes that are sent to make a server use too much memory or panic. Memory is counted by thread, so these run beside
+//! other tests; what zstd's C code takes is bounded by its window and not counted here.
 
 use std::io::Write;
 
@@ -15,8 +15,8 @@ use super::{
 };
 
 const MIB: usize = 1 << 20;
-/// The memory that a codec may use for any input: an LZ4 frame may declare blocks of 4 MiB and that they are linked, and its
-/// reader then keeps three (of which it touches what it fills).
+/// The memory that a codec may use for any input: an LZ4 frame may declare blocks of 4 MiB and that they are linked,
+/// and its reader then keeps three (of which it touches what it fills).
 const CODEC_BYTES_MAX: usize = 13 * MIB;
 
 /// Does all that the broker would do with the bytes. Returns the most bytes that were allocated at a time.

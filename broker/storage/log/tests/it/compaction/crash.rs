@@ -99,8 +99,8 @@ pub(super) fn cut_after(changes: u64) -> (SimStorage, Trace) {
     (disk, trace)
 }
 
-/// After the crash, the log has of each key the newest record that it had, and no removed record is there again or in a wrong
-/// place.
+/// After the crash, the log has of each key the newest record that it had, and no removed record is there again or in a
+/// wrong place.
 pub(super) fn holds(disk: &SimStorage, trace: &Trace) -> Result<(), String> {
     let (log, recovery) = reopen(disk)?;
     if !recovery.damage.is_empty() {

@@ -1,5 +1,5 @@
-//! Damage in a source: below the log start it does not matter, and above it an operator may accept the loss, which leaves
-//! a marked gap.
+//! Damage in a source: below the log start it does not matter, and above it an operator may accept the loss, which
+//! leaves a marked gap.
 
 use levada_log::Damage;
 

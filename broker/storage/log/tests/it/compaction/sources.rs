@@ -1,4 +1,5 @@
-//! What may happen to a pass and its segments meanwhile: damage, a stop, a full disk, retention, readers in their middle.
+//! What may happen to a pass and its segments meanwhile: damage, a stop, a full disk, retention, readers in their
+//! middle.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,5 +1,5 @@
-//! Seeded histories of some logs and their journal against lists of records. The disk stops at every change of a history, and at
-//! a change of the replay after it.
+//! Seeded histories of some logs and their journal against lists of records. The disk stops at every change of a
+//! history, and at a change of the replay after it.
 
 use std::collections::BTreeMap;
 use std::error::Error;

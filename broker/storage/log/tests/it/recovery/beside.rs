@@ -1,4 +1,5 @@
-//! Syncs beside the appends: power cuts across unsynced rolls, between the stages of a settlement, and after syncs that overlap writes.
+//! Syncs beside the appends: power cuts across unsynced rolls, between the stages of a settlement, and after syncs that
+//! overlap writes.
 
 use levada_log::{CrashPlan, Fate, Pending, PlantedFaults, SimStorage};
 use levada_model::{Offset, Timestamp};

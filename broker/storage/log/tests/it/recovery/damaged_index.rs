@@ -1,4 +1,5 @@
-//! Wrong indexes: each entry is changed, and the CRC matches. What is read stays right, since the log proves each entry.
+//! Wrong indexes: each entry is changed, and the CRC matches. What is read stays right, since the log proves each
+//! entry.
 
 use levada_log::{PlantedFaults, SimStorage};
 

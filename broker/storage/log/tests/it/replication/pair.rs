@@ -1,5 +1,5 @@
-//! Two replicas of a partition, and what a leader and a follower do with their logs. What was committed is kept apart, and no
-//! replica may contradict it.
+//! Two replicas of a partition, and what a leader and a follower do with their logs. What was committed is kept apart,
+//! and no replica may contradict it.
 //!
 //! The file is long because each operation changes both the logs and the record of what was committed.
 
@@ -165,8 +165,8 @@ impl Pair {
         self.check()
     }
 
-    /// Appends a batch in the name of the epoch that the follower has led. It accepts the batch if it has not heard of the new
-    /// leader, and must reject it once it has batches of that one.
+    /// Appends a batch in the name of the epoch that the follower has led. It accepts the batch if it has not heard of
+    /// the new leader, and must reject it once it has batches of that one.
     fn append_late(&mut self) -> Result<(), Failure> {
         let Replica { log, led, is_deposed, .. } = &self.replicas[self.follower()];
         let Some(led) = *led else { return Ok(()) };
@@ -415,8 +415,8 @@ impl Pair {
         self.committed.until(high_watermark).last_stable(log.marks().log_start).max(log.marks().log_start)
     }
 
-    /// The first batch from `log_start` on whose transaction has no marker below the high watermark. A log that was begun there
-    /// may not know that the transaction began earlier.
+    /// The first batch from `log_start` on whose transaction has no marker below the high watermark. A log that was
+    /// begun there may not know that the transaction began earlier.
     fn first_undecided(&self, log_start: Offset) -> Option<Offset> {
         let committed = &self.committed;
         let undecided = (0..committed.0.len()).filter(|index| committed.fate(*index) == Fate::Open);

@@ -1,5 +1,5 @@
-//! Compaction with transactions: what was aborted goes and makes nothing else go, and a marker stays for as long as it is
-//! needed (KIP-534).
+//! Compaction with transactions: what was aborted goes and makes nothing else go, and a marker stays for as long as it
+//! is needed (KIP-534).
 
 use levada_log::Batch;
 

@@ -1,5 +1,5 @@
-//! Derived files may be lost, damaged or of an older program, and the results are the same. Damage in the log itself never makes
-//! aborted records readable.
+//! Derived files may be lost, damaged or of an older program, and the results are the same. Damage in the log itself
+//! never makes aborted records readable.
 
 use levada_log::{Batch, CrashPlan, RecordRef};
 
@@ -190,8 +190,8 @@ fn a_snapshot_of_the_version_before_transactions_is_read() {
     drop(log);
     let disk = disk.restart();
     let path = files(&disk, ".snapshot").pop().expect("a snapshot");
-    // The second version adds 9 bytes to a producer without transactions, which end before the CRC; the third adds 20 bytes
-    // after the offset; the fourth adds one more byte to the producer.
+    // The second version adds 9 bytes to a producer without transactions, which end before the CRC; the third adds 20
+    // bytes after the offset; the fourth adds one more byte to the producer.
     let mut old = disk.contents(&path);
     old.drain(14..34);
     old[5] = 1;

@@ -155,8 +155,8 @@ impl History {
         last.map_or(Sequence(0), |last| last.base_sequence.advance(last.last_offset_delta + 1))
     }
 
-    /// What a pass does that knows all keys below `covered`: records that count are never older than one of their key that
-    /// counts. Those that do not count may go or not.
+    /// What a pass does that knows all keys below `covered`: records that count are never older than one of their key
+    /// that counts. Those that do not count may go or not.
     pub(crate) fn strike_out(&mut self, covered: Offset) {
         let fates: Vec<Fate> = (0..self.0.len()).map(|index| self.fate(index)).collect();
         let counting = self.0.iter().zip(&fates).filter(|(_, fate)| **fate == Fate::Counts);
@@ -206,8 +206,8 @@ impl History {
         Ok(())
     }
 
-    /// Committed records are read as they are, both by a reader that looks up each batch and by one that follows the markers as
-    /// Kafka's consumers do.
+    /// Committed records are read as they are, both by a reader that looks up each batch and by one that follows the
+    /// markers as Kafka's consumers do.
     fn is_read(&self, reader: &LogReader, from: Offset, stable: Offset, max_bytes: usize) -> Result<(), String> {
         let mut looked_up = Vec::new();
         let mut followed = Vec::new();

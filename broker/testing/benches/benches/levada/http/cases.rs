@@ -156,8 +156,8 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
     );
 }
 
-/// A hundred JSON records a request: `page-cache` against two bare servers, and `fsync` against `page-cache` and plain writes with
-/// syncs. All take the same turns.
+/// A hundred JSON records a request: `page-cache` against two bare servers, and `fsync` against `page-cache` and plain
+/// writes with syncs. All take the same turns.
 pub(crate) fn json_hundred(setting: &Setting<'_>) {
     let levada = Server::levada(&setting.fresh("levada"));
     let bare = bare::start(&setting.fresh("bare"));

@@ -1,4 +1,5 @@
-//! What an inlet costs: the processor time of a signed delivery, against `/values` with an idempotency key. Each request has a new id.
+//! What an inlet costs: the processor time of a signed delivery, against `/values` with an idempotency key. Each
+//! request has a new id.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! The broker's memory over many bursts of load. `LEVADA_BENCH_BURSTS` (default 2) is their number, and 60 take an hour.
+//! The broker's memory over many bursts of load. `LEVADA_BENCH_BURSTS` (default 2) is their number, and 60 take an
+//! hour.
 
 use std::time::Duration;
 

@@ -129,7 +129,8 @@ impl RequestSource for Idempotent {
     }
 }
 
-/// The least that a transaction needs besides its coordinator: a request for the begin, the records, and a small append for the marker.
+/// The least that a transaction needs besides its coordinator: a request for the begin, the records, and a small append
+/// for the marker.
 struct WithoutCoordinator {
     requests: [Vec<u8>; 3],
     sent: usize,

@@ -7,8 +7,8 @@ use std::process::Command;
 use crate::measuring::broker::Broker;
 use crate::measuring::process::program;
 
-/// Valgrind has too few addresses for the usual pool of module instances. With this limit, the broker takes a small pool, and the
-/// code of modules checks its bounds.
+/// Valgrind has too few addresses for the usual pool of module instances. With this limit, the broker takes a small
+/// pool, and the code of modules checks its bounds.
 const ADDRESSES_BYTES: u64 = 48 << 30;
 
 pub(super) struct CountedBroker {
@@ -22,7 +22,8 @@ impl CountedBroker {
     pub(super) fn start(dir: &Path) -> Self {
         let mut command = Command::new("taskset");
         command.args(["--cpu-list", &first_core(), "prlimit", &format!("--as={ADDRESSES_BYTES}")]);
-        // Valgrind hides some features of the processor. The compiler of modules must see the same ones, so it runs there too.
+        // Valgrind hides some features of the processor. The compiler of modules must see the same ones, so it runs
+        // there too.
         command.args(["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", "--trace-children=yes"]);
         command.arg(format!("--callgrind-out-file={}/callgrind.%p", dir.display())).arg(program().get_program());
         // Valgrind makes all code much slower. A call that missed its limit would run again, and count twice.
@@ -30,7 +31,8 @@ impl CountedBroker {
         Self { broker: Broker::start_program(command, &dir.join("data"), &flags), dir: dir.to_owned() }
     }
 
-    /// The instructions of all the broker's threads while `load` runs, for each of its records. Those of the kernel do not count.
+    /// The instructions of all the broker's threads while `load` runs, for each of its records. Those of the kernel do
+    /// not count.
     pub(super) fn count(&self, records: usize, load: impl FnOnce()) -> u64 {
         self.control("instrumentation on");
         load();

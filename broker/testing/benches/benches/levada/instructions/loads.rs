@@ -1,5 +1,5 @@
-//! The loads whose instructions are counted. Each has orders of 100 bytes in one partition with `fsync`, and one client that sends one
-//! request at a time. So the broker does the same work on a slow machine as on a fast one.
+//! The loads whose instructions are counted. Each has orders of 100 bytes in one partition with `fsync`, and one client
+//! that sends one request at a time. So the broker does the same work on a slow machine as on a fast one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -109,7 +109,8 @@ pub(super) fn sql_join(counted: &CountedBroker) -> u64 {
     count_processor(counted, pairs, || sql::run(broker, &sql::stream_join().create))
 }
 
-/// The example `quake-region`, which reads a field of each record, and replaces the key. For it, each order has a place.
+/// The example `quake-region`, which reads a field of each record, and replaces the key. For it, each order has a
+/// place.
 pub(super) fn rust_module(counted: &CountedBroker) -> u64 {
     let orders = orders::values(0..RECORDS as u64);
     let values: Vec<_> = orders.iter().map(|order| order.replacen('{', r#"{"place":"Skagway, Alaska","#, 1)).collect();
@@ -131,7 +132,8 @@ pub(super) fn script(counted: &CountedBroker) -> u64 {
     count_module(counted, rows)
 }
 
-/// One viewer of `COUNT` and `SUM` for 100 keys. Each request has 100 records, and follows the version for the request before it.
+/// One viewer of `COUNT` and `SUM` for 100 keys. Each request has 100 records, and follows the version for the request
+/// before it.
 pub(super) fn live_query(counted: &CountedBroker) -> u64 {
     let broker = &counted.broker;
     let values = orders::values(0..10_000);
@@ -173,7 +175,8 @@ fn http_produce(counted: &CountedBroker, request_records: usize) -> u64 {
     })
 }
 
-/// The module must have no schema for its config. The check of a schema has a fixed CPU time, which valgrind uses up on a slow machine.
+/// The module must have no schema for its config. The check of a schema has a fixed CPU time, which valgrind uses up on
+/// a slow machine.
 fn transform(counted: &CountedBroker, wasm: &[u8], rows: u64) -> u64 {
     counted.broker.module("m", wasm);
     count_module(counted, rows)

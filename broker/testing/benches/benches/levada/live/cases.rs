@@ -74,7 +74,8 @@ pub(super) fn opening(size: Size) {
     print(&what, &cpu_ms[0], "one customer", &cpu_ms[1]);
 }
 
-/// The last minute is full from the start, so as many records leave it as enter. Both queries send their rows ten times a second.
+/// The last minute is full from the start, so as many records leave it as enter. Both queries send their rows ten times
+/// a second.
 pub(super) fn sliding_count(size: Size) {
     const REQUESTS_A_SECOND: u64 = 100;
     let rate = size.of(10_000);
@@ -130,7 +131,8 @@ fn watch_dashboards(broker: &Broker, shops: Shops, size: Size) -> (f64, Percenti
     ((broker.server.cpu_seconds() - before) / began.elapsed().as_secs_f64(), delays)
 }
 
-/// Sends `rate` requests a second with `batch` hits each. Returns the broker's CPU time in milliseconds, and the pages' new versions.
+/// Sends `rate` requests a second with `batch` hits each. Returns the broker's CPU time in milliseconds, and the pages'
+/// new versions.
 fn write_hits(broker: &Broker, pages: &Pages, shops: Shops, [rate, batch]: [u64; 2], size: Size) -> [f64; 2] {
     pages.seen.take_versions();
     let before = broker.server.cpu_seconds();

@@ -1,5 +1,6 @@
-//! The baseline: PostgreSQL with covering indexes and prepared statements. A pool of connections polls each dashboard once a second, with
-//! one round trip for its five tiles. Like Levada's topics here, it does not wait for the disk. No web server stands before it.
+//! The baseline: PostgreSQL with covering indexes and prepared statements. A pool of connections polls each dashboard
+//! once a second, with one round trip for its five tiles. Like Levada's topics here, it does not wait for the disk. No
+//! web server stands before it.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,8 @@
-//! What both servers get: the records of the shops, the five tiles of a dashboard, and the writes whose delay is measured.
+//! What both servers get: the records of the shops, the five tiles of a dashboard, and the writes whose delay is
+//! measured.
 //!
-//! Hits and orders are numbered, and go to the shops in turn. So the total and the newest order on a page say which writes it shows.
+//! Hits and orders are numbered, and go to the shops in turn. So the total and the newest order on a page say which
+//! writes it shows.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Condvar, Mutex};

@@ -41,8 +41,8 @@ pub(crate) fn connect(broker: &Broker) -> (Runtime, Client) {
     (runtime, Client::new(&format!("http://127.0.0.1:{}", broker.server.port)).expect("a valid address"))
 }
 
-/// Sends the values `{"n":0}`, `{"n":1}` and so on. Returns the start and the duration of each request. A request that is late because
-/// of an earlier response counts from its planned time.
+/// Sends the values `{"n":0}`, `{"n":1}` and so on. Returns the start and the duration of each request. A request that
+/// is late because of an earlier response counts from its planned time.
 pub(crate) async fn produce(client: &Client, topic: &str, count: u64, period: Duration) -> Vec<(Instant, Duration)> {
     let mut ticks = tokio::time::interval(period);
     let mut requests = Vec::new();

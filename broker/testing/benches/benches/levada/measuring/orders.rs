@@ -1,5 +1,5 @@
-//! The input, and the plain loops that processors are compared with. Orders are 100 bytes of JSON and come two a millisecond,
-//! from 10,000 customers in 100 shops.
+//! The input, and the plain loops that processors are compared with. Orders are 100 bytes of JSON and come two a
+//! millisecond, from 10,000 customers in 100 shops.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

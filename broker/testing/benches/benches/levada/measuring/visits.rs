@@ -1,5 +1,5 @@
-//! The input for a large state. A visit is 100 bytes of JSON, and is made from a number. Each number has its own random key of 16
-//! digits, and its own random UUID in the field `user`.
+//! The input for a large state. A visit is 100 bytes of JSON, and is made from a number. Each number has its own random
+//! key of 16 digits, and its own random UUID in the field `user`.
 
 use levada_model::SplitMix;
 

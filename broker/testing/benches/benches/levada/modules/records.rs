@@ -1,4 +1,5 @@
-//! The records of the benches: values of exactly 100 bytes of JSON, of which about half pass the filter of the fixtures.
+//! The records of the benches: values of exactly 100 bytes of JSON, of which about half pass the filter of the
+//! fixtures.
 
 use bytes::Bytes;
 use levada_log::{BatchBuilder, NewBatch};

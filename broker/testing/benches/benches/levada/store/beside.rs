@@ -1,7 +1,8 @@
 //! What uploads and a cold replay cost a producer.
 //!
-//! Two brokers take turns. Both get the same writes: a bulk load, and the single records whose latency is measured. Only one has a
-//! store. It uploads the bulk load and serves a replay. All rates are fixed, so that the cores are not full.
+//! Two brokers take turns. Both get the same writes: a bulk load, and the single records whose latency is measured.
+//! Only one has a store. It uploads the bulk load and serves a replay. All rates are fixed, so that the cores are not
+//! full.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,8 +18,8 @@ use crate::measuring::latency::{Percentiles, connect, print_comparison, produce,
 
 /// The bulk load fills two objects in this time.
 const TURN: Duration = Duration::from_millis(6_500);
-/// The time between two single records, two batches of 100 KiB, and two reads of 1 MiB. The last is no multiple of the others,
-/// because independent clients do not send at the same time.
+/// The time between two single records, two batches of 100 KiB, and two reads of 1 MiB. The last is no multiple of the
+/// others, because independent clients do not send at the same time.
 const RECORD_PERIOD: Duration = Duration::from_millis(4);
 const BULK_PERIOD: Duration = Duration::from_millis(5);
 const READ_PERIOD: Duration = Duration::from_micros(19_700);

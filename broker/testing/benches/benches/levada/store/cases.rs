@@ -1,4 +1,5 @@
-//! The rates of a cold reader and of a table, the memory of each kind of work, and many partitions. Not here: latency (`beside`).
+//! The rates of a cold reader and of a table, the memory of each kind of work, and many partitions. Not here: latency
+//! (`beside`).
 
 use std::thread;
 use std::time::Instant;

@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// From now on, this thread runs only while no usual thread wants its core. That is for work that another machine would do.
+/// From now on, this thread runs only while no usual thread wants its core. That is for work that another machine would
+/// do.
 pub(crate) fn use_idle_cores() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     {
@@ -14,7 +15,8 @@ pub(crate) fn use_idle_cores() {
     }
 }
 
-/// Runs work while no core halts. A virtual core that has halted waits for its host, and these waits would decide a p99.
+/// Runs work while no core halts. A virtual core that has halted waits for its host, and these waits would decide a
+/// p99.
 pub(crate) fn without_halts<T>(work: impl FnOnce() -> T) -> T {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {

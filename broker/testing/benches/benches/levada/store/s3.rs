@@ -1,4 +1,5 @@
-//! An S3 server in memory, with the latency of a real one. It has only the calls that these benches cause, and checks no signature.
+//! An S3 server in memory, with the latency of a real one. It has only the calls that these benches cause, and checks
+//! no signature.
 //!
 //! A real server would take too much of the cores that it shares with the broker. `.ci/store` tests with one.
 

@@ -1,5 +1,5 @@
-//! The measurements. Rates are records for each second of CPU time of the whole broker, so they are rates for one core, and other
-//! work on the machine changes them little.
+//! The measurements. Rates are records for each second of CPU time of the whole broker, so they are rates for one core,
+//! and other work on the machine changes them little.
 
 use std::path::Path;
 use std::thread;

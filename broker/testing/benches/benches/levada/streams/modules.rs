@@ -1,5 +1,5 @@
-//! Stateful modules and aggregators in a processor. `scripts` builds the projects of `levada module new`, so it needs Node.js,
-//! Python and their registries.
+//! Stateful modules and aggregators in a processor. `scripts` builds the projects of `levada module new`, so it needs
+//! Node.js, Python and their registries.
 
 use std::fs;
 use std::path::Path;
@@ -102,7 +102,8 @@ pub(super) fn stateful(setting: &Setting<'_>) {
     print_ratio("rate with one key to that with 10,000", &one, &many);
 }
 
-/// `silence-alert` with a state far beyond memory: records that move the timer of every third key, against the first records of the keys.
+/// `silence-alert` with a state far beyond memory: records that move the timer of every third key, against the first
+/// records of the keys.
 pub(super) fn timers(setting: &Setting<'_>) {
     let [first, moved] = in_turns(&[setting.records * 3 / 10], setting.turns, |keys| move_timers(*keys));
     let [first, moved] = [&first[0], &moved[0]];
@@ -137,7 +138,8 @@ fn move_timers(keys: u64) -> [f64; 2] {
     })
 }
 
-/// `silence-alert` with sorted records, against the same without sorting. Each record waits in the state, also if the input is in order.
+/// `silence-alert` with sorted records, against the same without sorting. Each record waits in the state, also if the
+/// input is in order.
 pub(super) fn sorted(setting: &Setting<'_>) {
     let loaded = Loaded::new(setting);
     loaded.broker.module("silence-alert", levada_examples::example("silence-alert").expect("an example").wasm);

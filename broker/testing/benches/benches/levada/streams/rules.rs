@@ -1,6 +1,7 @@
 //! A module in Rust with 1 MiB of rules from a topic, with and without a change every ten seconds.
 //!
-//! A turn lasts for ten seconds, in which the bench stores the same orders again and again. So both rates include the produce.
+//! A turn lasts for ten seconds, in which the bench stores the same orders again and again. So both rates include the
+//! produce.
 
 use std::time::{Duration, Instant};
 

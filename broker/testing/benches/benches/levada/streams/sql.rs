@@ -1,4 +1,5 @@
-//! SQL over stored records: persistent queries, a bounded query and look-ups. Rates are for each second of the broker's CPU time.
+//! SQL over stored records: persistent queries, a bounded query and look-ups. Rates are for each second of the broker's
+//! CPU time.
 
 use std::collections::HashMap;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! A state that is larger than its memory. The runs are long, so each has one turn. Measurements that are selected together share
-//! their input, and the counts also share their state.
+//! A state that is larger than its memory. The runs are long, so each has one turn. Measurements that are selected
+//! together share their input, and the counts also share their state.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -98,7 +98,8 @@ fn compare_starts(run: Run) -> Run {
     run
 }
 
-/// One group with a value for each record, against a hundredth of the values. The memory is 256 MiB for 10 million values.
+/// One group with a value for each record, against a hundredth of the values. The memory is 256 MiB for 10 million
+/// values.
 fn distinct(input: &Input, values: u64) {
     let limit_bytes = (256 << 20) * values / 10_000_000;
     let few = Input::new(0..values / 100);
@@ -176,7 +177,8 @@ impl Run {
         cost
     }
 
-    /// Counts inputs of equal size up to the first one with a checkpoint, which shows in the written bytes. Returns their mean cost.
+    /// Counts inputs of equal size up to the first one with a checkpoint, which shows in the written bytes. Returns
+    /// their mean cost.
     fn count_to_checkpoint(&mut self, inputs: &mut impl Iterator<Item = Input>, without_file: &Cost) -> Cost {
         let mut costs: Vec<Cost> = Vec::new();
         while costs.last().is_none_or(|last| last.bytes_per_record < 1.5 * without_file.bytes_per_record) {

@@ -1,4 +1,5 @@
-//! What one record a second costs the disk when many queries read it. Each measurement has one of 10,000 records of the setting.
+//! What one record a second costs the disk when many queries read it. Each measurement has one of 10,000 records of the
+//! setting.
 
 use std::path::Path;
 use std::time::Duration;

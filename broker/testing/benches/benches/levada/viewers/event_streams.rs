@@ -65,7 +65,8 @@ fn print(what: &str, sides: &[Turns], unit: &str) {
 }
 
 impl Load {
-    /// For each side, the CPU time for a delivery, the memory for a viewer, and the median delay of a delivery. Each turn has a new server.
+    /// For each side, the CPU time for a delivery, the memory for a viewer, and the median delay of a delivery. Each
+    /// turn has a new server.
     fn compare(&self, turns: u64) -> [Vec<Turns>; 3] {
         let module = nchan::module();
         in_turns(&[Side::Levada, Side::Nchan], turns, |side| {

@@ -1,4 +1,5 @@
-//! The baseline: nginx with Nchan, as one process. Further workers would only add messages between them to its CPU time.
+//! The baseline: nginx with Nchan, as one process. Further workers would only add messages between them to its CPU
+//! time.
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
@@ -15,8 +16,8 @@ pub(super) fn module() -> PathBuf {
     path
 }
 
-/// Starts it with the routes `POST /pub/CHANNEL` and `GET /sub/CHANNEL`. Each event stream gets a ping after so many seconds, as it
-/// gets a heartbeat from Levada.
+/// Starts it with the routes `POST /pub/CHANNEL` and `GET /sub/CHANNEL`. Each event stream gets a ping after so many
+/// seconds, as it gets a heartbeat from Levada.
 #[expect(clippy::disallowed_methods, reason = "nginx reads a file, and does not say when it listens")]
 pub(super) fn start(module: &Path, dir: &Path, ping_seconds: u64) -> Server {
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))

@@ -1,4 +1,5 @@
-//! Viewers of push queries with state, 100 on each WebSocket: what their first rows cost, and how many a node can keep up to date.
+//! Viewers of push queries with state, 100 on each WebSocket: what their first rows cost, and how many a node can keep
+//! up to date.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};

@@ -49,7 +49,8 @@ impl SourceSet {
         Self::of(condition, names).is_some_and(|used| self.includes(used) && used.0.count_ones() > 1)
     }
 
-    /// The same for a condition that gets the names of the source's own columns, which no variable of a lambda may hide.
+    /// The same for a condition that gets the names of the source's own columns, which no variable of a lambda may
+    /// hide.
     pub(super) fn can_filter(self, condition: &Expr, names: &Names<'_>) -> bool {
         let parts = condition.parts();
         let mut variables = parts.iter().flat_map(|part| match &part.kind {

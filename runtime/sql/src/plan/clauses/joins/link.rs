@@ -1,7 +1,7 @@
 //! One join: which equalities are its key, how it runs, and which rows of a table it sees.
 //!
-//! A join follows its inputs if it has a key by which an operator finds the partners of a row. A bounded query can have any other
-//! join too, because it can collect all rows of one side first.
+//! A join follows its inputs if it has a key by which an operator finds the partners of a row. A bounded query can have
+//! any other join too, because it can collect all rows of one side first.
 
 mod calls;
 mod errors;
@@ -74,8 +74,9 @@ struct Pair {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Method {
-    /// An operator gets the records of both sides. With `is_swapped`, the next source is its left side. With `looks_up`, each record
-    /// of a stream gets the row that a stored table had at the record's time. Every other join has the current rows.
+    /// An operator gets the records of both sides. With `is_swapped`, the next source is its left side. With
+    /// `looks_up`, each record of a stream gets the row that a stored table had at the record's time. Every other join
+    /// has the current rows.
     Follows { is_swapped: bool, looks_up: bool },
     /// It collects the rows of one side first.
     Once(JoinKey),
@@ -278,7 +279,8 @@ impl Link {
             .map(|ms| ms.map_or(ENDLESS_MS, |ms| ms.max(0).cast_unsigned().min(ENDLESS_MS)));
         self.clause.within_ms = Some((before_ms, after_ms));
         [self.sides[0].new_time, self.sides[1].new_time] = span.other_times(&self.sides);
-        // An earlier join gives its rows in the order of the later time, so each of the two times is out of order by its span.
+        // An earlier join gives its rows in the order of the later time, so each of the two times is out of order by
+        // its span.
         if self.sides[0].new_time.is_some() && self.sides[0].spread_ms > 0 {
             self.clause.grace_ms.get_or_insert(DISORDER_MS + self.sides[0].spread_ms.min(ENDLESS_MS));
         }
@@ -296,7 +298,8 @@ impl Link {
             }
             Some(referrer) => {
                 let shape = referrer.shape.joined_with_table(is_final, wish);
-                // Even final rows are no stream after this join. Otherwise the wish would decide what a later join sees.
+                // Even final rows are no stream after this join. Otherwise the wish would decide what a later join
+                // sees.
                 if shape.is_table() { shape } else { Shape { kind: Kind::Rows, ..shape } }
             }
             None => Shape { key, ..Shape::of_kind(if is_final { Kind::Growing } else { Kind::Table }) },
@@ -323,8 +326,9 @@ impl Link {
         Ok(KeyPart::new(values, sql_type.ok_or_else(mismatch)?))
     }
 
-    /// The rows keep the keys of the earlier ones, so they are a table only if each of these has at most one partner. They are a
-    /// stream only if both sides are streams, or if they are one in `following`, the same join with an operator.
+    /// The rows keep the keys of the earlier ones, so they are a table only if each of these has at most one partner.
+    /// They are a stream only if both sides are streams, or if they are one in `following`, the same join with an
+    /// operator.
     fn with_once_shape(mut self, following: Option<Self>) -> Self {
         self.can_follow = following.is_some();
         let is_unique = self.tables() == [true, true] && self.sides[1].cover(&self.pairs, 1).is_some();

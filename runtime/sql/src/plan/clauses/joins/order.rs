@@ -1,7 +1,8 @@
 //! The order in which the sources of a `SELECT` are joined.
 //!
-//! A stored query must get the same stages from each release. So a persistent query has the order of its text, if that can run at all.
-//! Otherwise each next source is one that a condition connects with the earlier ones. No order depends on the size of a source.
+//! A stored query must get the same stages from each release. So a persistent query has the order of its text, if that
+//! can run at all. Otherwise each next source is one that a condition connects with the earlier ones. No order depends
+//! on the size of a source.
 
 use levada_api::JoinKindWord;
 
@@ -122,8 +123,8 @@ impl Sources<'_> {
             }
         }
         let all: Vec<_> = all.into_iter().chain(conditions.iter().cloned()).flat_map(without_common_parts).collect();
-        // Stored tables at the start of the text do not decide which rows the joins see. The first other source does, as if the text
-        // began with it: a stream looks up its tables, and any other rows get the current ones.
+        // Stored tables at the start of the text do not decide which rows the joins see. The first other source does,
+        // as if the text began with it: a stream looks up its tables, and any other rows get the current ones.
         let leader = self.sides.iter().position(|side| !side.is_stored_table());
         let Some(leader) = leader.filter(|index| *index > 0 && !self.is_optional(*index)) else {
             return self.connected(0, all);
@@ -188,8 +189,8 @@ impl Sources<'_> {
         source > 0 && self.clauses[source - 1].clause.kind == JoinKindWord::Left
     }
 
-    /// Sources with filters come first, because they drop rows of the others. But the order must not show in the result, and must
-    /// not decide which rows of a table a stream sees.
+    /// Sources with filters come first, because they drop rows of the others. But the order must not show in the
+    /// result, and must not decide which rows of a table a stream sees.
     fn share(&self, source: usize, conditions: &[Expr]) -> Share {
         let has_times = self.sides.iter().any(Side::is_stream) && self.sides.iter().any(Side::is_stored_table);
         if self.names.planner.mode != Mode::Bounded || !self.reader.has_groups || has_times || self.is_optional(source)

@@ -1,4 +1,5 @@
-//! What the conditions of a join say about the times of two partners, as in `b.at BETWEEN a.at AND a.at + INTERVAL '1' HOUR`.
+//! What the conditions of a join say about the times of two partners, as in
+//! `b.at BETWEEN a.at AND a.at + INTERVAL '1' HOUR`.
 
 use super::link::Side;
 use crate::binder::bind;
@@ -96,7 +97,8 @@ impl TimeSpan {
 }
 
 impl Sum {
-    /// It is at least 0 if `small` is below `large`. Times are whole milliseconds, so `gap_ms` is 1 for `<` and 0 for `<=`.
+    /// It is at least 0 if `small` is below `large`. Times are whole milliseconds, so `gap_ms` is 1 for `<` and 0 for
+    /// `<=`.
     fn of_difference((small, sign): (&Expr, i64), large: &Expr, gap_ms: i64) -> Option<Self> {
         let mut sum = Self { ms: -gap_ms, ..Self::default() };
         sum.add(large, 1)?;

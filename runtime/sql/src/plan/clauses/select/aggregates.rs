@@ -55,7 +55,8 @@ impl Select<'_> {
         Ok(rows)
     }
 
-    /// An aggregate with a column for each key and each call that the later relations use. `HAVING` becomes their condition.
+    /// An aggregate with a column for each key and each call that the later relations use. `HAVING` becomes their
+    /// condition.
     pub(super) fn aggregate_parts(&mut self, rows: Relation, wish: Wish) -> Result<Relation, SqlError> {
         self.outputs.check_no_spread()?;
         let conditions = std::mem::take(&mut self.conditions);
@@ -121,7 +122,8 @@ impl Select<'_> {
         }
     }
 
-    /// The values that are the start of its window, and those that are the end. `window_end` of a session is a gap later.
+    /// The values that are the start of its window, and those that are the end. `window_end` of a session is a gap
+    /// later.
     fn bounds(&self, window: &Window) -> [Vec<Expr>; 2] {
         let [mut starts, mut ends] = window_bounds(window.span);
         if self.query.window_time.is_some() {

@@ -1,5 +1,5 @@
-//! The second pass of a `SELECT`: its relations, in the order in which SQL applies the clauses. Not here: the relations of one clause
-//! (the files beside this one).
+//! The second pass of a `SELECT`: its relations, in the order in which SQL applies the clauses. Not here: the relations
+//! of one clause (the files beside this one).
 
 use levada_api::EmitWord;
 use levada_model::Feature;
@@ -32,7 +32,8 @@ const AGGREGATES_IN_ORDER: [&str; 12] = [
     "GROUP_CONCAT",
 ];
 
-/// Is offered each part of an expression before its columns are carried. It returns whether it has dealt with all of that part.
+/// Is offered each part of an expression before its columns are carried. It returns whether it has dealt with all of
+/// that part.
 pub(super) type Carrier<'a> = dyn FnMut(&mut Expr, &mut Outputs) -> Result<bool, SqlError> + 'a;
 
 impl Select<'_> {
@@ -301,8 +302,8 @@ impl Select<'_> {
         first_error(rules)
     }
 
-    /// A stream with `PARTITION BY` must have its key as columns. So must a table with the key of a source or a group, so that a look-up
-    /// finds its rows. Other tables may have a key that only tells their rows apart.
+    /// A stream with `PARTITION BY` must have its key as columns. So must a table with the key of a source or a group,
+    /// so that a look-up finds its rows. Other tables may have a key that only tells their rows apart.
     fn check_key(&self, shape: &Shape, shows_key: bool) -> Result<(), SqlError> {
         let needs_key = !self.partition.is_empty() || (shows_key && shape.is_table() && self.outputs.open.is_empty());
         if needs_key

@@ -1,7 +1,7 @@
 //! A query in `FROM`, and set operations. The outer query first sees its heading, and later says what it wants of it.
 //!
-//! The relation of an inner query has only named columns. For its `*` over undeclared fields, it gets a column for each field that the
-//! outer query names. If that has a `*` too, it also gets the whole JSON object as a column.
+//! The relation of an inner query has only named columns. For its `*` over undeclared fields, it gets a column for each
+//! field that the outer query names. If that has a `*` too, it also gets the whole JSON object as a column.
 
 use std::sync::Arc;
 
@@ -182,7 +182,8 @@ impl Select<'_> {
     }
 }
 
-/// The rows of all operands. They are a table if one of them can change, or if all have keys and the reader needs a table.
+/// The rows of all operands. They are a table if one of them can change, or if all have keys and the reader needs a
+/// table.
 pub(super) fn union(operands: Vec<Relation>, wish: Wish, mode: Mode) -> Relation {
     let kinds = operands.iter().map(|operand| operand.shape.kind);
     let is_table = kinds.clone().any(|kind| kind == Kind::Table)
@@ -224,8 +225,8 @@ fn in_common_types(
     rows.select(Vec::new(), outputs, &names)
 }
 
-/// `EXCEPT` and `INTERSECT`: equal rows of both operands form a group, which counts the rows of each. With `ALL`, equal rows are
-/// numbered first, so that only those with the same number are equal.
+/// `EXCEPT` and `INTERSECT`: equal rows of both operands form a group, which counts the rows of each. With `ALL`, equal
+/// rows are numbered first, so that only those with the same number are equal.
 fn compare(operands: Vec<Relation>, set: &SetOperation, planner: &Planner<'_>) -> Result<Relation, SqlError> {
     if set.is_all && planner.mode != Mode::Bounded {
         return Err(SqlError::invalid(

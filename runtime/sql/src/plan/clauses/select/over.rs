@@ -1,5 +1,5 @@
-//! The relations for `OVER`. A rank whose readers need only its first rows keeps only these. `DISTINCT`, and `ORDER BY` with `LIMIT`
-//! in a query that continues, are such ranks too.
+//! The relations for `OVER`. A rank whose readers need only its first rows keeps only these. `DISTINCT`, and `ORDER BY`
+//! with `LIMIT` in a query that continues, are such ranks too.
 
 use super::Select;
 use super::sources::maximum_of;
@@ -144,8 +144,8 @@ impl Select<'_> {
         }
     }
 
-    /// Gives the values of some calls columns, and replaces each call by a new name. Returns the calls over these columns. `tie` is
-    /// one more value for their order.
+    /// Gives the values of some calls columns, and replaces each call by a new name. Returns the calls over these
+    /// columns. `tie` is one more value for their order.
     fn carry_calls(
         &mut self,
         rows: Relation,
@@ -216,8 +216,8 @@ impl Select<'_> {
         rank(rows, column, call, limit, &self.names)
     }
 
-    /// Of two records of a stored stream that are equal in a descending order, the later one is first. So the newest row of a key
-    /// is its last record, also within one millisecond.
+    /// Of two records of a stored stream that are equal in a descending order, the later one is first. So the newest
+    /// row of a key is its last record, also within one millisecond.
     fn tie(&mut self, call: &OverCall, rows: &Relation) -> Result<Option<SortItem>, SqlError> {
         let has_offsets = matches!(rows.operation, Operation::Scan(_)) && rows.shape.kind.is_stream();
         match call.window.order_by.last() {

@@ -1,4 +1,5 @@
-//! What a `SELECT` reads: the relation of each source, and what the conditions say about it. Not here: how two are joined (`joins`).
+//! What a `SELECT` reads: the relation of each source, and what the conditions say about it. Not here: how two are
+//! joined (`joins`).
 
 use levada_api::JoinKindWord;
 
@@ -241,7 +242,8 @@ impl Select<'_> {
     }
 }
 
-/// A value and a whole number, if a condition fails for all larger ones; and whether it is true for all from 1 to that number.
+/// A value and a whole number, if a condition fails for all larger ones; and whether it is true for all from 1 to that
+/// number.
 pub(super) fn maximum_of(condition: &Expr) -> Option<(&Expr, u64, bool)> {
     use Operator::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
     match &condition.kind {

@@ -1,7 +1,7 @@
 //! Queries in expressions. Each becomes a join that gives the outer rows the columns from which its value is computed.
 //!
-//! A bounded query joins on the conditions of the inner query that use outer columns. A query that continues has only `IN` without
-//! such conditions, which is a join with the table of the different inner rows.
+//! A bounded query joins on the conditions of the inner query that use outer columns. A query that continues has only
+//! `IN` without such conditions, which is a join with the table of the different inner rows.
 
 use levada_api::JoinKindWord;
 
@@ -24,7 +24,8 @@ use crate::syntax::{
 };
 use crate::types::Type;
 
-/// The rows of an inner query, before its conditions with outer columns. Its expressions name the columns of both queries.
+/// The rows of an inner query, before its conditions with outer columns. Its expressions name the columns of both
+/// queries.
 struct Partners {
     rows: Relation,
     conditions: Vec<Expr>,
@@ -37,7 +38,8 @@ struct Partners {
 }
 
 impl Select<'_> {
-    /// The next query to join. Before an aggregation, only those count that the rows of the sources need, unless `anywhere` is set.
+    /// The next query to join. Before an aggregation, only those count that the rows of the sources need, unless
+    /// `anywhere` is set.
     pub(super) fn find_subquery(&self, anywhere: bool) -> Option<&Expr> {
         let mut values: Vec<_> =
             self.conditions.iter().chain(self.groups.iter().flatten()).chain(&self.partition).collect();
@@ -53,7 +55,8 @@ impl Select<'_> {
         })
     }
 
-    /// For a query in an expression. In SQL, an aggregate of only outer columns turns the outer query into an aggregation.
+    /// For a query in an expression. In SQL, an aggregate of only outer columns turns the outer query into an
+    /// aggregation.
     pub(in crate::plan) fn check_own_aggregates(&self) -> Result<(), SqlError> {
         let calls = self.results().into_iter().flat_map(Expr::parts).filter(|part| self.names.is_aggregate_call(part));
         for call in calls {
@@ -121,7 +124,8 @@ impl Select<'_> {
         let tested = subquery.operands.len() - inner.outer_columns().len();
         let (tested, outer) = subquery.operands.split_at(tested);
         let mut partners = inner.into_partners(subquery.kind, outer, prefix)?;
-        // A query that continues has a table here if a later member can change a result. So a later join sees the current rows.
+        // A query that continues has a table here if a later member can change a result. So a later join sees the
+        // current rows.
         if subquery.kind == SubqueryKind::In
             && outer.is_empty()
             && rows.shape.kind.is_stream()
@@ -167,7 +171,8 @@ impl Select<'_> {
         Ok((joined, value))
     }
 
-    /// `tested operator ANY (SELECT value …)` with aggregates of the value. Only the smallest and the largest one can decide.
+    /// `tested operator ANY (SELECT value …)` with aggregates of the value. Only the smallest and the largest one can
+    /// decide.
     fn compare_with_any(&self, tested: &Expr, operator: Operator, value: &Expr) -> Result<Expr, SqlError> {
         let span = tested.span;
         let mut value = value.clone();
@@ -411,7 +416,8 @@ impl Select<'_> {
         Ok((rows, value.map_err(|error| error.at(span))?))
     }
 
-    /// A table with one row that says whether the only column of the members has a NULL. Without members, it has no row.
+    /// A table with one row that says whether the only column of the members has a NULL. Without members, it has no
+    /// row.
     fn has_null(&self, members: Relation, prefix: &str) -> Result<Relation, SqlError> {
         let name = format!("{prefix} null");
         let span = self.query.span;

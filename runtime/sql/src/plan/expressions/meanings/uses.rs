@@ -1,5 +1,6 @@
-//! The places where a meaning decides the result, and what the planner writes there. Each change that gives another result than
-//! the releases before feature level 15 is noted, so that a stored query of such a release can say so (`review`).
+//! The places where a meaning decides the result, and what the planner writes there. Each change that gives another
+//! result than the releases before feature level 15 is noted, so that a stored query of such a release can say so
+//! (`review`).
 
 use super::{Meaning, Operand, Walk, lacks_zone, operands};
 use crate::calendar::DAY_MS;
@@ -15,7 +16,8 @@ use crate::types::Type;
 pub(super) enum Need {
     /// As a number it gives a wrong result.
     Result,
-    /// As a number it gives the usual result in most cases. A query that continues an older one keeps the number, and so its state.
+    /// As a number it gives the usual result in most cases. A query that continues an older one keeps the number, and
+    /// so its state.
     Type,
 }
 
@@ -33,7 +35,8 @@ impl Walk<'_> {
         }
     }
 
-    /// A part of a time or of an interval, such as `DAY`. Some functions also take the difference of two numbers as an interval.
+    /// A part of a time or of an interval, such as `DAY`. Some functions also take the difference of two numbers as an
+    /// interval.
     pub(super) fn take_part(&self, part: &str, value: &mut Operand<'_>, takes_differences: bool) -> Option<Meaning> {
         let is_difference = matches!(value.meaning, Some(Meaning::Difference(_))) && takes_differences;
         let is_length = value.is_length() || is_difference;

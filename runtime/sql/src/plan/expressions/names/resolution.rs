@@ -176,8 +176,8 @@ impl Names<'_> {
         }
     }
 
-    /// For a name that is no declared column. `owners` has the sources of which it can be a field. If their last records lack it,
-    /// it can be an alias or a column of the outer query. If only one has it, the others are removed.
+    /// For a name that is no declared column. `owners` has the sources of which it can be a field. If their last
+    /// records lack it, it can be an alias or a column of the outer query. If only one has it, the others are removed.
     fn instead_of_field(&mut self, name: &Name, owners: &mut Vec<usize>) -> Result<Option<Expr>, SqlError> {
         let has_field = |source: &NamedSource| source.has_sampled(name, self.planner);
         let possible: Vec<_> =

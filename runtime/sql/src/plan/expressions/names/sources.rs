@@ -202,8 +202,9 @@ impl NamedSource {
     }
 }
 
-/// The topics without declared columns in which a statement could mean a field or something else by one name. The planner needs the
-/// fields of their last records in [`Settings::sampled_fields`](crate::plan::Settings::sampled_fields).
+/// The topics without declared columns in which a statement could mean a field or something else by one name. The
+/// planner needs the fields of their last records in
+/// [`Settings::sampled_fields`](crate::plan::Settings::sampled_fields).
 pub(in crate::plan) fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<String> {
     let queries = statement.query().map(Query::all_queries).unwrap_or_default();
     let is_doubtful = |part: &&Expr| {

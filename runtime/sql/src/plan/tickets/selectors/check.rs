@@ -80,11 +80,12 @@ impl Selection<'_> {
         }
     }
 
-    /// Whether a side of a join is a table that all customers have in common, and of which the other side only finds some rows.
+    /// Whether a side of a join is a table that all customers have in common, and of which the other side only finds
+    /// some rows.
     pub(super) fn looks_up(&self, rows: &Relation, side: usize, needed: Strength) -> bool {
         let finds_rows = match &rows.operation {
-            // Two topics have no common order. So a row that moves to another customer would get that customer's new partners for a
-            // moment, unless it names its partner itself.
+            // Two topics have no common order. So a row that moves to another customer would get that customer's new
+            // partners for a moment, unless it names its partner itself.
             Operation::Join(join) => {
                 let is_named = join.on[1 - side].is_some() || self.planner.mode == Mode::Bounded;
                 join.on[side].is_none() && is_named && !keeps_unmatched(join.kind, side)

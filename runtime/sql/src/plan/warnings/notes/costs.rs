@@ -1,4 +1,5 @@
-//! The warnings about a persistent query in which one record writes many. Its result is right, and its key must stay as it is.
+//! The warnings about a persistent query in which one record writes many. Its result is right, and its key must stay as
+//! it is.
 
 use crate::plan::expressions::trees;
 use crate::plan::relations::relation::{Operation, Relation};
@@ -20,7 +21,8 @@ pub(super) fn warnings(result: &Relation) -> Vec<String> {
     top.into_iter().chain(join).collect()
 }
 
-/// The limit of a top whose rows move, and whose rank is none of the `shown` columns. Without a list, all columns are shown.
+/// The limit of a top whose rows move, and whose rank is none of the `shown` columns. Without a list, all columns are
+/// shown.
 fn hidden_positions(relation: &Relation, shown: Option<&[&str]>) -> Option<u64> {
     match &relation.operation {
         Operation::Rank((column, call), top)
@@ -44,7 +46,8 @@ fn hidden_positions(relation: &Relation, shown: Option<&[&str]>) -> Option<u64> 
     }
 }
 
-/// If it is a join that keeps the records of a stream, and follows the changes of an aggregate of that stream: the stream's name.
+/// If it is a join that keeps the records of a stream, and follows the changes of an aggregate of that stream: the
+/// stream's name.
 fn joined_with_own_aggregate(relation: &Relation) -> Option<&str> {
     let (Operation::Join(join), [left, right]) = (&relation.operation, &relation.inputs[..]) else { return None };
     if join.reads_table != [true, true] {

@@ -1,4 +1,5 @@
-//! The models of a processor's id, whose transactions add reserved partitions without a record. `LEVADA_SOAK` makes them larger.
+//! The models of a processor's id, whose transactions add reserved partitions without a record. `LEVADA_SOAK` makes
+//! them larger.
 
 use levada_coordinator::TransactionOutcome::Commit;
 use levada_soak::is_soak;

@@ -6,7 +6,8 @@
 //! 4. Exactly the outputs of confirmed transactions are stored, each once. So is each dead letter.
 //! 5. With order by key, a record is delivered only after the earlier ones of its key have finished.
 //!
-//! A step of the broker lies between its request and its response. Each check assumes the moment that is best for the broker.
+//! A step of the broker lies between its request and its response. Each check assumes the moment that is best for the
+//! broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! One idempotent producer for each kind of topic. It is the only one there, so its record number N must be at offset N.
+//! One idempotent producer for each kind of topic. It is the only one there, so its record number N must be at offset
+//! N.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -81,8 +81,8 @@ async fn a_transaction_with_many_partitions_lists_the_first_ones_and_their_count
     commit(&engine, transaction).await;
 }
 
-/// A producer adds offsets of a group to its transaction and dies. A new producer with another transactional id does not abort
-/// that transaction, so its time-out must.
+/// A producer adds offsets of a group to its transaction and dies. A new producer with another transactional id does
+/// not abort that transaction, so its time-out must.
 #[tokio::test]
 async fn a_group_gets_its_last_stable_offset_soon_after_a_producer_died_with_its_offsets() {
     let (bench, _) = Bench::sim();

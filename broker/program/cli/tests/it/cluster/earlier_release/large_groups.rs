@@ -1,4 +1,5 @@
-//! The queries of release 4c4060a5 continue with accumulators that are almost as large as that release allows, and pass its limit.
+//! The queries of release 4c4060a5 continue with accumulators that are almost as large as that release allows, and pass
+//! its limit.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -14,7 +15,8 @@ const MINUTE_MS: i64 = 60_000;
 /// Less than the state.
 const MEMORY: &str = "--streams-memory-bytes=4194304";
 
-/// Only the state of the queries has the old records: the visitors 0 to 599 at 10:05, and 400 to 999 at 10:35, and the players 0 to 999.
+/// Only the state of the queries has the old records: the visitors 0 to 599 at 10:05, and 400 to 999 at 10:35, and the
+/// players 0 to 999.
 #[test]
 fn large_accumulators_become_entries_and_grow_beyond_the_old_limit() {
     let nodes = unpack("node-4c4060a5");

@@ -128,7 +128,8 @@ async fn continue_the_queries(ada: &User<'_>) {
     }
 }
 
-/// The topic has lost its first two records. The release gave `size` JSON text, and nulled all of the row with a wrong `total`.
+/// The topic has lost its first two records. The release gave `size` JSON text, and nulled all of the row with a wrong
+/// `total`.
 fn continue_the_table(user: &User<'_>) {
     user.pipe("produce orders", r#"{"id":"6","total":"much","size":"S","_deleted":true}"#).ok();
     let columns = ["id", "total", "size", "_deleted"];

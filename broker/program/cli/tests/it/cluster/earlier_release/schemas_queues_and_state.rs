@@ -1,4 +1,5 @@
-//! The cluster of release 358f7954 keeps its schemas, its queues with their webhook, and the state of its processors, also in a backup.
+//! The cluster of release 358f7954 keeps its schemas, its queues with their webhook, and the state of its processors,
+//! also in a backup.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use levada_access::ScramMechanism;
@@ -36,7 +37,8 @@ async fn the_cluster_opens_with_all_its_data_and_continues() {
     continue_the_processors(server).await;
 }
 
-/// Only node 1 has a state file. After a kill of all nodes, another node may lead first, and that one reads the whole change log.
+/// Only node 1 has a state file. After a kill of all nodes, another node may lead first, and that one reads the whole
+/// change log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_starts_from_the_state_file() {
     for _ in 0..STARTS_MAX {

@@ -1,4 +1,5 @@
-//! The cluster of release b1eb6096 keeps its views, tickets, rules, sorted records and replies, and the verdicts of its JSON Schemas.
+//! The cluster of release b1eb6096 keeps its views, tickets, rules, sorted records and replies, and the verdicts of its
+//! JSON Schemas.
 
 use serde_json::json;
 

@@ -25,7 +25,8 @@ const FORM: &str = "application/x-www-form-urlencoded";
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
 pub(super) struct ReadingParams {
-    /// `json` (an array is one value), `array` (an array gives its elements), `csv`, `text`, `form` (an HTML form as one object) or `whole` (the body is one value); by default the Content-Type decides
+    /// `json` (an array is one value), `array` (an array gives its elements), `csv`, `text`, `form` (an HTML form as
+    /// one object) or `whole` (the body is one value); by default the Content-Type decides
     format: Option<String>,
     /// A JSON pointer to the array with the values, like `/batch`. `*` is each element of an array on the way
     values_pointer: Option<String>,
@@ -38,7 +39,8 @@ pub(super) struct ReadingParams {
     time_pointer: Option<String>,
     /// The unit of a time that is a number: `s`, `ms`, `us` or `ns`
     time_unit: Option<String>,
-    /// The encoding of the text, like `windows-1252`; by default the `charset` of the Content-Type, or else UTF-8 or UTF-16
+    /// The encoding of the text, like `windows-1252`; by default the `charset` of the Content-Type, or else UTF-8 or
+    /// UTF-16
     encoding: Option<String>,
     /// CSV: the character between the fields, or `tab`; by default it is detected
     delimiter: Option<String>,
@@ -141,7 +143,8 @@ impl Reading {
         Ok(Self { options, media: format.is_none().then_some(media), event_type, opens_forms: false, fault })
     }
 
-    /// Reads the data of a binary CloudEvent as `/raw` does, and adds their type to `headers`. A JSON object is one value anyway.
+    /// Reads the data of a binary CloudEvent as `/raw` does, and adds their type to `headers`. A JSON object is one
+    /// value anyway.
     pub(super) fn keep_event_whole(&mut self, body: &[u8], headers: &mut Vec<Header>) {
         let Some(media) = self.event_type.take() else { return };
         if self.options.format == Format::Array && body.unmarked().trim_ascii_start().starts_with(b"{") {
@@ -180,7 +183,8 @@ impl Reading {
         self.options.csv.schema = schema;
     }
 
-    /// The remedy if this body cannot be read, and may be a form, or a file that has lost its line breaks. JSON needs none.
+    /// The remedy if this body cannot be read, and may be a form, or a file that has lost its line breaks. JSON needs
+    /// none.
     pub(super) fn hint(&self, body: &Bytes) -> Option<&'static str> {
         if body.is_empty() || memchr::memchr2(b'\r', b'\n', body).is_some() {
             None

@@ -40,7 +40,8 @@ struct ProxyHeader {
     value: Option<Box<RawValue>>,
 }
 
-/// A key or a value. Without any field about a schema, and without a `type`, it has the latest schema of the topic's subject.
+/// A key or a value. Without any field about a schema, and without a `type`, it has the latest schema of the topic's
+/// subject.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct ProxyPart {

@@ -101,8 +101,8 @@ fn offsets_in(frame: &Outgoing) -> (Vec<(u64, bool)>, usize) {
 fn a_batch_that_cannot_be_decoded_is_an_error_without_credit_and_is_never_passed() {
     let mut fetched = fetched(&[Section { lost: 0, sizes: vec![1] }, Section { lost: 0, sizes: vec![1] }]);
     let mut broken = fetched.batches[1].bytes().to_vec();
-    // The batch says that its records are compressed with gzip, which is false; the checksum is right. A faulty producer library may
-    // store such a batch.
+    // The batch says that its records are compressed with gzip, which is false; the checksum is right. A faulty
+    // producer library may store such a batch.
     broken[22] |= 1;
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &broken[21..]);
     broken[17..21].copy_from_slice(&u32::try_from(crc).expect("32 bits").to_be_bytes());

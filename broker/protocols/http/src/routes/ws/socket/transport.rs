@@ -1,7 +1,8 @@
 //! The connection below the WebSocket library.
 //!
-//! It counts the bytes that are read: the library joins the frames of a message itself, and does not report a message that has not
-//! ended. And it has the queue of all bytes to send. The library would copy each frame, so it adds only control frames.
+//! It counts the bytes that are read: the library joins the frames of a message itself, and does not report a message
+//! that has not ended. And it has the queue of all bytes to send. The library would copy each frame, so it adds only
+//! control frames.
 
 use std::io;
 use std::pin::Pin;

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Starts on a disk, and checks that all windows have this count. Returns whether the task has read its whole change log.
+/// Starts on a disk, and checks that all windows have this count. Returns whether the task has read its whole change
+/// log.
 async fn reads_whole_log(broker: &Broker, disk: SimStorage, count: usize) -> bool {
     let broker = broker.start_on(disk, LIMIT_BYTES);
     check_state(&broker, count).await;

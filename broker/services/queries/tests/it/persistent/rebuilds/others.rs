@@ -1,4 +1,5 @@
-//! A rebuild and what is no part of it: retention, other writers, other statements, and queries that it leaves out or ends.
+//! A rebuild and what is no part of it: retention, other writers, other statements, and queries that it leaves out or
+//! ends.
 
 use levada_access::{Grant, Pattern, Subject};
 use levada_fake_host::module;

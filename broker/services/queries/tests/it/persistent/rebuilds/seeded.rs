@@ -1,5 +1,5 @@
-//! Random pipelines change under writes, and the controller is killed in each step of a rebuild. Afterwards SQL, a live page and a
-//! consumer's copy of each table equal those of a new broker.
+//! Random pipelines change under writes, and the controller is killed in each step of a rebuild. Afterwards SQL, a live
+//! page and a consumer's copy of each table equal those of a new broker.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use super::*;
 use crate::live::Page;
 
-/// The step in which each change is killed. The last change has no kill, so that the pages of a single node see one too.
+/// The step in which each change is killed. The last change has no kill, so that the pages of a single node see one
+/// too.
 const STEPS: [Option<RebuildPhase>; 4] =
     [Some(RebuildPhase::Building), Some(RebuildPhase::Overtaking), Some(RebuildPhase::Copying), None];
 

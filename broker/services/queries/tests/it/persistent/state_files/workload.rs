@@ -101,7 +101,8 @@ pub(super) async fn check(node: &Node) {
     assert_eq!(current(&results(node, "teams").await), teams);
 }
 
-/// All rows of a query. The wait for their number is needed after an unclean election, which takes reported positions back.
+/// All rows of a query. The wait for their number is needed after an unclean election, which takes reported positions
+/// back.
 async fn rows(node: &Node, query: &str, count: usize) -> Vec<Value> {
     let wait = Wait::simulated();
     while results(node, query).await.len() < count {

@@ -137,7 +137,8 @@ impl Link {
         Relation { shape: self.shape.clone(), ..joined }
     }
 
-    /// Returns the conditions that must follow the join. In an outer join, a partner that fails them becomes NULL instead.
+    /// Returns the conditions that must follow the join. In an outer join, a partner that fails them becomes NULL
+    /// instead.
     pub(in crate::plan::clauses::joins) fn finish(
         &self,
         rows: Relation,
