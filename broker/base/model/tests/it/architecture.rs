@@ -5,6 +5,7 @@ mod layers;
 mod markdown;
 mod module_order;
 mod pages;
+mod plain_code;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -556,7 +556,10 @@ fn wrong_uses(order: &Order, parent: &str, files: &[(impl AsRef<Path>, String)])
         find_paths(tokens(text), &module, &mut paths);
         for path in paths {
             let is_inside = path.iter().zip(order.parent).all(|(name, parent)| name == parent);
-            let Some(name) = path.get(order.parent.len()).filter(|_| is_inside) else { continue };
+            if !is_inside {
+                continue;
+            }
+            let Some(name) = path.get(order.parent.len()) else { continue };
             let used = reexports.get(name).unwrap_or(name);
             let is_external = reexports.contains_key(name) && place(used).is_none();
             // What is neither a module nor a re-export belongs to the parent, which is above all modules.
