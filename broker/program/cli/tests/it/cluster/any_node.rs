@@ -15,6 +15,7 @@ async fn cursors_long_polls_event_streams_websockets_and_groups_work_at_every_no
     for node in 1..=3 {
         let events = nodes.spawn(node, &format!("consume t --follow --from={cursor}"));
         let mut socket = Socket::open(nodes.address(node)).await;
+        assert_eq!(socket.receive("welcome").await["node"], node);
         socket.send(json!({ "type": "subscribe", "id": 1, "topics": ["t"], "cursor": cursor })).await;
         socket.receive("subscribed").await;
         socket.send(json!({ "type": "credit", "id": 1, "records": 10 })).await;

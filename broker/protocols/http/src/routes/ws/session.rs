@@ -19,7 +19,7 @@ use levada_model::limits::{
     ANSWER_BYTES_FREE, WS_ANSWER_BYTES_MAX, WS_ERRORS_IN_A_ROW_MAX, WS_INFLIGHT_BYTES_MAX, WS_INFLIGHT_PRODUCES_MAX,
     WS_MESSAGE_TIMEOUT_MS, WS_SUBSCRIPTIONS_MAX,
 };
-use levada_model::{Denied, NodeId, Principal};
+use levada_model::{Denied, Principal};
 use levada_threads::{CpuWork, run_for};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -42,8 +42,6 @@ use crate::routes::throttle::Throttle;
 use crate::state::{AppState, WsTimes};
 
 const SERVER: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
-/// This node, until there are several.
-const NODE: NodeId = NodeId(1);
 /// How often times are checked: so many times in the shortest of them.
 const CHECKS: u32 = 4;
 /// How long the peer may take to read the reason of a close, unless it is a slow reader.
@@ -130,7 +128,7 @@ impl Session {
     /// Serves the socket until it ends.
     pub(super) async fn run(mut self, phase: watch::Receiver<Phase>) {
         let limits = self.limits.clone();
-        self.respond(&ServerFrame::Welcome { server: SERVER, node: NODE.0, limits });
+        self.respond(&ServerFrame::Welcome { server: SERVER, node: self.engine.node_id().0, limits });
         let mut aborting = phase.clone();
         let end = tokio::select! {
             end = self.serve(phase) => end,
