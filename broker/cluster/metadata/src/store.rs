@@ -56,10 +56,7 @@ pub enum StoreChange {
         id: BackupId,
     },
     /// Reports that a backup is stored.
-    FinishBackup {
-        store: StoreId,
-        backup: FinishedBackup,
-    },
+    FinishBackup { store: StoreId, backup: FinishedBackup },
     /// Forgets the backups and deletions before an own backup, unless the store is taken over.
     ForgetBefore {
         /// The oldest backup that is kept.

@@ -18,10 +18,7 @@ pub enum AssignmentError {
     },
     /// The partition is not in the input.
     #[error("member {member} got {}, which does not exist", show(partition))]
-    Unknown {
-        member: MemberId,
-        partition: TopicPartition,
-    },
+    Unknown { member: MemberId, partition: TopicPartition },
     /// The topic is not in the input, for assignments that use indexes.
     #[error("member {member} got partitions of topic {place}; there are {topics} topics")]
     UnknownTopic {
@@ -33,10 +30,7 @@ pub enum AssignmentError {
     },
     /// The member does not subscribe to the topic.
     #[error("member {member} got {}, but does not subscribe to its topic", show(partition))]
-    NotSubscribed {
-        member: MemberId,
-        partition: TopicPartition,
-    },
+    NotSubscribed { member: MemberId, partition: TopicPartition },
     /// The partition is assigned twice.
     #[error("{} was assigned to member {first} and to member {second}", show(partition))]
     Twice {
@@ -47,9 +41,7 @@ pub enum AssignmentError {
     },
     /// A subscribed partition is not assigned.
     #[error("{} was not assigned", show(partition))]
-    Missing {
-        partition: TopicPartition,
-    },
+    Missing { partition: TopicPartition },
 }
 
 /// Reads and checks an assignment that identifies topics by their indexes in the input. It has a list for each member.

@@ -4,7 +4,7 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use levada_api::{ChangeGrants, Grant, OperationWord, PatternWord, PresetGrant, PresetWord, ResourceWord};
 use levada_client::Client;
-use serde_json::{Value, from_value, json};
+use serde_json::{from_value, json};
 
 use super::{explain, explain_missing_token, subject};
 use crate::failure::Usage;
