@@ -55,8 +55,8 @@ pub(super) async fn redrive(
 
 /// Accept that a result counts redriven records twice
 ///
-/// A redrive marks the topic that gets a record twice, and the stored results that count it. Their readers are warned.
-/// This removes that flaw of one topic. No row changes.
+/// A redrive leaves a flaw in the topic that gets a record twice, and in the stored results that count it. Their
+/// readers are warned. This removes the flaw from one topic. No row changes.
 #[utoipa::path(post, path = "/v1/topics/{topic}/accept-repeats", operation_id = "accept_repeats", tag = "Topics",
     params(("topic" = String, Path, description = "The topic of the result, or the one with both copies")),
     responses(
