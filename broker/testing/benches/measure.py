@@ -64,17 +64,25 @@ def measure(program: Path, command: str, folder: Path) -> list[Row]:
     result = folder / digest(command.encode())
     print(f"{time.strftime('%X')} {command} >{result}", file=sys.stderr, flush=True)
     if not result.exists():
-        # The bytes of the last bench must not slow the disk.
-        os.sync()
-        # Only the page sets the options of the benches.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVADA_BENCH_")}
-        output = subprocess.check_output(["bash", "-c", command], cwd=ROOT, env={**environment, "LEVADA_PROGRAM": str(program)})
-        result.write_bytes(output)
-    text = LONG_NUMBER.sub(lambda number: f"{float(f'{float(number[0]):.3g}'):,.0f}", result.read_text())
-    table = TABLE.fullmatch(text)
-    if not table:
+        result.write_text(run_bench(program, command))
+    rows = read_table(LONG_NUMBER.sub(lambda number: f"{float(f'{float(number[0]):.3g}'):,.0f}", result.read_text()))
+    if rows is None:
         sys.exit(f"{result}: expected one table and nothing else: mend the bench, delete this file, and run again with --resume")
-    return to_rows(table["rows"])
+    return rows
+
+
+def run_bench(program: Path, command: str) -> str:
+    # The bytes of the last bench must not slow the disk.
+    os.sync()
+    # Only the command sets the options of the benches.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVADA_BENCH_")}
+    return subprocess.check_output(["bash", "-c", command], cwd=ROOT, env={**environment, "LEVADA_PROGRAM": str(program)}, text=True)
+
+
+def read_table(output: str) -> list[Row] | None:
+    """None if the output of a bench is not one table."""
+    table = TABLE.fullmatch(output)
+    return to_rows(table["rows"]) if table else None
 
 
 def renew_rows(page: Path, measured: list[Row]) -> tuple[str, list[Row]]:
