@@ -1,7 +1,7 @@
 //! A mirror as the metadata store it, and what protects its tables. Not here: the meaning of its document
 //! (`levada_mirrors`), and its position and descriptions, which are in its commit records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_access::Secret;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::{Applied, Command, Image, Refusal};
+use crate::{Applied, Command, Flaw, Image, ProcessorSpec, Refusal, ResultUpdate};
 
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const MESSAGE_BYTES: &str = "max.message.bytes";
@@ -119,7 +119,8 @@ pub enum MirrorChange {
     NoteLoss,
     /// Notes that a copy of all tables has committed, which began after this history.
     Copied(MirrorHistory),
-    /// Deletes the mirror and its internal topic. Its tables stay, as ordinary ones.
+    /// Deletes the mirror and its internal topic. Its tables stay, as ordinary ones. The results of the streams
+    /// that look up their rows get [`Flaw::MirrorLookUps`].
     Delete,
 }
 
@@ -164,6 +165,31 @@ impl Image {
     /// The mirror that has a table of this name.
     pub fn mirror_of(&self, table: &TopicName) -> Option<(&MirrorName, &Arc<MirrorImage>)> {
         self.mirrors.iter().find(|(_, mirror)| mirror.tables.contains_key(table))
+    }
+
+    /// The mirrored tables from which processors make a topic, or the topic itself if it is one.
+    pub fn mirrored_origins<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        is_mirrored: &dyn Fn(&TopicName) -> bool,
+    ) -> Vec<&'a TopicName> {
+        let mut origins = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut open = vec![topic];
+        while let Some(topic) = open.pop() {
+            if is_mirrored(topic) {
+                origins.push(topic);
+                continue;
+            }
+            let sources = self.writers_of(topic).flat_map(|writer| &self.processors[writer].spec.sources);
+            open.extend(sources.map(|source| &source.topic).filter(|source| seen.insert(*source)));
+        }
+        origins
+    }
+
+    /// Whether a stream looks up rows in a processor that come from such a table.
+    pub fn looks_up_mirrored(&self, spec: &ProcessorSpec, is_mirrored: &dyn Fn(&TopicName) -> bool) -> bool {
+        spec.looked_up_topics().iter().any(|table| !self.mirrored_origins(table, is_mirrored).is_empty())
     }
 
     /// Checks that a topic accepts the records of anything but a mirror.
@@ -230,6 +256,7 @@ impl Image {
             MirrorChange::Copied(history) => mirror.copied_after = history.clone(),
             MirrorChange::Delete => {
                 self.apply(&Command::DeleteTopic { name: TopicName::of_mirror(name) })?;
+                self.mark_look_ups(&|table| mirror.tables.contains_key(table));
                 self.mirrors.remove(name);
                 return Ok(Applied::Done);
             }
@@ -247,6 +274,7 @@ impl Image {
         let name = name.clone();
         let mut mirror = MirrorImage::clone(mirror);
         mirror.tables.remove(table);
+        self.mark_look_ups(&|other| other == table);
         self.mirrors.insert(name, Arc::new(mirror));
         Ok(())
     }
@@ -275,6 +303,20 @@ impl Image {
             }
         }
         Ok(())
+    }
+
+    /// Stores what only the mirror of these tables has shown so far: which results may lack their rows.
+    fn mark_look_ups(&mut self, is_released: &dyn Fn(&TopicName) -> bool) {
+        let mut results = Vec::new();
+        for processor in self.processors.values() {
+            if self.looks_up_mirrored(&processor.spec, is_released) {
+                let last = processor.spec.sql.query.as_ref().and_then(|query| self.processors.get(query.name()));
+                results.extend(last.unwrap_or(processor).spec.sinks().cloned());
+            }
+        }
+        for result in &results {
+            self.mark_result(result, &ResultUpdate::Add(Flaw::MirrorLookUps));
+        }
     }
 
     fn new_mirror(&self, name: &MirrorName, spec: &Arc<MirrorSpec>) -> Result<MirrorImage, Refusal> {

@@ -69,6 +69,8 @@ pub enum Flaw {
     CountedTwice,
     /// Its topic was deleted and created again while its query existed.
     NewTopic,
+    /// A stream has looked up rows in a table that is no longer mirrored.
+    MirrorLookUps,
 }
 
 /// A change of a [`ResultImage`].
@@ -108,6 +110,7 @@ impl ResultUpdate {
             Self::Add(Flaw::CountedTwice) | Self::Remove(Flaw::CountedTwice) | Self::Redriven | Self::Repeated(_) => {
                 Feature::RedriveFlaws
             }
+            Self::Add(Flaw::MirrorLookUps) | Self::Remove(Flaw::MirrorLookUps) => Feature::Mirrors,
             _ => Feature::ResultFlaws,
         }
     }
@@ -130,9 +133,14 @@ impl SourceStart {
 }
 
 impl Flaw {
+    /// The cause and the remedy of [`Self::MirrorLookUps`], which also hold while the mirror exists.
+    pub const MIRROR_ADVICE: &str = "a stream looks up rows of a mirror, so a record that came before its row has the \
+        older row or none: create the result again with CREATE MATERIALIZED VIEW, or with FOR CURRENT ROWS after the \
+        table";
+
     /// Whether its cause is in the sources, so that a rebuild of the result does not remove it.
     pub fn is_of_sources(&self) -> bool {
-        matches!(self, Self::LacksRecords | Self::CountedTwice)
+        matches!(self, Self::LacksRecords | Self::CountedTwice | Self::MirrorLookUps)
     }
 
     /// Whether each row is right for the definition that has made it.
@@ -149,11 +157,15 @@ impl Flaw {
             Self::MissingColumn(_) => "has rows without a column",
             Self::LacksRecords | Self::NewTopic => "lacks records",
             Self::CountedTwice => "may count records twice",
+            Self::MirrorLookUps => "may be wrong",
         }
     }
 
     /// The cause, and the remedy for the stream or table of this name.
     pub fn advice(&self, result: &TopicName) -> String {
+        if *self == Self::MirrorLookUps {
+            return self.to_string();
+        }
         if *self == Self::CountedTwice {
             return format!("{self}; to accept that, run levada dlq accept {result}");
         }
@@ -183,6 +195,7 @@ impl Display for Flaw {
             Self::CountedTwice => f.write_str(
                 "a redrive has stored them in its source a second time, and a rebuild reads both copies too",
             ),
+            Self::MirrorLookUps => f.write_str(Self::MIRROR_ADVICE),
         }
     }
 }
@@ -266,7 +279,9 @@ impl Image {
             ResultUpdate::Repeated(ends) => result.repeated_ends.clone_from(ends),
             ResultUpdate::Rebuilt { lacks_records } => {
                 let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
-                result = ResultImage { rebuilds: result.rebuilds + 1, ..ResultImage::default() };
+                // The rows of the table keep their times, so the same join gives the same result again.
+                let flaws = result.flaws.take(&Flaw::MirrorLookUps).into_iter().collect();
+                result = ResultImage { flaws, rebuilds: result.rebuilds + 1, ..ResultImage::default() };
                 if counts_twice {
                     result.flaws.insert(Flaw::CountedTwice);
                 }

@@ -139,6 +139,20 @@ impl ProcessorSpec {
         row.is_some_and(|row| serde_json::from_str::<Value>(row).is_ok_and(|row| row["kind"] == "table"))
     }
 
+    /// The topics of the table in which its stream looks up rows, if it is such a join.
+    pub(crate) fn looked_up_topics(&self) -> Vec<TopicName> {
+        let Some(OperatorKind::Join { text, .. }) = self.operator.as_ref().map(|operator| &operator.kind) else {
+            return Vec::new();
+        };
+        let join: Value = serde_json::from_str(text).unwrap_or_default();
+        let right = &join["right"];
+        if join["left"]["row"]["kind"] == "table" || right["row"]["kind"] != "table" {
+            return Vec::new();
+        }
+        let inputs = right["inputs"].as_array().into_iter().flatten();
+        inputs.chain([right]).filter_map(|input| TopicName::new(input["topic"].as_str()?).ok()).collect()
+    }
+
     /// Whether any of its parts is SQL.
     pub fn has_sql(&self) -> bool {
         !self.sql.is_unused()
@@ -151,6 +165,13 @@ impl Image {
     /// Whether a processor is a materialized view.
     pub fn is_view(&self, name: &ProcessorName) -> bool {
         self.processors.get(name).is_some_and(|processor| processor.spec.view().is_some())
+    }
+
+    /// The persistent queries, by name.
+    pub fn queries(&self) -> impl Iterator<Item = &QuerySpec> {
+        let processors = self.processors.iter();
+        processors
+            .filter_map(|(name, processor)| processor.spec.sql.query.as_ref().filter(|query| query.name() == name))
     }
 
     /// The query of which a processor is a stage, also if only its state was kept.

@@ -9,6 +9,7 @@
 //! calls are in `tests/it`.
 
 // What a processor is.
+mod catalog;
 mod definition;
 mod document;
 mod error;
@@ -52,6 +53,10 @@ mod service;
 #[cfg(test)]
 mod tests;
 
+pub use catalog::{
+    CatalogEntry, Dependency, StoredView, declared_by, dependants, is_same_definition, may_have_views,
+    stored_declaration,
+};
 pub use changes::flaws::{flaw_warnings, statement_updates};
 pub use changes::plans::{gives_same_rows, is_same_plan};
 pub use changes::sources::{has_had_records, shortened_warnings};

@@ -24,14 +24,14 @@ const MERGED_LOGS_MAX: usize = 64;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum LogName {
-    Module(VersionName),
+    Module(ModuleVersionName),
     Processor(ProcessorName),
 }
 
 /// A version of a module.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub(crate) enum VersionName {
+pub(crate) enum ModuleVersionName {
     Named(ModuleName, ModuleDigest),
     /// The form that older nodes know.
     Unnamed(ModuleDigest),
@@ -54,7 +54,7 @@ impl PeerCall for ReadLog {
 
 /// Reads a node's statistics of a version; none if it is not loaded there.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ReadModuleStats(VersionName);
+pub(crate) struct ReadModuleStats(ModuleVersionName);
 
 impl PeerCall for ReadModuleStats {
     const NAME: &'static str = "module-stats";
@@ -122,7 +122,7 @@ impl NodeReports {
     }
 
     /// The statistics of a version on the nodes that answer.
-    pub(crate) async fn module_stats(&self, version: VersionName) -> ModuleStats {
+    pub(crate) async fn module_stats(&self, version: ModuleVersionName) -> ModuleStats {
         let call = ReadModuleStats(self.for_all_nodes(version));
         let others = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         let others = others.into_iter().filter_map(|(_, stats)| stats.ok()?);
@@ -133,19 +133,19 @@ impl NodeReports {
         self.loaded(version).map(|version| version.stats())
     }
 
-    fn for_all_nodes(&self, version: VersionName) -> VersionName {
+    fn for_all_nodes(&self, version: ModuleVersionName) -> ModuleVersionName {
         match version {
-            VersionName::Named(_, digest) if !self.engine.image().nodes.has(Feature::NamedModuleReports) => {
-                VersionName::Unnamed(digest)
+            ModuleVersionName::Named(_, digest) if !self.engine.image().nodes.has(Feature::NamedModuleReports) => {
+                ModuleVersionName::Unnamed(digest)
             }
             version => version,
         }
     }
 
-    fn loaded(&self, version: &VersionName) -> Option<Arc<dyn ModuleVersion>> {
+    fn loaded(&self, version: &ModuleVersionName) -> Option<Arc<dyn ModuleVersion>> {
         match version {
-            VersionName::Named(name, digest) => self.engine.loaded_version(Some(name), *digest),
-            VersionName::Unnamed(digest) => self.engine.loaded_version(None, *digest),
+            ModuleVersionName::Named(name, digest) => self.engine.loaded_version(Some(name), *digest),
+            ModuleVersionName::Unnamed(digest) => self.engine.loaded_version(None, *digest),
         }
     }
 

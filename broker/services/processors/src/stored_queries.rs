@@ -12,6 +12,8 @@ use levada_sql::plan::{
 };
 use levada_sql::syntax::differs_only_by_case;
 
+use crate::catalog::{CatalogEntry, stored_declaration};
+
 /// The longest chain of stored queries through which a meaning is followed. Each of them adds a planner to the stack.
 const CHAIN_MAX: usize = 8;
 
@@ -79,13 +81,11 @@ impl<'a> WholeCatalog<'a> {
 
 impl Catalog for WholeCatalog<'_> {
     fn declaration(&self, name: &str) -> Option<Declaration> {
-        serde_json::from_str(self.image.declarations.get(&TopicName::new(name).ok()?)?).ok()
+        stored_declaration(self.image, &TopicName::new(name).ok()?)
     }
 
     fn view(&self, name: &str) -> Option<String> {
-        let view: serde_json::Value =
-            serde_json::from_str(self.image.declarations.get(&TopicName::new(name).ok()?)?).ok()?;
-        if view["is_view"] == true { view["statement"].as_str().map(str::to_owned) } else { None }
+        Some(CatalogEntry::find(self.image, &TopicName::new(name).ok()?)?.into_view()?.statement)
     }
 
     fn earlier_meanings(&self, name: &str) -> ColumnMeanings {
@@ -118,7 +118,7 @@ impl Catalog for WholeCatalog<'_> {
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {
-        serde_json::from_str(self.image.functions.get(&ModuleName::new(name).ok()?)?).ok()
+        CatalogEntry::find_function(self.image, &ModuleName::new(name).ok()?)?.into_function()
     }
 
     fn function_names(&self) -> Vec<String> {

@@ -2,6 +2,9 @@
 //!
 //! What the principal may not describe is absent. A declaration is also visible through its topic or module, so that
 //! the permission to read a topic is enough to query the streams over it.
+//!
+//! A statement that names an unreadable entry fails: without the entry, the name could mean a topic or be free. Not
+//! here: the stored forms, and the queries that depend on an entry (`levada_processors`).
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -13,25 +16,15 @@ use levada_model::{
     DecodedSchemas, Feature, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource,
     SchemaId, SchemaType, Subject, TopicConfig, TopicName,
 };
+use levada_processors::{CatalogEntry, StoredView};
 use levada_sql::plan::{
     self, Declaration, FunctionDeclaration, NamedSchema, ObjectKind, Plan, SchemaFacts, Settings, TopicFacts,
 };
-use levada_sql::syntax::{Statement, differs_only_by_case, have_same_body};
-use serde_json::{Value, json};
+use levada_sql::syntax::{Statement, differs_only_by_case};
+use levada_sql::{Span, SqlError};
 
 use crate::error::QueryCause;
 use crate::shapes::{fine_times, type_of};
-
-/// The end of the JSON text of each view. So a statement tells views from streams and tables without parsing them.
-const VIEW_END: &str = r#","is_view":true}"#;
-
-/// A view, as the metadata store it among the streams and tables.
-pub(crate) struct View {
-    /// The sources and views that its query named when it was created, also through other views.
-    pub(crate) reads: Vec<String>,
-    /// Its `CREATE VIEW`.
-    pub(crate) statement: String,
-}
 
 /// A plan, and the metadata with which it was made.
 pub(crate) struct Planned {
@@ -50,6 +43,8 @@ pub(crate) struct Catalog<'a> {
     pub(crate) image: &'a Image,
     /// The first topic that the planner asked for, and that the principal may not see.
     hidden: OnceCell<TopicName>,
+    /// The first entry that the planner asked for, and that this node cannot read.
+    unreadable: OnceCell<String>,
     /// The names of the streams, tables, views and functions that the planner asked for, in lower case.
     used_names: RefCell<BTreeSet<String>>,
 }
@@ -77,7 +72,11 @@ pub(crate) fn plan_with(
     settings: &Settings<'_>,
 ) -> Result<Planned, QueryCause> {
     let catalog = Catalog::new(engine, who, image);
-    match plan::plan(statement, &catalog, settings) {
+    let planned = plan::plan(statement, &catalog, settings);
+    if let Some(name) = catalog.unreadable.get() {
+        return Err(SqlError::invalid(statement.span, describe_unreadable(name)).into());
+    }
+    match planned {
         Ok(plan) => Ok(Planned {
             used_names: catalog.used_names.take(),
             is_sampled: !settings.sampled_fields.is_empty(),
@@ -93,17 +92,19 @@ pub(crate) fn plan_with(
     }
 }
 
-/// The stream or table of this name, whoever may see it.
-pub(crate) fn stored_declaration(image: &Image, name: &TopicName) -> Option<Declaration> {
-    serde_json::from_str(image.declarations.get(name)?).ok()
-}
-
 /// What has this name, whoever may see it.
-pub(crate) fn stored_kind(image: &Image, name: &TopicName) -> Option<ObjectKind> {
-    if image.declarations.get(name)?.ends_with(VIEW_END) {
-        return Some(ObjectKind::View);
+///
+/// # Errors
+/// If that entry is unreadable.
+pub(crate) fn stored_kind(image: &Image, name: &TopicName, span: Span) -> Result<Option<ObjectKind>, SqlError> {
+    match CatalogEntry::find(image, name) {
+        None => Ok(None),
+        Some(CatalogEntry::Declaration(declaration)) => Ok(Some(kind_of(image, &declaration))),
+        Some(CatalogEntry::View(_)) => Ok(Some(ObjectKind::View)),
+        Some(CatalogEntry::Function(_) | CatalogEntry::Unreadable) => {
+            Err(SqlError::invalid(span, describe_unreadable(name.as_str())))
+        }
     }
-    stored_declaration(image, name).map(|declaration| kind_of(image, &declaration))
 }
 
 /// A materialized view whose query has ended is a table.
@@ -121,58 +122,49 @@ fn is_materialized(image: &Image, name: &str) -> bool {
     ProcessorName::new(name).is_ok_and(|name| image.is_view(&name))
 }
 
-/// Whether two stored texts of a stream, a table, a view or a function mean the same, whoever has stored them.
-pub(crate) fn is_same_definition(one: &str, other: &str) -> bool {
-    if let (Some(one), Some(other)) = (View::from_json(one), View::from_json(other)) {
-        return have_same_body(&one.statement, &other.statement);
-    }
-    let [one, other] = [one, other].map(|text| {
-        let declaration = serde_json::from_str::<Declaration>(text).ok();
-        (declaration, serde_json::from_str::<FunctionDeclaration>(text).ok())
-    });
-    one == other
-}
-
-pub(crate) fn has_views(image: &Image) -> bool {
-    image.declarations.values().any(|text| text.ends_with(VIEW_END))
-}
-
-impl View {
-    pub(crate) fn to_json(&self) -> String {
-        format!(r#"{{"reads":{},"statement":{}{VIEW_END}"#, json!(self.reads), json!(self.statement))
-    }
-
-    fn from_json(text: &str) -> Option<Self> {
-        let view: Value = serde_json::from_str(text).ok()?;
-        let reads = view["reads"].as_array()?.iter().filter_map(Value::as_str).map(str::to_owned);
-        Some(Self { reads: reads.collect(), statement: view["statement"].as_str()?.to_owned() })
-    }
+fn describe_unreadable(name: &str) -> String {
+    format!("this node cannot read the definition of {name}: upgrade the node to the release that has stored it")
 }
 
 impl<'a> Catalog<'a> {
     pub(crate) fn new(engine: &'a EngineHandle, who: &'a Principal, image: &'a Image) -> Self {
-        Self { engine, who, image, hidden: OnceCell::new(), used_names: RefCell::default() }
+        Self {
+            engine,
+            who,
+            image,
+            hidden: OnceCell::new(),
+            unreadable: OnceCell::new(),
+            used_names: RefCell::default(),
+        }
     }
 
     /// The streams and tables, by name.
     pub(crate) fn declarations(&self) -> impl Iterator<Item = Declaration> {
-        self.image.declarations.keys().filter_map(|name| self.visible_declaration(name))
+        self.image.declarations.keys().filter_map(|name| self.visible_entry(name)?.into_declaration())
     }
 
-    pub(crate) fn views(&self) -> impl Iterator<Item = (&TopicName, View)> {
-        self.image.declarations.keys().filter_map(|name| Some((name, self.visible_view(name)?)))
+    pub(crate) fn views(&self) -> impl Iterator<Item = (&TopicName, StoredView)> {
+        let names = self.image.declarations.keys();
+        names.filter_map(|name| Some((name, self.visible_entry(name)?.into_view()?)))
+    }
+
+    /// One for each entry that the lists of streams, tables and views leave out.
+    pub(crate) fn unreadable_warnings(&self) -> impl Iterator<Item = String> {
+        let names = self.image.declarations.keys();
+        let unreadable = names.filter(|name| matches!(self.visible_entry(name), Some(CatalogEntry::Unreadable)));
+        unreadable.map(|name| describe_unreadable(name.as_str()))
     }
 
     /// Whether it has a stream, a table or a view of this name.
     pub(crate) fn is_declared(&self, name: &TopicName) -> bool {
         // The second test saves reading the declaration.
         self.image.declarations.contains_key(name)
-            && (self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some())
+            && (self.sees(Resource::Topic(name)) || self.visible_entry(name).is_some())
     }
 
     /// The functions that call modules, by name.
     pub(crate) fn functions(&self) -> impl Iterator<Item = FunctionDeclaration> {
-        self.image.functions.keys().filter_map(|name| self.visible_function(name))
+        self.image.functions.keys().filter_map(|name| self.visible_function(name)?.into_function())
     }
 
     /// The topics by name, without the broker's own.
@@ -190,8 +182,13 @@ impl<'a> Catalog<'a> {
         config.map(|config| config.schema_decode).unwrap_or_default()
     }
 
-    fn note_use(&self, name: &str) {
+    /// Notes that the planner has asked for a name, and what it has found.
+    fn note_use(&self, name: &str, entry: Option<CatalogEntry>) -> Option<CatalogEntry> {
         self.used_names.borrow_mut().insert(name.to_lowercase());
+        if matches!(entry, Some(CatalogEntry::Unreadable)) {
+            self.unreadable.get_or_init(|| name.to_owned());
+        }
+        entry
     }
 
     /// Notes a topic that the planner needs, if the principal may neither see nor create it.
@@ -208,21 +205,26 @@ impl<'a> Catalog<'a> {
         subjects.any(|(name, subject)| subject.has(id) && self.sees(Resource::Topic(&name.topic())))
     }
 
-    fn visible_declaration(&self, name: &TopicName) -> Option<Declaration> {
-        let declaration = stored_declaration(self.image, name)?;
-        let topic = TopicName::new(&declaration.topic).ok()?;
-        (self.sees(Resource::Topic(name)) || self.sees(Resource::Topic(&topic))).then_some(declaration)
+    fn visible_entry(&self, name: &TopicName) -> Option<CatalogEntry> {
+        let entry = CatalogEntry::find(self.image, name)?;
+        let topic = match &entry {
+            CatalogEntry::Declaration(declaration) => TopicName::new(&declaration.topic).ok(),
+            _ => None,
+        };
+        let is_visible =
+            self.sees(Resource::Topic(name)) || topic.is_some_and(|topic| self.sees(Resource::Topic(&topic)));
+        is_visible.then_some(entry)
     }
 
-    fn visible_view(&self, name: &TopicName) -> Option<View> {
-        let text = self.image.declarations.get(name)?;
-        if text.ends_with(VIEW_END) && self.sees(Resource::Topic(name)) { View::from_json(text) } else { None }
-    }
-
-    fn visible_function(&self, name: &ModuleName) -> Option<FunctionDeclaration> {
-        let function: FunctionDeclaration = serde_json::from_str(self.image.functions.get(name)?).ok()?;
-        let module = ModuleRef::new(&function.module).ok()?.name;
-        (self.sees(Resource::Module(name)) || self.sees(Resource::Module(&module))).then_some(function)
+    fn visible_function(&self, name: &ModuleName) -> Option<CatalogEntry> {
+        let entry = CatalogEntry::find_function(self.image, name)?;
+        let module = match &entry {
+            CatalogEntry::Function(function) => ModuleRef::new(&function.module).ok(),
+            _ => None,
+        };
+        let is_visible =
+            self.sees(Resource::Module(name)) || module.is_some_and(|module| self.sees(Resource::Module(&module.name)));
+        is_visible.then_some(entry)
     }
 
     fn has_in_another_case(&self, name: &TopicName) -> bool {
@@ -232,13 +234,13 @@ impl<'a> Catalog<'a> {
 
 impl plan::Catalog for Catalog<'_> {
     fn declaration(&self, name: &str) -> Option<Declaration> {
-        self.note_use(name);
-        self.visible_declaration(&TopicName::new(name).ok()?)
+        let entry = TopicName::new(name).ok().and_then(|name| self.visible_entry(&name));
+        self.note_use(name, entry)?.into_declaration()
     }
 
     fn view(&self, name: &str) -> Option<String> {
-        self.note_use(name);
-        Some(self.visible_view(&TopicName::new(name).ok()?)?.statement)
+        let entry = TopicName::new(name).ok().and_then(|name| self.visible_entry(&name));
+        Some(self.note_use(name, entry)?.into_view()?.statement)
     }
 
     fn is_materialized(&self, name: &str) -> bool {
@@ -284,8 +286,8 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {
-        self.note_use(name);
-        self.visible_function(&ModuleName::new(name).ok()?)
+        let entry = ModuleName::new(name).ok().and_then(|name| self.visible_function(&name));
+        self.note_use(name, entry)?.into_function()
     }
 
     fn function_names(&self) -> Vec<String> {

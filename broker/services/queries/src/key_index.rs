@@ -16,11 +16,11 @@ mod entries;
 mod file;
 mod form;
 mod index;
+mod key_versions;
 mod minutes;
 mod order;
 mod replaced;
 mod stream;
-mod versions;
 
 use std::any::Any;
 use std::ops::RangeInclusive;

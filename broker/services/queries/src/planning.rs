@@ -95,7 +95,7 @@ impl QueryService {
         let find = move || topics_to_sample(&statement, &Catalog::new(&engine, &principal, &engine.image()));
         // That may have to compile a schema, or to parse views.
         let image = self.engine.image();
-        let is_slow = !image.registry.schemas.is_empty() || catalog::has_views(&image);
+        let is_slow = !image.registry.schemas.is_empty() || levada_processors::may_have_views(&image);
         let topics = if is_slow { self.processors.slices(who).run(find).await } else { find() };
         let mut fields = Vec::new();
         for topic in topics {

@@ -1,6 +1,6 @@
 //! What the planner gets, and what it returns.
 
-use levada_api::{ProcessorDocument, ProcessorRow, SinkSchema};
+use levada_api::{ProcessorDocument, ProcessorRow, RowKindWord, SinkSchema};
 use levada_model::{Needs, SchemaType, Timestamp};
 use serde_json::value::RawValue;
 
@@ -257,6 +257,23 @@ pub struct Stage {
     pub has_one_row: bool,
     /// Its part of the query's tree, with one line for each relation.
     pub relations: String,
+}
+
+impl Stage {
+    /// The topics of the tables that streams look up, and all from which earlier stages make these tables.
+    pub fn history_topics(stages: &[Self]) -> Vec<&String> {
+        let mut topics = Vec::new();
+        for Self { document, .. } in stages.iter().rev() {
+            if topics.contains(&&document.sink.topic) {
+                topics.extend(document.sources.iter().map(|source| &source.topic));
+            } else if let Some(join) = &document.join
+                && (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
+            {
+                topics.extend(join.right.topics());
+            }
+        }
+        topics
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource};
 use levada_threads::boxed;
 
 use crate::dry_runs::{DryRun, DryRunInput, DryRunReport, dry_run_module};
-use crate::node_reports::{LogName, VersionName};
+use crate::node_reports::{LogName, ModuleVersionName};
 use crate::service::ProcessorService;
 
 impl ProcessorService {
@@ -66,7 +66,7 @@ impl ProcessorService {
         Ok(())
     }
 
-    async fn load_version(&self, module: &ModuleRef) -> Result<VersionName, ModuleError> {
-        Ok(VersionName::Named(module.name.clone(), self.engine.load_module(module).await?.describe().digest))
+    async fn load_version(&self, module: &ModuleRef) -> Result<ModuleVersionName, ModuleError> {
+        Ok(ModuleVersionName::Named(module.name.clone(), self.engine.load_module(module).await?.describe().digest))
     }
 }

@@ -14,6 +14,7 @@ use levada_threads::boxed;
 
 use super::plans::{Stages, gives_same_rows, stored_stages};
 use super::sources::{contents, shortened_streams, source_starts};
+use crate::catalog::stored_declaration;
 use crate::definition::Definition;
 use crate::document::is_table;
 use crate::error::ProcessorError;
@@ -184,7 +185,7 @@ impl<'a> Target<'a> {
             image,
             query,
             topic: &last.sink,
-            is_table: declaration(image, &query.writes).is_some_and(|declared| declared.is_table()),
+            is_table: stored_declaration(image, &query.writes).is_some_and(|declared| declared.is_table()),
             has_rows: contents(engine, image, std::slice::from_ref(&last.sink)).await.has_records,
             updates: ResultUpdates::new(),
         })
@@ -243,7 +244,8 @@ impl<'a> Target<'a> {
     /// For a text that gives other rows. `old` is the last stage of the earlier one.
     async fn replace(&mut self, old: &ProcessorSpec, declared: Option<&Declaration>) {
         let Self { engine, image, query, .. } = *self;
-        let added = declared.zip(declaration(image, &query.writes)).and_then(|(new, old)| new.column_missing_in(&old));
+        let added =
+            declared.zip(stored_declaration(image, &query.writes)).and_then(|(new, old)| new.column_missing_in(&old));
         let is_same_text = old.sql.query.as_ref().is_some_and(|old| have_same_body(&old.statement, &query.statement));
         // Only the planner is newer. A fault of the older one has its own warning.
         if is_same_text && added.is_none() && !image.is_outdated(query.name()) {
@@ -345,10 +347,6 @@ impl<'a> Target<'a> {
     fn update(&mut self, update: ResultUpdate) {
         self.updates.push((self.topic.clone(), update));
     }
-}
-
-fn declaration(image: &Image, name: &TopicName) -> Option<Declaration> {
-    serde_json::from_str(image.declarations.get(name)?).ok()
 }
 
 /// Whether a stage that begins at `starts`, or else at the log start, counts both a record and its redriven copy.

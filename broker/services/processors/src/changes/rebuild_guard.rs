@@ -3,10 +3,9 @@
 
 use levada_metadata::{Command, Image, ProcessorSpec, Rebuild, RebuildChange, ResultUpdate};
 use levada_model::{ModuleName, ProcessorName, TopicName};
-use levada_sql::plan::FunctionDeclaration;
 
+use crate::catalog::calls_function;
 use crate::error::ProcessorError;
-use crate::parts::from_text;
 
 /// Checks that no rebuild is in the way of a command. The error names only what the command names.
 pub(crate) fn check_rebuilds(image: &Image, command: &Command) -> Result<(), ProcessorError> {
@@ -88,11 +87,9 @@ fn newly_read_stream<'a>(
     stream.map(TopicName::as_str)
 }
 
-/// Whether the rebuild declares a function, or calls it. Its documents have only the module.
+/// Whether the rebuild declares a function, or calls it.
 fn uses_function(image: &Image, rebuild: &Rebuild, name: &ModuleName) -> bool {
-    let stored = image.functions.get(name).and_then(|text| from_text::<FunctionDeclaration>(text));
-    let mut modules = rebuild.shadows().flat_map(|shadow| image.processors[shadow].spec.modules());
-    stored.is_some_and(|function| modules.any(|module| module.to_string() == function.module))
+    rebuild.shadows().any(|shadow| calls_function(image, &image.processors[shadow].spec, name))
         || rebuild
             .declarations
             .iter()

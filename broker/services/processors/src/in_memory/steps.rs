@@ -11,13 +11,13 @@ use levada_threads::run_blocking;
 
 use crate::error::ProcessorError;
 use crate::steps::outcome::BatchOutcome;
-use crate::steps::pipeline::{Pipeline, Versions};
+use crate::steps::pipeline::{ModuleVersions, Pipeline};
 use crate::steps::slices::{BRIEF_BYTES_MAX, BRIEF_TIME_MAX, SliceSize, Slices, work_clock};
 
 /// A pipeline that can run.
 pub(crate) struct Steps {
     pipeline: Arc<Pipeline>,
-    versions: Arc<Versions>,
+    versions: Arc<ModuleVersions>,
     size: SliceSize,
     /// Whether the last slice was short enough for the calling thread.
     was_brief: bool,

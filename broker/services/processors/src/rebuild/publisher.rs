@@ -13,7 +13,6 @@ use levada_engine::{Committed, PartitionHandle, Topic};
 use levada_extension::{TopicPartition, partition_of_key};
 use levada_metadata::{Image, PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, SourcePosition};
 use levada_model::{Feature, GroupName, Offset, Record, Timestamp};
-use levada_sql::plan::Declaration;
 use levada_streams::FileError;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
@@ -22,8 +21,8 @@ use super::differences::{Comparison, Side, WrittenRows};
 use super::effects::ResultCheck;
 use super::foreign_records::Scope;
 use super::start::new_declaration;
+use crate::catalog::stored_declaration;
 use crate::definition::{Definition, TaskId};
-use crate::parts::from_text;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::task_error::Halt;
@@ -390,7 +389,7 @@ impl Progress {
 /// Whether the old records of a result may not fit its new declaration.
 fn has_new_columns(image: &Image, rebuild: &Rebuild, result: &RebuiltResult) -> bool {
     let Some(new) = new_declaration(rebuild, &result.name) else { return false };
-    let old = image.declarations.get(&result.name).and_then(|text| from_text::<Declaration>(text));
+    let old = stored_declaration(image, &result.name);
     old.is_none_or(|old| (&old.row.columns, old.row.format) != (&new.row.columns, new.row.format))
 }
 

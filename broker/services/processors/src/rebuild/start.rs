@@ -14,6 +14,7 @@ use levada_sql::plan::Declaration;
 use levada_threads::random_id;
 
 use super::effects::{Confirmations, ID_PREFIX, RebuildEffect, ResultCheck};
+use crate::catalog::{CatalogEntry, declared_by, stored_declaration};
 use crate::changes::check::check;
 use crate::changes::commands::{check_processor_share, delete_command};
 use crate::changes::flaws::{end_update, reads_both_copies, update_commands};
@@ -23,7 +24,7 @@ use crate::changes::sources::source_starts;
 use crate::changes::statements::{StatementChange, create_command};
 use crate::document::{SourceUse, use_of};
 use crate::error::ProcessorError;
-use crate::parts::from_text;
+use crate::kinds::join::stream_table_of;
 use crate::registry::processors::Processors;
 
 /// The settings that a hidden topic does not take from its result. It keeps all its records, and only on the disks.
@@ -92,6 +93,7 @@ impl Processors {
         }
         let mut updates = updates_of_others(known, &rebuild, &effects);
         updates.extend(self.start_updates(&after, &rebuild, &specs).await);
+        updates.extend(ended_look_ups(known, &rebuild, changes));
         rebuild.declarations.extend(update_commands(known, &updates));
         let rebuild = Arc::new(rebuild);
         let shadows = self.new_shadows(who, known, after, &rebuild, specs).await?;
@@ -266,12 +268,26 @@ fn updates_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]
     ended.chain(doubled).filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
 }
 
+/// The end of [`Flaw::MirrorLookUps`] for each result in whose new queries no stream looks up a table.
+fn ended_look_ups(known: &Image, rebuild: &Rebuild, changes: &[StatementChange]) -> Vec<(TopicName, ResultUpdate)> {
+    let mut updates = Vec::new();
+    for RebuiltResult { topic, .. } in &rebuild.results {
+        let writers =
+            changes.iter().filter(|change| change.stages.last().is_some_and(|(_, last)| last.has_sink(topic)));
+        let looks_up = writers.flat_map(|change| &change.stages).any(|(_, spec)| stream_table_of(spec).is_some());
+        if !looks_up && known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps) {
+            updates.push((topic.clone(), ResultUpdate::Remove(Flaw::MirrorLookUps)));
+        }
+    }
+    updates
+}
+
 /// Whether the records of a topic replace each other: SQL declares a table on it, or it has no declaration and is
 /// compacted.
 pub fn is_table_topic(image: &Image, topic: &TopicName) -> bool {
     // The first test saves parsing most declarations.
     let texts = image.declarations.values().filter(|text| text.contains(topic.as_str()));
-    let declarations = texts.filter_map(|text| from_text::<Declaration>(text));
+    let declarations = texts.filter_map(|text| CatalogEntry::parse(text).into_declaration());
     let own: Vec<_> = declarations.filter(|declaration| declaration.topic == topic.as_str()).collect();
     let is_compacted = image.topics.get(topic).is_some_and(|topic| topic.is_compacted());
     own.iter().any(Declaration::is_table) || (own.is_empty() && is_compacted)
@@ -280,13 +296,13 @@ pub fn is_table_topic(image: &Image, topic: &TopicName) -> bool {
 /// The declaration that a rebuild stores at its end, if it has one of this name.
 pub(super) fn new_declaration(rebuild: &Rebuild, result: &TopicName) -> Option<Declaration> {
     rebuild.declarations.iter().find_map(|command| match command {
-        Command::Declare { name, declaration: Some(text) } if name == result => from_text(text),
+        Command::Declare { name, .. } if name == result => declared_by(command),
         _ => None,
     })
 }
 
 fn will_be_table(known: &Image, rebuild: &Rebuild, result: &TopicName) -> bool {
-    let declaration = new_declaration(rebuild, result).or_else(|| from_text(known.declarations.get(result)?));
+    let declaration = new_declaration(rebuild, result).or_else(|| stored_declaration(known, result));
     declaration.is_some_and(|declaration| declaration.is_table())
 }
 

@@ -165,6 +165,7 @@ impl Processors {
                 let query = image.writers_of(topic).find_map(|writer| image.query_of(writer));
                 let written = WrittenResult { name: query.map_or(topic, |query| &query.writes), topic };
                 let advice = match self.engine.check_access(who, Operation::Describe, Resource::Topic(topic)) {
+                    _ if *flaw == Flaw::MirrorLookUps => flaw.to_string(),
                     Ok(()) if *flaw == Flaw::CountedTwice => flaw.advice(topic),
                     Err(_) if *flaw == Flaw::CountedTwice => flaw.to_string(),
                     Ok(()) if image.writers_of(topic).next().is_some() => flaw.advice(written.name),

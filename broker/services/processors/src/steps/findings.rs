@@ -135,7 +135,7 @@ impl Findings {
         self.causes.is_empty() && self.earlier.is_empty()
     }
 
-    pub(crate) fn version(&self) -> u64 {
+    pub(crate) fn processor_version(&self) -> u64 {
         self.version
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Pipeline {
 
 /// The versions of a pipeline's modules that were active at the same moment, by step, and for whom they run.
 #[derive(Clone)]
-pub(crate) struct Versions {
+pub(crate) struct ModuleVersions {
     steps: Vec<Arc<dyn ModuleVersion>>,
     setups: Vec<StepSetup>,
     user: ModuleUser,
@@ -69,7 +69,7 @@ pub(crate) struct StepResult {
 pub(crate) struct SteppedInput {
     pub(crate) input: Input,
     pub(crate) judged: Result<BatchOutcome, StepError>,
-    pub(crate) versions: Arc<Versions>,
+    pub(crate) versions: Arc<ModuleVersions>,
 }
 
 impl Pipeline {
@@ -108,7 +108,7 @@ impl Pipeline {
     /// The steps that are modules: index, module, and the digest of its version.
     pub(crate) fn digests<'a>(
         &'a self,
-        versions: &'a Versions,
+        versions: &'a ModuleVersions,
     ) -> impl Iterator<Item = (usize, &'a ModuleRef, ModuleDigest)> {
         let steps = self.modules().zip(&versions.steps);
         steps.map(|(step, version)| (step.index, step.extension.module(), version.describe().digest))
@@ -117,7 +117,7 @@ impl Pipeline {
     /// The modules of the steps, each with its version.
     pub(crate) fn loaded<'a>(
         &'a self,
-        versions: &'a Versions,
+        versions: &'a ModuleVersions,
     ) -> impl Iterator<Item = (&'a ModuleRef, &'a Arc<dyn ModuleVersion>)> {
         self.modules().map(|step| step.extension.module()).zip(&versions.steps)
     }
@@ -127,7 +127,11 @@ impl Pipeline {
     ///
     /// # Errors
     /// Why one cannot be used now.
-    pub(crate) async fn versions(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Arc<Versions>, String> {
+    pub(crate) async fn versions(
+        &self,
+        engine: &EngineHandle,
+        user: &ModuleUser,
+    ) -> Result<Arc<ModuleVersions>, String> {
         self.load(engine, user).await.map(Arc::new).map_err(RulesError::into_wait_reason)
     }
 
@@ -136,10 +140,10 @@ impl Pipeline {
         self.load(engine, user).await.map(drop)
     }
 
-    async fn load(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Versions, RulesError> {
+    async fn load(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<ModuleVersions, RulesError> {
         let steps = Vec::new();
         let setups = Vec::new();
-        let mut versions = Versions { steps, setups, user: user.clone(), engine: engine.clone(), decoder: None };
+        let mut versions = ModuleVersions { steps, setups, user: user.clone(), engine: engine.clone(), decoder: None };
         for step in self.modules() {
             let module = step.extension.module();
             let version = engine.load_module(module).await;
@@ -163,13 +167,15 @@ impl Pipeline {
     /// If this node may lack one of them, and cannot catch up.
     pub(crate) async fn with_schemas(
         &self,
-        versions: &Arc<Versions>,
+        versions: &Arc<ModuleVersions>,
         batch: &CallBatch,
-    ) -> Result<Arc<Versions>, String> {
+    ) -> Result<Arc<ModuleVersions>, String> {
         let Some(decoding) = &self.decoding else { return Ok(versions.clone()) };
         match decoding.decoder(&versions.engine, batch).await {
             Ok(None) => Ok(versions.clone()),
-            Ok(decoder) => Ok(Arc::new(Versions { decoder: decoder.map(Box::new), ..Versions::clone(versions) })),
+            Ok(decoder) => {
+                Ok(Arc::new(ModuleVersions { decoder: decoder.map(Box::new), ..ModuleVersions::clone(versions) }))
+            }
             Err(error) => {
                 Err(format!("this node lacks a schema that the records name, and cannot ask for it: {error}"))
             }
@@ -178,7 +184,7 @@ impl Pipeline {
 
     /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module,
     /// else on all.
-    pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<Versions>, batch: CallBatch) -> StepResult {
+    pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<ModuleVersions>, batch: CallBatch) -> StepResult {
         let this = self.clone();
         let records = batch.record_count();
         let all = match self.with_schemas(versions, &batch).await {
@@ -209,7 +215,7 @@ impl Pipeline {
     /// Why a module cannot be called now.
     pub(crate) async fn run_next(
         self: &Arc<Self>,
-        versions: &Arc<Versions>,
+        versions: &Arc<ModuleVersions>,
         batches: &mut VecDeque<CallBatch>,
         attempts_max: u32,
     ) -> Result<Option<BatchOutcome>, String> {
@@ -250,7 +256,7 @@ impl Pipeline {
     /// bytes.
     pub(crate) async fn run_all(
         self: &Arc<Self>,
-        versions: &Arc<Versions>,
+        versions: &Arc<ModuleVersions>,
         batch: CallBatch,
         attempts_max: u32,
         bytes_max: usize,
@@ -269,7 +275,7 @@ impl Pipeline {
     }
 
     /// The same as [`run`](Self::run) for a read, which then ends after these records.
-    pub(crate) async fn run_input(self: &Arc<Self>, versions: Arc<Versions>, mut input: Input) -> SteppedInput {
+    pub(crate) async fn run_input(self: &Arc<Self>, versions: Arc<ModuleVersions>, mut input: Input) -> SteppedInput {
         if input.batch.sections.is_empty() {
             return SteppedInput { input, judged: Ok(BatchOutcome::default()), versions };
         }
@@ -285,7 +291,7 @@ impl Pipeline {
     }
 
     /// Runs steps of SQL on as many of the first records as fit the time of a batch.
-    fn judge_front(&self, versions: &Versions, mut batch: CallBatch) -> StepResult {
+    fn judge_front(&self, versions: &ModuleVersions, mut batch: CallBatch) -> StepResult {
         let records_max = self.sql_size.lock().0;
         if batch.record_count() > records_max
             && let Ok((front, _)) = batch.split_at(records_max)
@@ -299,7 +305,7 @@ impl Pipeline {
         StepResult { records, judged }
     }
 
-    fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
+    fn judge_slice(&self, versions: &ModuleVersions, batch: CallBatch) -> StepResult {
         let cpu = || versions.steps.first().map_or(Duration::ZERO, |version| version.thread_cpu());
         let all = batch.record_count();
         let steps = self.modules().zip(&versions.setups);
@@ -326,7 +332,7 @@ impl Pipeline {
     }
 
     /// Runs the steps on a whole batch, on this thread. The versions are [with its schemas](Self::with_schemas).
-    pub(crate) fn judge(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
+    pub(crate) fn judge(&self, versions: &ModuleVersions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         match self.decoding.as_ref().zip(versions.decoder.as_deref()) {
             Some((decoding, decoder)) => {
                 decoding.judge(decoder.clone(), &batch, &|decoded| self.judge_decoded(versions, decoded))
@@ -335,7 +341,7 @@ impl Pipeline {
         }
     }
 
-    fn judge_decoded(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
+    fn judge_decoded(&self, versions: &ModuleVersions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         if batch.sections.is_empty() {
             return Ok(BatchOutcome::new(self.step_count()));
         }
@@ -347,7 +353,7 @@ impl Pipeline {
         judged.unwrap_or_else(|| Err(StepError::Failed(Rejection::new("the records take too long together"))))
     }
 
-    fn judge_branches(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
+    fn judge_branches(&self, versions: &ModuleVersions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         let (last, others) = self.branches.split_last().expect("a pipeline has a branch");
         let mut versions = versions.steps.iter().map(|version| &**version).zip(&versions.setups);
         let mut earlier = Vec::new();
@@ -389,7 +395,7 @@ impl Pipeline {
     }
 }
 
-impl Versions {
+impl ModuleVersions {
     /// A module that cannot ask for the seeds of records gets a new seed for each read, and keeps it for all parts of
     /// the read.
     fn for_read(self: &Arc<Self>, input: &Input) -> Arc<Self> {

@@ -7,14 +7,13 @@ use std::sync::{Arc, Weak};
 use levada_api::{JoinKindWord, RowKindWord};
 use levada_metadata::{Image, ProcessorSpec, StateLayout};
 use levada_model::{ProcessorName, TopicName};
-use levada_sql::plan::Declaration;
 
+use crate::catalog::CatalogEntry;
 use crate::definition::Definition;
 use crate::document::is_table;
 use crate::kinds::join::join_of;
 use crate::kinds::properties::StreamTime;
 use crate::kinds::properties_of;
-use crate::parts::from_text;
 
 /// Finds out for a running task when one of its sources becomes mixed.
 #[derive(Default)]
@@ -71,8 +70,12 @@ pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
 fn had_query(image: &Image, topic: &TopicName) -> bool {
     let deleted = image.resets.keys().filter(|name| !image.processors.contains_key(name)).map(ProcessorName::as_str);
     let streams = deleted.map(|name| name.rsplit_once(".insert-").map_or(name, |(stream, _)| stream));
-    let mut declared = streams.filter_map(|stream| image.declarations.get(&TopicName::new(stream).ok()?));
-    declared.any(|text| from_text::<Declaration>(text).is_some_and(|stream| stream.topic == topic.as_str()))
+    streams.filter_map(|stream| TopicName::new(stream).ok()).any(|stream| match CatalogEntry::find(image, &stream) {
+        Some(CatalogEntry::Declaration(declared)) => declared.topic == topic.as_str(),
+        // Most streams have the name of their topic.
+        Some(CatalogEntry::Unreadable) => stream == *topic,
+        Some(CatalogEntry::View(_) | CatalogEntry::Function(_)) | None => false,
+    })
 }
 
 /// Whether each partition of a processor's sink has the rows of one task, in the order of their times if the sources

@@ -442,7 +442,7 @@ impl Task {
     fn log_findings(&self, processors: &Processors) {
         let definition = &self.plan.definition;
         let all = self.sources.iter().map(|source| source.progress.lock().counts.clone());
-        for counts in all.filter(|counts| counts.findings.version() == definition.image.version) {
+        for counts in all.filter(|counts| counts.findings.processor_version() == definition.image.version) {
             for Warning { cause, rule, text } in counts.warnings(processors.engine.now()) {
                 if rule != WarningRule::Many && self.plan.logged.lock().insert(cause.to_owned()) {
                     tracing::warn!(processor = %definition.name, warning = text, "a processor does not use some records");

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::column::{Candidate, Candidates};
 use super::entries::{Entries, Entry, FoundPlaces, KeyHash, Place};
-use super::versions::{Pass, Version, View, field};
+use super::key_versions::{KeyVersion, Pass, View, field};
 
 /// The first byte of a key in the file is its table.
 const VERSIONS: u8 = 0;
@@ -173,8 +173,8 @@ impl IndexFile {
             cancellation_point();
             let mut versions = read_versions(&self.file, key)?;
             versions.extend(later.of_key(key).map(|entry| version_of(entry, now)));
-            versions.sort_unstable_by_key(Version::at);
-            for (Version { partition, offset, .. }, is_row) in now.values_of(&versions) {
+            versions.sort_unstable_by_key(KeyVersion::at);
+            for (KeyVersion { partition, offset, .. }, is_row) in now.values_of(&versions) {
                 found.add(Place { key, partition, offset }, is_row);
             }
         }
@@ -266,7 +266,7 @@ impl Update<'_> {
             let key = of_key[0].key;
             let mut versions = read_versions(file, key)?;
             versions.extend(of_key.iter().map(|entry| version_of(entry, self.now)));
-            versions.sort_unstable_by_key(Version::at);
+            versions.sort_unstable_by_key(KeyVersion::at);
             let kept = self.keep_needed(&versions);
             self.set(&versions_key(key), &kept)?;
         }
@@ -288,7 +288,7 @@ impl Update<'_> {
 
     fn sweep_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
         cancellation_point();
-        let versions: Vec<_> = Version::decode_all(value).collect();
+        let versions: Vec<_> = KeyVersion::decode_all(value).collect();
         let kept = self.keep_needed(&versions);
         if kept.len() < versions.len() {
             self.set(key, &kept)?;
@@ -297,7 +297,7 @@ impl Update<'_> {
     }
 
     /// Returns the versions that some view sees, and notes the others as gone.
-    fn keep_needed(&mut self, versions: &[Version]) -> Vec<Version> {
+    fn keep_needed(&mut self, versions: &[KeyVersion]) -> Vec<KeyVersion> {
         let mut kept = Vec::new();
         for (index, version) in versions.iter().enumerate() {
             if self.now.sees(&versions[index..]) || self.scans.iter().any(|scan| scan.sees(&versions[index..])) {
@@ -315,11 +315,11 @@ impl Update<'_> {
         kept
     }
 
-    fn is_dropped(&self, tombstone: &Version) -> bool {
+    fn is_dropped(&self, tombstone: &KeyVersion) -> bool {
         self.dropped_ends.get(tombstone.partition.0 as usize).is_some_and(|end| tombstone.offset < *end)
     }
 
-    fn set(&mut self, key: &[u8], versions: &[Version]) -> Result<(), FileError> {
+    fn set(&mut self, key: &[u8], versions: &[KeyVersion]) -> Result<(), FileError> {
         let mut value = Vec::new();
         for version in versions {
             version.encode(&mut value);
@@ -355,16 +355,16 @@ fn sweep_candidates(file: &PagedFile, writer: &mut dyn FileWriter) -> Result<usi
     swept.map(|()| removed)
 }
 
-fn read_versions(file: &PagedFile, key: KeyHash) -> Result<Vec<Version>, FileError> {
+fn read_versions(file: &PagedFile, key: KeyHash) -> Result<Vec<KeyVersion>, FileError> {
     let mut versions = Vec::new();
-    file.get(&versions_key(key), &mut |value| versions.extend(Version::decode_all(value)))?;
+    file.get(&versions_key(key), &mut |value| versions.extend(KeyVersion::decode_all(value)))?;
     Ok(versions)
 }
 
 /// The entries in memory are all of the current passes.
-fn version_of(entry: &Entry, now: &View) -> Version {
+fn version_of(entry: &Entry, now: &View) -> KeyVersion {
     let Entry { partition, offset, timestamp, is_tombstone, .. } = *entry;
-    Version { partition, pass: now.0[partition.0 as usize].pass, offset, timestamp, is_tombstone }
+    KeyVersion { partition, pass: now.0[partition.0 as usize].pass, offset, timestamp, is_tombstone }
 }
 
 fn versions_key(key: KeyHash) -> Vec<u8> {

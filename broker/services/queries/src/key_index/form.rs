@@ -32,7 +32,7 @@ pub(super) enum IndexKind {
     Rows,
     Stream,
     /// All records of a table, by their keys.
-    Versions,
+    KeyVersions,
 }
 
 /// The default is the stored form.

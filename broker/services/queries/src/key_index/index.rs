@@ -14,10 +14,10 @@ use super::column::{Candidate, Candidates, UNKNOWN};
 use super::entries::{Entries, FoundPlaces, KeyHash, KeyHasher, Place};
 use super::file::IndexFile;
 use super::form::{KeyForm, Spelling};
+use super::key_versions::{Pass, Span, View};
 use super::minutes::Minutes;
 use super::order::{OrderSelection, WantedRanks};
 use super::replaced::ReplacedPlaces;
-use super::versions::{Pass, Span, View};
 use crate::memory::Share;
 use crate::reader::Reader;
 

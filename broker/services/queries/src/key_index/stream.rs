@@ -76,8 +76,8 @@ impl RecordSelection {
     }
 
     /// All versions of some keys of a table. The index may give versions that compaction has removed.
-    pub(crate) fn of_versions(engine: &EngineHandle, topic: &Topic, keys: &RoutingTerm) -> Arc<Self> {
-        Self::new(engine, topic, IndexKind::Versions, Some(keys), None).into()
+    pub(crate) fn of_key_versions(engine: &EngineHandle, topic: &Topic, keys: &RoutingTerm) -> Arc<Self> {
+        Self::new(engine, topic, IndexKind::KeyVersions, Some(keys), None).into()
     }
 
     /// The records that were read from the log for it, to add them to the index or because they lie between wanted

@@ -1,7 +1,6 @@
 //! Fixes the commits at which a computation reads the tables of mirrors. Not here: the wait for the database's latest
 //! commits (`waits`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -168,15 +167,9 @@ impl Commits {
             return commits;
         }
         for read_as in topics {
-            let mut seen = BTreeSet::new();
-            let mut open = vec![read_as];
-            while let Some(topic) = open.pop() {
-                if let Some((name, mirror)) = image.mirror_of(topic) {
-                    commits.add(name, mirror, UsedTable { name: topic.clone(), read_as: read_as.clone(), cut: None });
-                    continue;
-                }
-                let sources = image.writers_of(topic).flat_map(|writer| &image.processors[writer].spec.sources);
-                open.extend(sources.map(|source| &source.topic).filter(|source| seen.insert(*source)));
+            for table in image.mirrored_origins(read_as, &|topic| image.mirror_of(topic).is_some()) {
+                let (name, mirror) = image.mirror_of(table).expect("it is mirrored");
+                commits.add(name, mirror, UsedTable { name: table.clone(), read_as: read_as.clone(), cut: None });
             }
         }
         commits

@@ -7,8 +7,8 @@ use levada_sql::Type;
 use levada_sql::plan::QueryPlan;
 
 use crate::sample::check_source;
+use crate::schema_versions;
 use crate::service::QueryService;
-use crate::versions;
 
 /// The columns, and the warnings about what the query expects and the last records do not have.
 pub(crate) async fn describe(
@@ -32,7 +32,7 @@ pub(crate) async fn describe(
         fields[index] = names;
         warnings.extend(found);
     }
-    warnings.extend(versions::check_query(service, who, &plan.stages, &plan.sources).await);
+    warnings.extend(schema_versions::check_query(service, who, &plan.stages, &plan.sources).await);
     for open in plan.open_fields.iter().rev() {
         let names = open.source.iter().flat_map(|source| &fields[*source]).map(|name| format!("{}{name}", open.prefix));
         let new = names.filter(|name| plan.columns.iter().all(|named| named.name != *name));

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use levada_metadata::Image;
 use levada_model::{ModuleName, SharedMap, TopicName};
+use levada_processors::is_same_definition;
 
-use crate::catalog::is_same_definition;
 use crate::prepared::PreparedQuery;
 
 /// The definitions of one plan.

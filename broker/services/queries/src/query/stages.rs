@@ -27,7 +27,6 @@ use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::run::Progress;
 use crate::service::QueryService;
-pub(super) use assembly::history_topics;
 pub(crate) use kept::KeptAggregate;
 use look_ups::LookUps;
 

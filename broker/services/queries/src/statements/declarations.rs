@@ -7,14 +7,14 @@ use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{Feature, Operation, Resource, TopicName};
-use levada_processors::{ProcessorError, StatementChange, gives_same_rows};
+use levada_processors::{Dependency, ProcessorError, StatementChange, dependants, gives_same_rows, stored_declaration};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind, PersistentQuery};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
 use serde_json::Value;
 
 use super::{Answer, Attempt, Attempted, checked_name, done, kept};
-use crate::catalog::{stored_declaration, stored_kind};
+use crate::catalog::stored_kind;
 use crate::error::QueryCause;
 
 /// What a `DROP` of a stream or a table deletes.
@@ -40,7 +40,8 @@ impl Attempt<'_> {
             false => ObjectKind::Stream,
         };
         let mut done = done(&format!("CREATE {kind}"), &declaration.name);
-        stored_kind(&self.image, &name).map_or(Ok(()), |old| check_existing(&name, [old, kind], if_exists, span))?;
+        stored_kind(&self.image, &name, span)?
+            .map_or(Ok(()), |old| check_existing(&name, [old, kind], if_exists, span))?;
         if let Some(old) = &old {
             if !replaces {
                 let is_same = (&old.topic, &old.row) == (&declaration.topic, &declaration.row)
@@ -112,11 +113,15 @@ impl Attempt<'_> {
                 .into());
             }
         }
-        let reader = self.queries().find(|query| {
-            query.writes != name
-                && (query.reads.contains(&name) || (scope == DropScope::WithTopic && query.topics.contains(&old_topic)))
-                && self.may_still(query, Operation::Read, &old_topic)
-        });
+        let readers = match scope {
+            DropScope::Declaration => dependants(&self.image, &[Dependency::Reads(name.as_str())]),
+            DropScope::WithTopic => {
+                dependants(&self.image, &[Dependency::Reads(name.as_str()), Dependency::ReadsTopic(&old.topic)])
+            }
+        };
+        let reader = readers
+            .into_iter()
+            .find(|query| query.writes != name && self.may_still(query, Operation::Read, &old_topic));
         if let Some(reader) = reader {
             return Err(self.in_the_way(reader, &format!("reads {name}"), span).into());
         }
@@ -184,7 +189,7 @@ impl Attempt<'_> {
         let has_moved =
             old.topic != new.topic || old.row.format != new.row.format || old.row.windowed != new.row.windowed;
         let topic = user_topic(&old.topic, span)?;
-        for query in self.queries().filter(|query| query.writes == *name || query.reads.contains(name)) {
+        for query in dependants(&self.image, &[Dependency::Reads(name.as_str()), Dependency::Writes(name.as_str())]) {
             let operation = if query.writes == *name { Operation::Write } else { Operation::Read };
             let relation = match is_own(query, name) {
                 true if !has_query => "writes",

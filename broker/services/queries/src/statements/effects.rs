@@ -5,16 +5,16 @@ use levada_api::SqlChange;
 use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultUpdate};
 use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{
-    StatementChange, column_faults, flaw_warnings, gives_same_rows, is_same_plan, shortened_warnings, statement_updates,
+    Dependency, StatementChange, column_faults, declared_by, dependants, flaw_warnings, gives_same_rows,
+    is_same_definition, is_same_plan, shortened_warnings, statement_updates, stored_declaration,
 };
-use levada_sql::plan::{Declaration, FunctionDeclaration, IfExists, Plan};
+use levada_sql::plan::{Declaration, IfExists, Plan};
 use levada_sql::syntax::split_statements;
 use levada_threads::boxed;
 
 use super::Attempt;
-use super::declarations::{is_own, user_topic};
+use super::declarations::user_topic;
 use super::persistent::in_clauses;
-use crate::catalog::{is_same_definition, stored_declaration};
 use crate::error::QueryCause;
 
 impl Attempt<'_> {
@@ -34,10 +34,7 @@ impl Attempt<'_> {
     /// Gives a change its updates of results, and returns the warnings about the results.
     #[boxed]
     pub(super) async fn add_result_updates(&self, change: &mut StatementChange) -> Vec<String> {
-        let declared: Option<Declaration> = match &change.declaration {
-            Some(Command::Declare { declaration: Some(text), .. }) => serde_json::from_str(text).ok(),
-            _ => None,
-        };
+        let declared = change.declaration.as_ref().and_then(declared_by);
         let updates = statement_updates(&self.service.engine, &self.image, &change.stages, declared.as_ref()).await;
         change.result_updates.splice(..0, updates);
         let mut warnings = change
@@ -62,9 +59,7 @@ impl Attempt<'_> {
             // A table of a mirror refuses it, and the statement then fails with that refusal.
             && after.apply(declaration).is_ok()
         {
-            for reader in
-                self.queries().filter(|query| self.is_reader(query, declaration) && !self.is_materialized(query))
-            {
+            for reader in self.readers_of(declaration).into_iter().filter(|query| !self.is_materialized(query)) {
                 let sink = self.image.processors[reader.name()].spec.sink.clone();
                 change.result_updates.push((sink, ResultUpdate::Outdated(reader.name().clone())));
                 warnings.extend(self.reader_warnings(reader, &after));
@@ -154,25 +149,21 @@ impl Attempt<'_> {
         })
     }
 
-    /// Whether a query uses what a command replaces. Of a function, its documents have only the module.
-    fn is_reader(&self, query: &QuerySpec, replacement: &Command) -> bool {
+    /// The queries that use what a command replaces.
+    fn readers_of(&self, replacement: &Command) -> Vec<&QuerySpec> {
         match replacement {
-            Command::Declare { name, .. } => query.reads.contains(name) || inserts_into(query, name),
-            Command::DeclareFunction { name, .. } => {
-                let Ok(old) = serde_json::from_str::<FunctionDeclaration>(&self.image.functions[name]) else {
-                    return false;
-                };
-                let stages = query.stages.iter().filter_map(|stage| self.image.processors.get(stage));
-                stages.flat_map(|stage| stage.spec.modules()).any(|module| module.to_string() == old.module)
+            Command::Declare { name, .. } => {
+                dependants(&self.image, &[Dependency::Reads(name.as_str()), Dependency::Inserts(name.as_str())])
             }
-            _ => false,
+            Command::DeclareFunction { name, .. } => dependants(&self.image, &[Dependency::Calls(name.as_str())]),
+            _ => Vec::new(),
         }
     }
 
     /// An `INSERT` into a stream in which a new column takes the place of another one, and the flaw of its rows.
     fn renamed_for_inserts(&self, new: &Declaration) -> Option<(&QuerySpec, Flaw)> {
         let name = TopicName::new(&new.name).ok()?;
-        let writer = self.queries().find(|query| inserts_into(query, &name))?;
+        let writer = *dependants(&self.image, &[Dependency::Inserts(&new.name)]).first()?;
         let old = stored_declaration(&self.image, &name)?;
         old.column_missing_in(new)?;
         Some((writer, Flaw::MissingColumn(new.column_missing_in(&old)?)))
@@ -195,17 +186,13 @@ impl Attempt<'_> {
     fn siblings_of(&self, change: &StatementChange) -> Vec<&QuerySpec> {
         let last = change.stages.last().filter(|(name, _)| !self.image.processors.contains_key(name));
         let Some((sink, Some(new))) = last.map(|(_, last)| (&last.sink, &last.sql.query)) else { return Vec::new() };
-        let siblings = self.queries().filter(|query| {
+        let siblings = self.image.queries().filter(|query| {
             self.image.processors[query.name()].spec.sink == *sink
                 && is_same_set(&query.topics, &new.topics)
                 && self.may_still(query, Operation::Write, sink)
         });
         siblings.collect()
     }
-}
-
-fn inserts_into(query: &QuerySpec, stream: &TopicName) -> bool {
-    query.writes == *stream && !is_own(query, stream)
 }
 
 fn is_same_set(one: &[TopicName], other: &[TopicName]) -> bool {

@@ -13,7 +13,7 @@ use levada_extension::{Aggregator, ModuleWork, Script, Transform};
 use levada_metadata::Command;
 use levada_model::limits::MODULE_CONFIG_BYTES_MAX;
 use levada_model::{ModuleName, ModuleRef, Operation, Resource};
-use levada_processors::StatementChange;
+use levada_processors::{CatalogEntry, StatementChange};
 use levada_sql::plan::{Catalog as _, FunctionDeclaration, FunctionScript, IfExists};
 use levada_sql::{Span, SqlError};
 
@@ -36,9 +36,9 @@ impl Attempt<'_> {
         let done = done("CREATE FUNCTION", &function.name);
         match if_exists {
             IfExists::Keep if exists => {
-                let old = serde_json::from_str::<FunctionDeclaration>(&self.image.functions[&name]);
+                let old = CatalogEntry::find_function(&self.image, &name).and_then(CatalogEntry::into_function);
                 // Only the stored declaration of a script names a version.
-                let is_same = old.is_ok_and(|old| match old.script {
+                let is_same = old.is_some_and(|old| match old.script {
                     Some(_) => FunctionDeclaration { module: function.module.clone(), ..old } == *function,
                     None => old == *function,
                 });
@@ -76,7 +76,7 @@ impl Attempt<'_> {
         // A query can have code that an earlier statement has replaced or dropped.
         let has_scripts = old.iter().chain([new]).any(|function| function.script.is_some());
         let replaced = old.filter(|old| old != new).map(|old| old.module);
-        let queries = self.queries().filter(|query| {
+        let queries = self.image.queries().filter(|query| {
             let stages = query.stages.iter().filter_map(|stage| self.image.processors.get(stage));
             stages.flat_map(|stage| stage.spec.modules()).any(|module| {
                 let text = module.to_string();

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use levada_metadata::{ProcessorSpec, QuerySpec, ViewSpec};
 use levada_model::{Feature, Operation, Resource, TopicName};
-use levada_processors::{ProcessorError, has_had_records, to_spec};
+use levada_processors::{Dependency, ProcessorError, dependants, has_had_records, stored_declaration, to_spec};
 use levada_sql::plan::{Declaration, MaterializedPlan, Stage};
 use levada_sql::{Span, SqlError};
 
 use super::Attempt;
-use crate::catalog::stored_declaration;
 use crate::error::QueryCause;
 
 impl Attempt<'_> {
@@ -65,7 +64,8 @@ impl Attempt<'_> {
     /// A materialized view follows the new declaration of a source, so it fails without a column that it uses.
     pub(super) fn lost_column_warning(&self, new: &Declaration) -> Option<String> {
         let name = TopicName::new(&new.name).ok()?;
-        let reader = self.queries().find(|query| self.is_materialized(query) && query.reads.contains(&name))?;
+        let readers = dependants(&self.image, &[Dependency::Reads(&new.name)]);
+        let reader = readers.into_iter().find(|query| self.is_materialized(query))?;
         new.row.columns.as_ref()?;
         let kept = new.columns().ok()?;
         let old = stored_declaration(&self.image, &name)?.columns().ok()?;

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::RowKindWord;
 use levada_metadata::Image;
 use levada_model::TopicName;
 use levada_sql::plan::{Plan, Stage};
@@ -21,7 +20,7 @@ pub(crate) fn mirrored_join_warnings(
 ) -> Vec<String> {
     let tables = looked_up_topics(continuous_stages(plan)).into_iter().filter_map(|topic| TopicName::new(topic).ok());
     tables
-        .filter(|table| origins(image, table).into_iter().any(is_mirrored))
+        .filter(|table| !image.mirrored_origins(table, is_mirrored).is_empty())
         .map(|table| format!("the rows of {table} come from a mirror, {LATE_ROWS}"))
         .collect()
 }
@@ -41,26 +40,6 @@ fn continuous_stages(plan: &Plan) -> &[Stage] {
 
 /// The stored topics that streams look up, directly or through earlier stages.
 fn looked_up_topics(stages: &[Stage]) -> BTreeSet<&str> {
-    let mut topics = BTreeSet::new();
-    for Stage { document, .. } in stages.iter().rev() {
-        if topics.remove(document.sink.topic.as_str()) {
-            topics.extend(document.sources.iter().map(|source| source.topic.as_str()));
-        } else if let Some(join) = &document.join
-            && (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
-        {
-            topics.extend(join.right.topics().map(String::as_str));
-        }
-    }
-    topics
-}
-
-/// A topic, and all from which processors make it.
-fn origins<'a>(image: &'a Image, topic: &'a TopicName) -> BTreeSet<&'a TopicName> {
-    let mut found = BTreeSet::from([topic]);
-    let mut open = vec![topic];
-    while let Some(topic) = open.pop() {
-        let sources = image.writers_of(topic).flat_map(|writer| &image.processors[writer].spec.sources);
-        open.extend(sources.map(|source| &source.topic).filter(|source| found.insert(*source)));
-    }
-    found
+    let topics = Stage::history_topics(stages).into_iter().map(String::as_str);
+    topics.filter(|topic| stages.iter().all(|stage| stage.document.sink.topic != *topic)).collect()
 }

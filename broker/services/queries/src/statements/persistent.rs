@@ -169,13 +169,6 @@ impl Attempt<'_> {
         })
     }
 
-    /// All persistent queries, whoever may see them.
-    pub(super) fn queries(&self) -> impl Iterator<Item = &QuerySpec> {
-        let processors = self.image.processors.iter();
-        processors
-            .filter_map(|(name, processor)| processor.spec.sql.query.as_ref().filter(|query| query.name() == name))
-    }
-
     /// The stages of all queries that write a stream or table, also those of which only the state was kept.
     pub(super) fn writers(&self, name: &TopicName) -> Vec<ProcessorName> {
         let processors = &self.image.processors;
@@ -213,7 +206,8 @@ impl Attempt<'_> {
 
     pub(super) fn find_query(&self, name: &Name, operation: Option<Operation>) -> Result<&QuerySpec, QueryCause> {
         let catalog = self.catalog();
-        let visible: Vec<_> = self.queries().filter(|query| catalog.sees(Resource::Processor(query.name()))).collect();
+        let visible: Vec<_> =
+            self.image.queries().filter(|query| catalog.sees(Resource::Processor(query.name()))).collect();
         let names = visible.iter().map(|query| query.name().as_str());
         if let Some(index) = name.find(names.clone())? {
             return Ok(visible[index]);

@@ -77,7 +77,7 @@ impl Attempt<'_> {
             return Ok(query.name());
         }
         let catalog = self.catalog();
-        let queries = self.queries().map(|query| (query.name(), query.writes.as_str()));
+        let queries = self.image.queries().map(|query| (query.name(), query.writes.as_str()));
         let others = self
             .image
             .processors

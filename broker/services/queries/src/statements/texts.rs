@@ -49,7 +49,7 @@ impl Attempt<'_> {
         let engine = self.service.engine.clone();
         let who = self.who.clone();
         let image = self.image.clone();
-        let queries = self.queries().cloned().collect();
+        let queries = self.image.queries().cloned().collect();
         self.service.processors.slices(self.who).run(move || list(&Catalog::new(&engine, &who, &image), queries)).await
     }
 }

@@ -5,27 +5,26 @@
 
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{Feature, Operation, Resource, TopicName};
-use levada_processors::{ProcessorError, StatementChange};
+use levada_processors::{Dependency, ProcessorError, StatementChange, StoredView, dependants, is_same_definition};
 use levada_sql::plan::{IfExists, ObjectKind, Plan, QueryPlan, ViewPlan};
 use levada_sql::{Span, SqlError};
 
 use super::declarations::{check_existing, user_topic};
 use super::{Answer, Attempt, Attempted, checked_name, done, kept};
-use crate::catalog::{View, is_same_definition, stored_kind};
+use crate::catalog::stored_kind;
 use crate::error::QueryCause;
 
 impl Attempt<'_> {
     pub(super) async fn create_view(&self, ViewPlan { name, span, if_exists, query }: ViewPlan) -> Attempted {
         let done = done("CREATE VIEW", &name);
         let name = user_topic(&name, span)?;
-        let old = stored_kind(&self.image, &name);
-        let replaces = old.is_some() && if_exists == IfExists::Replace;
+        let replaces = self.image.declarations.contains_key(&name) && if_exists == IfExists::Replace;
         self.service.engine.authorize_put(self.who, Resource::Topic(&name), replaces)?;
-        if let Some(old) = old {
+        if let Some(old) = stored_kind(&self.image, &name, span)? {
             check_existing(&name, [old, ObjectKind::View], if_exists, span)?;
             if !replaces {
-                let new = View { reads: Vec::new(), statement: self.text.to_owned() };
-                return Ok(Some(kept(done, is_same_definition(&self.image.declarations[&name], &new.to_json()))));
+                let new = StoredView::text_of(Vec::new(), self.text);
+                return Ok(Some(kept(done, is_same_definition(&self.image.declarations[&name], &new))));
             }
         } else {
             self.check_new_view(&name, span)?;
@@ -48,8 +47,8 @@ impl Attempt<'_> {
         let mut reads: Vec<_> = query.sources.into_iter().map(|source| source.name).chain(query.views).collect();
         reads.sort_unstable();
         reads.dedup();
-        let view = View { reads, statement: self.text.to_owned() };
-        let declaration = Some(self.to_stored_source(Ok(view.to_json()), replaces, span)?);
+        let view = StoredView::text_of(reads, self.text);
+        let declaration = Some(self.to_stored_source(Ok(view), replaces, span)?);
         for feature in [Feature::Views].into_iter().chain(query.needs.newest()) {
             self.image.nodes.require(feature).map_err(ProcessorError::from)?;
         }
@@ -76,8 +75,8 @@ impl Attempt<'_> {
         match plan {
             Plan::CreateView(view) if view.if_exists == IfExists::Replace => {
                 let name = TopicName::new(&view.name).ok()?;
-                let new = View { reads: Vec::new(), statement: self.text.to_owned() };
-                self.image.declarations.get(&name).filter(|old| !is_same_definition(old, &new.to_json()))?;
+                let new = StoredView::text_of(Vec::new(), self.text);
+                self.image.declarations.get(&name).filter(|old| !is_same_definition(old, &new))?;
                 let (materialized, others): (Vec<_>, Vec<_>) =
                     self.readers_of_view(&name).partition(|query| self.is_materialized(query));
                 let Some(other) = others.first() else { return self.new_topic_warning(&materialized, &view.query) };
@@ -114,7 +113,7 @@ impl Attempt<'_> {
     /// The persistent queries that read a view, except those that have stopped because their owners may not read its
     /// topics.
     fn readers_of_view<'a>(&'a self, name: &'a TopicName) -> impl Iterator<Item = &'a QuerySpec> {
-        let readers = self.queries().filter(|query| query.reads.contains(name));
+        let readers = dependants(&self.image, &[Dependency::Reads(name.as_str())]).into_iter();
         readers.filter(|query| query.topics.iter().all(|topic| self.may_still(query, Operation::Read, topic)))
     }
 }

@@ -1,14 +1,14 @@
 //! What is probably a mistake in a valid statement. No warning stops it, or tells what the principal may not read.
 
 use levada_model::{TopicConfig, TopicName};
+use levada_processors::stored_declaration;
 use levada_sql::plan::{Catalog as _, Column, CreatePlan, Declaration, IfExists, PersistentQuery, Plan, Sample};
 use levada_sql::syntax::{closest, differs_only_by_case};
 use levada_threads::boxed;
 
 use super::Attempt;
-use crate::catalog::stored_declaration;
 use crate::sample::{check_source, readable_topic, sample_if_readable};
-use crate::versions;
+use crate::schema_versions;
 
 impl Attempt<'_> {
     /// The warnings that are true if the plan is carried out.
@@ -89,7 +89,7 @@ impl Attempt<'_> {
     }
 
     async fn check_sources(&self, query: &PersistentQuery) -> Vec<String> {
-        let mut warnings = versions::check_query(self.service, self.who, &query.stages, &query.sources).await;
+        let mut warnings = schema_versions::check_query(self.service, self.who, &query.stages, &query.sources).await;
         for source in &query.sources {
             let Some(topic) = readable_topic(self.service, self.who, &source.topic).await else { continue };
             warnings.extend(
@@ -100,15 +100,17 @@ impl Attempt<'_> {
     }
 
     async fn check_declaration(&self, declaration: &Declaration) -> Vec<String> {
-        let writer =
-            self.queries().find(|query| self.image.processors[query.name()].spec.sink.as_str() == declaration.topic);
+        let writer = self
+            .image
+            .queries()
+            .find(|query| self.image.processors[query.name()].spec.sink.as_str() == declaration.topic);
         if let Some(writer) = writer.filter(|query| self.catalog().is_declared(&query.writes))
             && let Some(written) = stored_declaration(&self.image, &writer.writes)
             && let Some(warning) = other_key_order(&written, &declaration.columns().unwrap_or_default())
         {
             return vec![warning];
         }
-        let of_versions = versions::check_declaration(self.service, self.who, declaration).await;
+        let of_versions = schema_versions::check_declaration(self.service, self.who, declaration).await;
         let sample = self.sample(&declaration.topic).await.unwrap_or_default();
         let declaration = declaration.clone();
         let of_records =
@@ -129,7 +131,7 @@ impl Attempt<'_> {
 
     /// A query computes a table's rows from its sources, and never reads what others write there.
     fn overwritten(&self, name: &str) -> Option<String> {
-        let query = self.queries().find(|query| query.writes.as_str() == name)?;
+        let query = self.image.queries().find(|query| query.writes.as_str() == name)?;
         self.declared(name).filter(Declaration::is_table)?;
         let query = self.describe_query(query);
         Some(format!(

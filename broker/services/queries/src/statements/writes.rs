@@ -4,13 +4,13 @@
 use levada_api::SqlDone;
 use levada_engine::{Encoding, ProduceError, ProduceRecord, ProduceRequest};
 use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName};
-use levada_processors::{StatementChange, make_local};
+use levada_processors::{StatementChange, make_local, stored_declaration};
 use levada_sql::Span;
 use levada_sql::plan::{NewRecord, WrittenSchemas};
 use levada_threads::boxed;
 
 use super::{Answer, Attempt, Attempted, checked_name, done};
-use crate::catalog::{Planned, stored_declaration};
+use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::service::QueryService;
 use crate::tombstones::{Search, pass_millisecond};

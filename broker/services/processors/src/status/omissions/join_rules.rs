@@ -2,32 +2,24 @@
 //! whichever release has planned them.
 
 use levada_api::{JoinKindWord, RowKindWord};
-use levada_metadata::{Image, ProcessorSpec};
-use levada_model::TopicName;
+use levada_metadata::{Flaw, Image, ProcessorSpec};
 
 use crate::kinds::join::{join_of, stream_table_of};
 use crate::kinds::properties::ResultMeaning;
 use crate::kinds::properties_of;
-use crate::status::writers::with_earlier;
 
 /// The cause and the remedy.
 pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
     doubt_about_stages(image, spec).or_else(|| doubt_about_mirror(image, spec))
 }
 
-/// A mirror's rows have the times of their appends, so no wait would make this join right.
+/// A mirror's rows have the times of their appends, so no wait would make this join right. When the mirror is
+/// deleted, [`Flaw::MirrorLookUps`] continues the warning.
 fn doubt_about_mirror(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
     if image.mirrors.is_empty() {
         return None;
     }
-    let table = TopicName::new(&stream_table_of(spec)?.right.topic).ok()?;
-    let writers = with_earlier(image, image.writers_of(&table));
-    let sources = writers.iter().flat_map(|writer| &image.processors[writer].spec.sources);
-    let mut origins = sources.map(|source| &source.topic).chain([&table]);
-    origins.any(|topic| image.mirror_of(topic).is_some()).then_some(
-        "a stream looks up rows of a mirror, so a record that came before its row has the older row or none: create \
-         the result again with CREATE MATERIALIZED VIEW, or with FOR CURRENT ROWS after the table",
-    )
+    image.looks_up_mirrored(spec, &|topic| image.mirror_of(topic).is_some()).then_some(Flaw::MIRROR_ADVICE)
 }
 
 fn doubt_about_stages(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {

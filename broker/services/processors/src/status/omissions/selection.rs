@@ -8,6 +8,7 @@ use levada_model::TopicName;
 use levada_sql::RoutingTerm;
 use levada_sql::plan::{Declaration, term_at_source};
 
+use crate::catalog::stored_declaration;
 use crate::definition::Definition;
 use crate::parts::from_text;
 use crate::state::version_note::VersionNote;
@@ -58,7 +59,7 @@ fn describes_result(image: &Image, spec: &ProcessorSpec, term: &RoutingTerm) -> 
     if spec.sink.is_internal() {
         return true;
     }
-    let written = image.declarations.get(&query.writes).and_then(|text| from_text::<Declaration>(text));
+    let written = stored_declaration(image, &query.writes);
     let read = term.column.row();
     written.is_some_and(|Declaration { row, .. }| {
         (row.kind, &row.columns, row.format) == (read.kind, &read.columns, read.format)

@@ -18,7 +18,7 @@ use crate::steps::counts::{Counts, within};
 use crate::steps::findings::{TAKEN_BACK, WarningRule};
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, Output};
-use crate::steps::pipeline::{Pipeline, Versions};
+use crate::steps::pipeline::{ModuleVersions, Pipeline};
 use crate::task_error::Halt;
 
 /// A partition that a task reads.
@@ -51,7 +51,7 @@ pub(crate) struct Batch {
     /// Without the outputs.
     pub(crate) judged: BatchOutcome,
     pub(crate) outputs: Arc<Vec<Output>>,
-    pub(crate) versions: Arc<Versions>,
+    pub(crate) versions: Arc<ModuleVersions>,
 }
 
 impl Source {

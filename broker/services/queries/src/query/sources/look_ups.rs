@@ -22,7 +22,7 @@ use crate::reader::{Reader, batch_bytes};
 const READ_SIZE: ReadSize = ReadSize { records: SQL_KEYS_MAX, bytes: READ_BYTES_DEFAULT };
 
 /// The records of some keys in one partition.
-struct Versions {
+struct KeyVersions {
     batch: CallBatch,
     /// For each, whether a record of any key comes before it with a later timestamp.
     are_behind: Vec<bool>,
@@ -65,7 +65,7 @@ impl Sources {
         }
         let Some(keys) = keys else { return Ok(()) };
         let Some(topic) = parts.first().map(|part| &self.source_of(*part).topic) else { return Ok(()) };
-        let selection = RecordSelection::of_versions(&self.service.engine, topic, &keys);
+        let selection = RecordSelection::of_key_versions(&self.service.engine, topic, &keys);
         let versions = self.find_versions(&parts, &keys, &selection, bytes_max).await?;
         self.passed += selection.passed();
         let Some(versions) = versions else { return Ok(()) };
@@ -91,7 +91,7 @@ impl Sources {
         keys: &RoutingTerm,
         selection: &Arc<RecordSelection>,
         mut bytes_max: usize,
-    ) -> Result<Option<BTreeMap<PartitionIndex, Versions>>, QueryCause> {
+    ) -> Result<Option<BTreeMap<PartitionIndex, KeyVersions>>, QueryCause> {
         let topic = &self.source_of(parts[0]).topic;
         let mut versions = BTreeMap::new();
         for index in parts {
@@ -99,7 +99,7 @@ impl Sources {
                 continue;
             };
             let mut found = self.read_versions(part, selection, bytes_max).await?;
-            if let Some(Versions { batch, .. }) = &found
+            if let Some(KeyVersions { batch, .. }) = &found
                 && self.has_compacted(&part.reader, batch).await?
             {
                 self.service.indexes.forget_partition(selection, &part.reader).await;
@@ -119,7 +119,7 @@ impl Sources {
         part: &PartitionPart,
         selection: &Arc<RecordSelection>,
         bytes_max: usize,
-    ) -> Result<Option<Versions>, QueryCause> {
+    ) -> Result<Option<KeyVersions>, QueryCause> {
         let indexes = &self.service.indexes;
         let mut reader = part.reader.clone();
         let mut batch = CallBatch { moment: self.service.engine.moment(None), sections: Vec::new() };
@@ -134,7 +134,7 @@ impl Sources {
         }
         let stamps: Vec<_> = batch.records().flatten().map(|record| (record.offset, record.timestamp)).collect();
         let are_behind = indexes.are_behind(selection, &part.reader, &stamps).await;
-        Ok(Some(Versions { batch, are_behind }))
+        Ok(Some(KeyVersions { batch, are_behind }))
     }
 
     /// Whether compaction has removed one of these versions. The version that was replaced first is the first that it
@@ -154,14 +154,14 @@ impl Sources {
     /// another key's record. That has no effect on a key with a single version, which is valid from the start.
     async fn depend_on_other_keys(
         &self,
-        versions: &BTreeMap<PartitionIndex, Versions>,
+        versions: &BTreeMap<PartitionIndex, KeyVersions>,
         key: &RouteReader,
     ) -> Result<bool, QueryCause> {
         if !versions.values().any(|found| found.are_behind.contains(&true)) {
             return Ok(false);
         }
         let mut seen = HashMap::<RouteValue, bool>::new();
-        for Versions { batch, are_behind } in versions.values() {
+        for KeyVersions { batch, are_behind } in versions.values() {
             for (record, is_behind) in key.read(self.principal(), batch).await?.iter().zip(are_behind) {
                 if let Route::Value(key) = record.route
                     && seen.insert(key, *is_behind).is_some_and(|was_behind| was_behind || *is_behind)

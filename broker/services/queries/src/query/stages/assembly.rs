@@ -46,7 +46,7 @@ impl Stages {
         }
         let updates_warning = specs.iter().find_map(|spec| service.processors.updates_warning(spec));
         let slices = service.processors.slices(&permissions.who);
-        let histories = history_topics(plan);
+        let histories = plan::Stage::history_topics(&plan.stages);
         for (stage, (planned, spec)) in plan.stages.iter().zip(specs).enumerate() {
             let gives_history = histories.contains(&&planned.document.sink.topic);
             if let Some(operation) = &planned.once {
@@ -183,21 +183,6 @@ fn kind_of(plan: &QueryPlan) -> QueryKind {
     } else {
         QueryKind::Bounded
     }
-}
-
-/// The topics of the tables that streams look up, and all from which earlier stages make these tables.
-pub(in crate::query) fn history_topics(plan: &QueryPlan) -> Vec<&String> {
-    let mut topics = Vec::new();
-    for plan::Stage { document, .. } in plan.stages.iter().rev() {
-        if topics.contains(&&document.sink.topic) {
-            topics.extend(document.sources.iter().map(|source| &source.topic));
-        } else if let Some(join) = &document.join
-            && (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
-        {
-            topics.extend(join.right.topics());
-        }
-    }
-    topics
 }
 
 /// What an input of a stage gives first, and the rows and times that an index selects there.

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use levada_api::{ApplySql, Fate, ProcessorDocument, Projects, SqlChange};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
 use levada_model::{DefinitionKind, ModuleName, ModuleRef, Operation, Resource, TopicName};
-use levada_processors::{StatementChange, gives_same_rows, is_same_plan};
+use levada_processors::{
+    StatementChange, declared_by, gives_same_rows, is_same_definition, is_same_plan, stored_declaration,
+};
 use levada_sql::plan::{Declaration, FunctionDeclaration, ObjectKind, normalize_columns};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
@@ -17,7 +19,6 @@ use super::imagined::{Draft, imagine_change};
 use super::members::member_of;
 use super::processors::NamedSpec;
 use super::step::{Outcome, Step};
-use crate::catalog::{is_same_definition, stored_declaration};
 use crate::error::{ApplyError, QueryCause};
 use crate::sample::sample_if_readable;
 use crate::statements::persistent::in_clauses;
@@ -189,10 +190,7 @@ impl<'a> Comparison<'a> {
     /// The stored and the new declaration of what a query writes.
     fn declarations(&self, imagined: &Image, change: &StatementChange) -> Option<(Declaration, Declaration)> {
         let name = &change.stages.last()?.1.sql.query.as_ref()?.writes;
-        let new = match &change.declaration {
-            Some(Command::Declare { declaration: Some(text), .. }) => serde_json::from_str(text).ok(),
-            _ => stored_declaration(imagined, name),
-        };
+        let new = change.declaration.as_ref().and_then(declared_by).or_else(|| stored_declaration(imagined, name));
         stored_declaration(&self.real.image, name).zip(new)
     }
 

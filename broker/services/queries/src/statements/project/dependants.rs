@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
 use levada_model::{Operation, Resource};
-use levada_sql::plan::{Catalog as _, ObjectKind};
+use levada_processors::{Dependency, dependants};
+use levada_sql::plan::ObjectKind;
 use levada_threads::boxed;
 
 use super::comparison::{Comparison, documents};
@@ -22,10 +23,11 @@ impl Comparison<'_> {
         let changed = steps.iter().filter(|step| step.outcome != Outcome::Kept).map(|step| &step.definition);
         let (functions, sources): (Vec<_>, Vec<_>) = changed.partition(|definition| definition.is_function());
         let names: BTreeSet<_> = sources.into_iter().map(Definition::name).collect();
-        let functions = functions.into_iter().filter_map(|definition| self.real.catalog().function(definition.name()));
-        let modules: BTreeSet<_> = functions.map(|function| function.module).collect();
+        let mut dependencies: Vec<_> = functions.into_iter().map(Definition::name).map(Dependency::Calls).collect();
+        dependencies.extend(names.iter().flat_map(|name| [Dependency::Reads(name), Dependency::Writes(name)]));
+        let users = dependants(&self.real.image, &dependencies);
         let mut affected = Vec::new();
-        let queries: Vec<_> = self.real.queries().filter(|query| !self.is_pruned(query)).collect();
+        let queries: Vec<_> = self.real.image.queries().filter(|query| !self.is_pruned(query)).collect();
         for query in queries {
             // A view follows a rebuild by itself. The plan has checked its text, and its new one comes after the
             // rebuild.
@@ -37,7 +39,7 @@ impl Comparison<'_> {
             let writes_rebuilt = self.sink_of(query).is_some_and(|sink| self.rebuilt.contains(sink));
             let reads_rebuilt = !is_materialized && query.topics.iter().any(|topic| self.rebuilt.contains(topic));
             let must_follow = writes_rebuilt || (reads_rebuilt && (self.needs_all_readers || self.may_alter(query)));
-            if !(writes_rebuilt || reads_rebuilt || self.uses(query, &names, &modules))
+            if !(writes_rebuilt || reads_rebuilt || users.iter().any(|user| user.name() == query.name()))
                 || text.is_some_and(|text| steps.iter().any(|step| step.definition.replaces(text)))
                 || !query.topics.iter().all(|topic| self.real.may_still(query, Operation::Read, topic))
                 || (!must_follow && self.keeps_plan(query, after).await?)
@@ -71,13 +73,6 @@ impl Comparison<'_> {
             .engine
             .check_access(self.real.who, Operation::Alter, Resource::Processor(query.name()))
             .is_ok()
-    }
-
-    /// Whether a query reads or writes one of these names, or calls one of these modules.
-    fn uses(&self, query: &QuerySpec, names: &BTreeSet<&str>, modules: &BTreeSet<String>) -> bool {
-        let stages = query.stages.iter().filter_map(|stage| self.real.image.processors.get(stage));
-        query.reads.iter().chain([&query.writes]).any(|name| names.contains(name.as_str()))
-            || stages.flat_map(|stage| stage.spec.modules()).any(|module| modules.contains(&module.to_string()))
     }
 
     /// It plans as the owner of the query, because the caller may not see what the query uses. The caller learns

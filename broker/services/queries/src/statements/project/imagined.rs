@@ -6,14 +6,14 @@ use std::sync::Arc;
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
 use levada_model::{Feature, ModuleName, ProcessorName, Resource, TopicId, TopicName};
-use levada_processors::{ProcessorError, StatementChange};
+use levada_processors::{ProcessorError, StatementChange, stored_declaration};
 use levada_sql::plan::{CreatePlan, FunctionDeclaration, ObjectKind, Plan, Settings, topics_to_sample};
 use levada_sql::{Span, SqlError};
 use levada_threads::{boxed, random_id};
 use serde_json::value::RawValue;
 
 use super::definitions::Definition;
-use crate::catalog::{self, Catalog, Planned, stored_declaration, stored_kind};
+use crate::catalog::{self, Catalog, Planned, stored_kind};
 use crate::error::QueryCause;
 use crate::sample::sample_if_readable;
 use crate::statements::declarations::{to_create, user_topic};
@@ -123,9 +123,9 @@ impl Attempt<'_> {
         topic: &TopicName,
         span: Span,
     ) -> Result<(), QueryCause> {
-        let old = stored_kind(&self.image, name);
-        self.service.engine.authorize_put(self.who, Resource::Topic(name), old.is_some())?;
-        match old {
+        let exists = self.image.declarations.contains_key(name);
+        self.service.engine.authorize_put(self.who, Resource::Topic(name), exists)?;
+        match stored_kind(&self.image, name, span)? {
             Some(old @ (ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView)) if old != kind => {
                 let remedy = match kind {
                     ObjectKind::View => format!("prune it in the same apply, as with --prune {name}"),

@@ -79,7 +79,7 @@ impl Comparison<'_> {
         for StoredText { name, .. } in self.pruned.iter().filter(|text| text.kind.is_some() && !self.is_converted(text))
         {
             let step = steps.iter().find(|step| step.draft.change.used_names.contains(&name.to_lowercase()));
-            let mut others = self.real.queries().filter(|query| {
+            let mut others = self.real.image.queries().filter(|query| {
                 !self.is_pruned(query) && steps.iter().filter_map(Step::query).all(|new| new.name() != query.name())
             });
             let other =

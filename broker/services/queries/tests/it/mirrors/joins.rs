@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use levada_harness::{me, pass, simulate};
+use levada_harness::{me, name, pass, simulate};
+use levada_metadata::MirrorChange;
 use serde_json::json;
 
 use super::{TOTALS, start, warnings};
-use crate::support::{sql_request, warnings_of};
+use crate::support::{Node, sql_request, warnings_of};
 
 const JOIN: &str = "SELECT s.id, t.n FROM s JOIN t ON s.id = t.id";
 const CURRENT: &str = "SELECT s.id, t.n FROM s JOIN t FOR CURRENT ROWS ON s.id = t.id";
@@ -48,4 +49,33 @@ fn a_join_that_can_miss_rows_of_a_mirror_warns_and_its_remedies_have_them() {
             assert_eq!(found.contains("may be wrong: a stream looks up rows of a mirror"), can_miss_rows, "{found}");
         }
     });
+}
+
+#[test]
+fn the_warning_about_a_join_outlasts_its_mirror_until_another_query_has_computed_the_result() {
+    simulate(1, async {
+        let (_cluster, node, mirror) = start(1).await;
+        node.sql(&format!("CREATE STREAM s (id BIGINT); {TOTALS}; CREATE STREAM joined AS {JOIN}")).await;
+        node.sql("CREATE STREAM made AS SELECT s.id, x.n FROM s JOIN totals x ON s.id = x.k").await;
+        node.sql(&format!("CREATE TABLE updated AS {CURRENT}; INSERT INTO s VALUES (1), (8)")).await;
+        assert_eq!(node.rows("SELECT n FROM joined").await, [json!({"n": 1})]);
+        mirror.change(MirrorChange::Delete).await;
+        assert!(is_warned(&node, "joined").await);
+        assert!(is_warned(&node, "made").await);
+        assert!(!is_warned(&node, "updated").await);
+
+        node.sql("REBUILD joined ACCEPT REPEATS").await;
+        assert_eq!(node.processors.engine().image().rebuilds_of(&name("joined")), 1);
+        assert!(is_warned(&node, "joined").await);
+
+        node.sql("DROP STREAM joined; CREATE STREAM joined AS SELECT id, id AS n FROM s").await;
+        assert!(is_warned(&node, "joined").await);
+        node.sql("REBUILD joined ACCEPT REPEATS ACCEPT LOSS OF joined").await;
+        assert!(!is_warned(&node, "joined").await);
+    });
+}
+
+async fn is_warned(node: &Node, result: &str) -> bool {
+    let found = warnings(node, &me(), &format!("SELECT n FROM {result}")).await;
+    found.contains(&format!("{result} may be wrong: a stream looks up rows of a mirror"))
 }

@@ -262,3 +262,25 @@ fn a_statement_starts_again_if_a_view_below_its_source_is_dropped_meanwhile() {
         });
     }
 }
+
+#[test]
+fn an_unreadable_definition_fails_only_the_statements_that_name_it() {
+    simulate(1, async {
+        let (_cluster, node) = start(1).await;
+        node.sql(LARGE).await;
+        let declaration = Some(r#"{"name":"orders","topic":"orders","row":{"kind":"newer"}}"#.to_owned().into());
+        let command = Command::Declare { name: levada_harness::name("orders"), declaration };
+        node.processors.engine().propose(&me(), command).await.expect("it is stored");
+        for sql in [
+            "SELECT * FROM orders",
+            "SELECT * FROM large",
+            "CREATE STREAM orders (id STRING KEY)",
+            "CREATE OR REPLACE VIEW orders AS SELECT 1 AS x",
+            "DROP STREAM IF EXISTS orders",
+        ] {
+            assert_refused(&node, sql, Invalid, "cannot read the definition of orders").await;
+        }
+        assert!(warnings_of(&node.sql("SHOW STREAMS").await).concat().contains("definition of orders"));
+        node.sql("SELECT * FROM customers; DROP TABLE customers; DROP VIEW large").await;
+    });
+}

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use levada_api::{ProcessorRow, ValueFormatWord};
 use levada_engine::{EngineHandle, StartPosition, Topic};
 use levada_model::{Principal, RecordPart, SchemaId, Subject, TopicName};
-use levada_processors::ReadSize;
+use levada_processors::{ReadSize, stored_declaration};
 use levada_sql::plan::{Declaration, QuerySource, Stage};
 use levada_sql::syntax::{ColumnDefinition, ColumnRole, parse_columns};
 use levada_sql::{Type, read_columns, source_rows};
 use levada_threads::boxed;
 
-use crate::catalog::stored_declaration;
 use crate::misfits::{Misfit, compare_field, misfits};
 use crate::sample::readable_topic;
 use crate::service::QueryService;

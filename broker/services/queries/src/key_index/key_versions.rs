@@ -12,7 +12,7 @@ const VERSION_BYTES: usize = 25;
 
 /// One record of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Version {
+pub(super) struct KeyVersion {
     pub(super) partition: PartitionIndex,
     pub(super) pass: Pass,
     pub(super) offset: Offset,
@@ -35,7 +35,7 @@ pub(super) struct Span {
     pub(super) offsets: Range<Offset>,
 }
 
-impl Version {
+impl KeyVersion {
     /// The versions of a key are in this order.
     pub(super) fn at(&self) -> (Pass, Offset) {
         (self.pass, self.offset)
@@ -63,19 +63,19 @@ impl Version {
 impl View {
     /// The last record of a key in each partition, unless that is a tombstone, and whether it is the row. Between
     /// partitions, the later timestamp wins.
-    pub(super) fn values_of<'a>(&'a self, versions: &'a [Version]) -> impl Iterator<Item = (Version, bool)> {
+    pub(super) fn values_of<'a>(&'a self, versions: &'a [KeyVersion]) -> impl Iterator<Item = (KeyVersion, bool)> {
         let seen = (0..versions.len()).filter(|index| self.sees(&versions[*index..])).map(|index| versions[index]);
         let last = seen.clone().max_by_key(|version| (version.timestamp, version.partition));
         seen.filter(|version| !version.is_tombstone).map(move |version| (version, Some(version) == last))
     }
 
     /// Whether the first of these versions is the last record of the key in its partition.
-    pub(super) fn sees(&self, versions: &[Version]) -> bool {
+    pub(super) fn sees(&self, versions: &[KeyVersion]) -> bool {
         let first = &versions[0];
         self.has(first) && !versions.get(1).is_some_and(|next| next.pass == first.pass && self.has(next))
     }
 
-    fn has(&self, version: &Version) -> bool {
+    fn has(&self, version: &KeyVersion) -> bool {
         let span = self.0.get(version.partition.0 as usize);
         span.is_some_and(|span| span.pass == version.pass && span.offsets.contains(&version.offset))
     }
