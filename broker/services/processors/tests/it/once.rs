@@ -120,7 +120,7 @@ async fn crashed_disks(guarantee: Guarantee, seed: u64) -> (Bench, Vec<SimStorag
     let mut feeders = JoinSet::new();
     feeders.spawn(feed(engine.clone(), next, stop.clone()));
     let mut crashed_disks = Vec::new();
-    for cut in 0..CUTS {
+    for cut in 0..quick_or_full(3, CUTS) {
         let goal = (cut + 1) * GOAL;
         until("enough is processed", async || engine.processors.stats().processor_records_in >= goal).await;
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(seed * CUTS + cut, 512) };

@@ -35,6 +35,7 @@ use levada_processors::{
     EmitSpec, KeyPointers, OperatorKind, OperatorSpec, ProcessorReset, ResetOutcome, SinkKey, StateQuery, WindowShape,
     WindowSpec,
 };
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 use super::*;

@@ -15,6 +15,7 @@ use levada_harness::{START, fetch, p, record};
 use levada_model::limits::DRY_RUN_EVENTS_MAX;
 use levada_model::{Record, Timestamp};
 use levada_processors::CompareWith;
+use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -255,10 +256,14 @@ async fn timers_without_end_fail_or_end_the_run_at_its_limit() {
     let far = try_all(&engine, spec.clone(), Some(START.0)).await;
     assert_eq!((far.failed.len(), far.truncated), (1, false));
 
-    let near = try_all(&engine, spec, Some(900_000)).await;
-    assert!(near.truncated && near.state.is_none());
-    // The run ends with a slice of work, whose length depends on the machine.
-    assert!(DRY_RUN_EVENTS_MAX.abs_diff(near.rows.len() as u64) < DRY_RUN_EVENTS_MAX / 2, "{}", near.rows.len());
+    // No smaller number of timers reaches the limit.
+    let reaches_limit = quick_or_full(false, true);
+    if reaches_limit {
+        let near = try_all(&engine, spec, Some(900_000)).await;
+        assert!(near.truncated && near.state.is_none());
+        // The run ends with a slice of work, whose length depends on the machine.
+        assert!(DRY_RUN_EVENTS_MAX.abs_diff(near.rows.len() as u64) < DRY_RUN_EVENTS_MAX / 2, "{}", near.rows.len());
+    }
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
             let sources = sources.iter().map(|topic| from(topic, StartPosition::Earliest)).collect();
             let operator = OperatorSpec { late: Some(name("late")), ..windowed(shape, 5, emit) };
             put(&broker, ProcessorSpec { sources, ..aggregating(operator) }).await;
-            for round in 0..12 * soak() {
+            for round in 0..quick_or_full(4, 12) * soak() {
                 produce(&broker, "in", random_records(round, spread_ms)).await;
                 if is_disturbed {
                     disturb(&mut broker, (case, round)).await;
@@ -76,7 +76,8 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
             let late_count = broker.total(|task| task.dropped_late).await;
             results.push((broker.read("out").await, broker.read("late").await, broker.state().await, late_count));
         }
-        assert!(results[0].0.len() > 50 && results[0].3 > 0, "{shape:?} has rows and late records");
+        assert!(results[0].0.len() > quick_or_full(12, 50), "{shape:?} has rows");
+        assert!(results[0].3 > 0, "{shape:?} has late records");
         assert_eq!(results[0], results[1], "{shape:?}");
     }
 }
@@ -106,7 +107,7 @@ async fn random_kills_power_cuts_and_aborts_leave_each_key_of_a_stateful_module_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_while_the_source_grows_count_each_record_once_also_with_at_least_once() {
-    for case in 0..2 * soak() as usize {
+    for case in 0..quick_or_full(1, 2) * soak() as usize {
         let guarantee = [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce][case % 2];
         let mut broker = Broker::new(2).await;
         put(&broker, ProcessorSpec { guarantee, ..aggregating(count()) }).await;

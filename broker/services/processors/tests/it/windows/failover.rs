@@ -9,9 +9,6 @@ use super::cluster::{catch_up, start};
 use super::stateful::{counting, put_modules, with_state};
 use super::*;
 
-/// Each round has one fault.
-const ROUNDS: i64 = 4;
-
 #[test]
 fn forward_tasks_write_each_record_once() {
     compare(101, &spec(vec![]), false);
@@ -38,12 +35,17 @@ fn a_stateful_module_handles_each_record_and_each_timer_once() {
     compare(600, &aggregating(by_pointer(with_state(counting(Some(1))))), false);
 }
 
+/// Each round has one fault.
+fn rounds() -> i64 {
+    quick_or_full(2, 4)
+}
+
 #[expect(clippy::print_stdout, reason = "the output of a failed test names its seed")]
 fn compare(first_seed: u64, spec: &ProcessorSpec, grows: bool) {
     let wanted = simulate(0, run(1, 0, spec, grows));
     // Each record of a key fires the timer of the one before.
-    let timers = if spec.stateful().is_some() { ROUNDS * 3 - 1 } else { 0 };
-    assert_eq!(wanted.len() as i64, (ROUNDS * 3 + timers) * 6);
+    let timers = if spec.stateful().is_some() { rounds() * 3 - 1 } else { 0 };
+    assert_eq!(wanted.len() as i64, (rounds() * 3 + timers) * 6);
     for seed in (first_seed..).take(soak() as usize) {
         println!("seed {seed}");
         assert_eq!(simulate(seed, run(3 + seed as u32 % 2, seed, spec, grows)), wanted);
@@ -59,7 +61,7 @@ async fn run(nodes: u32, seed: u64, spec: &ProcessorSpec, grows: bool) -> Vec<St
         put_modules(&cluster.node(1)).await;
     }
     put(&cluster.node(1), spec.clone()).await;
-    for round in 0..ROUNDS {
+    for round in 0..rounds() {
         let victim = cluster.leader("in", dice.below(3) as u32).await;
         let engine = cluster.node(victim % nodes + 1);
         store(&engine, round * 9).await;

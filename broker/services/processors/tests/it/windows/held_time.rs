@@ -33,7 +33,7 @@ async fn sorted_rows(engine: &Node) -> Vec<String> {
 
 #[test]
 fn shares_of_sorted_requests_that_appear_one_by_one_give_the_rows_of_a_later_run() {
-    for (seed, nodes) in [(1, 1), (2, 3)] {
+    for (seed, nodes) in [(1, 1), (2, 3)].into_iter().take(quick_or_full(1, 2)) {
         simulate(seed, async move {
             let cluster = running(nodes, 6, final_count()).await;
             let engine = cluster.node(1);

@@ -44,7 +44,7 @@ async fn the_change_log_stays_small_while_keys_come_and_go_and_keeps_a_window_th
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_tasks_count_and_are_restored() {
-    let tasks = 100 * soak().min(10);
+    let tasks: u32 = quick_or_full(25, 100) * soak().min(10);
     let mut broker = Broker::new(tasks).await;
     put(&broker, aggregating(count())).await;
     let text = (0..tasks * 5).map(|n| format!("k{n}@1")).collect::<Vec<_>>().join(" ");

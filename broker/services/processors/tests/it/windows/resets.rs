@@ -10,9 +10,11 @@ use super::*;
 /// The node that is delayed. It has no replicas, so it has no tasks and no coordinators.
 const SLOW: u32 = 4;
 
-fn documents() -> [ProcessorSpec; 3] {
+/// The quick form of each test has only the document with its index.
+fn documents(quick_index: usize) -> Vec<ProcessorSpec> {
     let at_least_once = ProcessorSpec { guarantee: Guarantee::AtLeastOnce, ..spec(vec![]) };
-    [spec(vec![]), at_least_once, aggregating(by_pointer(count()))]
+    let all = vec![spec(vec![]), at_least_once, aggregating(by_pointer(count()))];
+    quick_or_full(vec![all[quick_index].clone()], all)
 }
 
 /// A cluster with a paused processor that has written three records.
@@ -44,7 +46,7 @@ async fn check_positions(engine: &Node, spec: &ProcessorSpec, written: usize) {
 
 #[test]
 fn a_new_processor_has_its_own_positions_if_the_deletion_of_the_old_one_ends_late_or_never() {
-    for (spec, effect) in documents().iter().flat_map(|spec| [(spec, Effect::Hold), (spec, Effect::Lose)]) {
+    for (spec, effect) in documents(0).iter().flat_map(|spec| [(spec, Effect::Hold), (spec, Effect::Lose)]) {
         simulate(1, async {
             let (cluster, engine) = prepare(spec).await;
             cluster.block(Calls::all().from(SLOW).named("groups"), effect);
@@ -69,7 +71,7 @@ fn a_new_processor_has_its_own_positions_if_the_deletion_of_the_old_one_ends_lat
 
 #[test]
 fn a_reset_is_rejected_if_another_node_resumes_the_processor_before_its_command() {
-    for spec in &documents() {
+    for spec in &documents(1) {
         simulate(2, async {
             let (cluster, engine) = prepare(spec).await;
             cluster.block(Calls::all().from(SLOW).named("groups"), Effect::Hold);
@@ -86,7 +88,7 @@ fn a_reset_is_rejected_if_another_node_resumes_the_processor_before_its_command(
 
 #[test]
 fn a_reset_is_complete_with_its_command_and_its_late_commit_changes_nothing() {
-    for spec in &documents() {
+    for spec in &documents(2) {
         simulate(3, async {
             let (cluster, engine) = prepare(spec).await;
             // The first call reads the positions, and the second one commits the new ones.

@@ -87,7 +87,7 @@ async fn fail_over(cluster: &Cluster, worker: u32, engine: &Node, count: usize) 
 
 #[test]
 fn a_task_continues_at_its_standby_within_three_seconds_and_its_old_node_becomes_a_standby() {
-    for memory_bytes in [1 << 30, SMALL_MEMORY_BYTES] {
+    for memory_bytes in [SMALL_MEMORY_BYTES, 1 << 30].into_iter().take(quick_or_full(1, 2)) {
         simulate(1, async {
             let (cluster, worker, engine) = with_standbys(memory_bytes, count()).await;
             let others = cluster.running().into_iter().filter(|node| *node != worker).map(|node| cluster.id(node).0);
@@ -108,7 +108,7 @@ fn a_task_continues_at_its_standby_within_three_seconds_and_its_old_node_becomes
 
 #[test]
 fn a_task_that_moves_away_and_back_reads_nothing_again() {
-    for memory_bytes in [1 << 30, SMALL_MEMORY_BYTES] {
+    for memory_bytes in [1 << 30, SMALL_MEMORY_BYTES].into_iter().take(quick_or_full(1, 2)) {
         simulate(2, async {
             let (cluster, worker, engine) = with_standbys(memory_bytes, count()).await;
             for (count, node) in [(3, cluster.other_than(&[worker])), (4, worker)] {

@@ -21,6 +21,10 @@ enum Route {
 
 const ROUTES: [Route; 4] = [Route::Direct, Route::Regrouped, Route::Copied, Route::Mixed];
 
+fn routes_of_slow_tests() -> &'static [Route] {
+    quick_or_full(&[Route::Direct, Route::Mixed][..], &ROUTES[..])
+}
+
 /// Counts with the wall clock. A key is silent after a minute.
 fn alerting() -> StatefulSpec {
     StatefulSpec { clock: Clock::Wall, ..counting(Some(MINUTE_MS)) }
@@ -98,7 +102,7 @@ fn a_record_from_the_future_does_not_advance_the_wall_clock_beyond_the_present()
 
 #[test]
 fn a_backlog_after_a_downtime_fires_only_the_timer_of_a_real_silence() {
-    for route in ROUTES {
+    for &route in routes_of_slow_tests() {
         simulate(1, async move {
             let broker = running_on(route, alerting()).await;
             feed(&broker, vec![heartbeat(0)]).await;
@@ -154,7 +158,7 @@ fn the_wall_clock_waits_for_an_open_transaction() {
 
 #[test]
 fn a_steady_load_of_old_records_does_not_stop_the_wall_clock() {
-    for route in ROUTES {
+    for &route in routes_of_slow_tests() {
         simulate(1, async move {
             let broker = running_on(route, alerting()).await;
             feed(&broker, vec![heartbeat(0)]).await;

@@ -130,9 +130,9 @@ async fn lines_by_key(engine: &Node, topic: &str) -> Vec<String> {
 
 #[test]
 fn records_within_the_grace_give_the_same_results_live_with_failovers_and_in_a_later_run() {
-    const ROUNDS: usize = 6;
     const ROUND_RECORDS: usize = 20;
     const GRACE_MS: usize = 20;
+    let rounds: usize = quick_or_full(2, 6);
     for seed in 1..=u64::from(soak()) {
         simulate(seed, async move {
             let cluster = cluster::start(3, 4).await;
@@ -142,7 +142,7 @@ fn records_within_the_grace_give_the_same_results_live_with_failovers_and_in_a_l
             let stateful = shared(sorted(GRACE_MS as u64, StatefulSpec { module: of("places"), ..counting(None) }));
             let spec = aggregating(by_pointer(with_state(stateful)));
             put(&cluster.node(1), spec.clone()).await;
-            for round in 0..ROUNDS {
+            for round in 0..rounds {
                 let placed = (0..ROUND_RECORDS).flat_map(|_| {
                     let record = event(&format!("k{}", dice.below(3)), (round * 5 + dice.below(GRACE_MS)) as i64);
                     in_partition(dice.below(4) as u32, [record])
@@ -164,7 +164,7 @@ fn records_within_the_grace_give_the_same_results_live_with_failovers_and_in_a_l
                 eventually("all records and their last timers have their lines", async || {
                     let lines = lines_by_key(&engine, topic).await;
                     let mut of_keys = lines.chunk_by(|one, next| one[..4] == next[..4]);
-                    lines.iter().filter(|line| !line.contains("null")).count() == ROUNDS * ROUND_RECORDS
+                    lines.iter().filter(|line| !line.contains("null")).count() == rounds * ROUND_RECORDS
                         && of_keys.all(|lines| lines[lines.len() - 1].contains("null"))
                 })
                 .await;
