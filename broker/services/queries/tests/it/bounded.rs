@@ -41,45 +41,6 @@ fn a_topic_that_is_not_declared_gives_columns_rows_and_an_end() {
 }
 
 #[test]
-fn each_query_has_its_rows() {
-    let cases = [
-        ("SELECT net, COUNT(*) AS n FROM quakes GROUP BY net ORDER BY net", json!([["ak", 1], ["us", 2], [null, 1]])),
-        (
-            "SELECT net, COUNT(*) AS n FROM quakes GROUP BY net ORDER BY net DESC",
-            json!([["us", 2], ["ak", 1], [null, 1]]),
-        ),
-        ("SELECT COUNT(*) AS n, SUM(mag) AS s FROM quakes WHERE mag > 9", json!([[0, null]])),
-        ("SELECT COUNT(*) AS n FROM quakes WHERE mag > 9 HAVING COUNT(*) > 0", json!([])),
-        ("SELECT net FROM quakes ORDER BY mag LIMIT 2", json!([["us"], ["ak"]])),
-        ("SELECT mag FROM quakes LIMIT 1", json!([[4.5]])),
-        ("SELECT mag FROM quakes LIMIT 0", json!([])),
-        (
-            "SELECT WINDOWSTART AS a, COUNT(*) AS n FROM quakes WINDOW TUMBLING (SIZE 3 SECONDS) ORDER BY a",
-            json!([[0, 2], [3000, 2]]),
-        ),
-        ("SELECT COUNT(*) AS n FROM quakes WINDOW SESSION (2 SECONDS) WHERE net = 'us' GROUP BY net", json!([[2]])),
-        (
-            "SELECT a.mag AS a, b.mag AS b FROM quakes a JOIN quakes b WITHIN 2 SECONDS ON a.net = b.net WHERE a.mag > b.mag",
-            json!([[4.5, 1.5]]),
-        ),
-        ("SET 'auto.offset.reset'='latest'; SELECT COUNT(*) AS n FROM quakes", json!([[4]])),
-    ];
-    on_one_node(async |node| {
-        quakes(&node).await;
-        for (sql, wanted) in cases {
-            let rows = node.rows(sql).await;
-            // The group first, then the other columns by their names.
-            let values = rows.iter().map(|row| {
-                let mut members: Vec<_> = row.as_object().expect("a row is an object").iter().collect();
-                members.sort_by_key(|(name, _)| (*name != "net", *name));
-                members.into_iter().map(|(_, value)| value.clone()).collect::<Value>()
-            });
-            assert_eq!(values.collect::<Value>(), wanted, "{sql}");
-        }
-    });
-}
-
-#[test]
 fn groups_get_the_rows_of_all_partitions_in_the_order_of_time() {
     on_one_node(async |node| {
         node.create_stream("t", 3).await;
@@ -115,17 +76,6 @@ fn groups_get_the_rows_of_all_partitions_in_the_order_of_time() {
 }
 
 #[test]
-fn no_record_is_late_for_a_window() {
-    on_one_node(async |node| {
-        node.create_stream("t", 1).await;
-        node.write("t", &[("", "{}", 900_000_000), ("", "{}", 5), ("", "{}", 900_000_001), ("", "{}", 7)]).await;
-        let lines =
-            node.sql("SELECT COUNT(*) AS n FROM t WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS)").await;
-        assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![json!({"n": 2}); 2], vec![]));
-    });
-}
-
-#[test]
 fn bounds_keys_and_a_start_spare_the_reading_of_other_records() {
     on_one_node(async |node| {
         quakes(&node).await;
@@ -136,6 +86,7 @@ fn bounds_keys_and_a_start_spare_the_reading_of_other_records() {
         node.sql("CREATE TABLE u (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='users')").await;
         let cases = [
             ("SELECT mag FROM quakes WHERE ROWTIME >= 3000 AND ROWTIME < 4000", None, 1, 2),
+            ("SET 'auto.offset.reset'='latest'; SELECT mag FROM quakes", None, 4, 4),
             ("SELECT mag FROM quakes", Some("tail:1"), 1, 1),
             ("SELECT mag FROM quakes", Some("time:2000"), 3, 3),
             ("SELECT * FROM u WHERE id IN (7, 8, 9, 99)", None, 2, 2),

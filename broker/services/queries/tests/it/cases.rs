@@ -1,5 +1,6 @@
 //! Runs the cases of SQL in `tests/cases`. Each query must give its rows once, live, as a materialized view, and stored
-//! where that is possible. Not here: the notation (`notation`), and the ways to run a query (`ways`).
+//! where that is possible. The quick form tries only some of these ways. Not here: the notation (`notation`), and the
+//! ways to run a query (`ways`).
 
 mod notation;
 mod ways;
@@ -9,6 +10,7 @@ use std::fs;
 use levada_harness::me;
 use levada_metadata::Command;
 use levada_processors::StatementChange;
+use levada_soak::quick_or_full;
 use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
 use levada_sql::syntax::parse_columns;
 use serde_json::Value;
@@ -38,7 +40,7 @@ macro_rules! files {
     };
 }
 
-files!(dashboards, debezium, dialects, durations, postgres, relations, stored, times);
+files!(dashboards, debezium, dialects, durations, groups, postgres, relations, samples, spellings, stored, times);
 
 /// Runs statements in the notation of the files, for a test that has prepared its node in Rust. Each runs only once.
 pub(crate) async fn check(node: &Node, text: &str) {
@@ -75,9 +77,7 @@ async fn run_case(node: &Node, case: &Case, topics: Topics) -> Vec<String> {
             Step::Statement(statement) if statement.needs_declarations && topics == Topics::Undeclared => continue,
             Step::Statement(statement) => statement,
         };
-        let is_query = statement.rows.is_some() && !statement.sql.contains(" EMIT ");
-        let ways: &[Way] = if is_query { &[Way::Once, Way::Live, Way::View, Way::Stored] } else { &[Way::Once] };
-        for &way in ways {
+        for way in ways_of(statement, topics) {
             let Some(outcome) = way.run(node, statement).await else { continue };
             if !is_expected(statement, way, &outcome) {
                 wrong
@@ -86,6 +86,16 @@ async fn run_case(node: &Node, case: &Case, topics: Topics) -> Vec<String> {
         }
     }
     wrong
+}
+
+/// In the quick form, a query runs once and in one other way. Its text and the topics select that way.
+fn ways_of(statement: &Statement, topics: Topics) -> Vec<Way> {
+    if statement.rows.is_none() || statement.sql.contains(" EMIT ") {
+        return vec![Way::Once];
+    }
+    let all = vec![Way::Once, Way::Live, Way::View, Way::Stored];
+    let other = 1 + (statement.sql.len() + usize::from(topics == Topics::Undeclared)) % (all.len() - 1);
+    quick_or_full(vec![Way::Once, all[other]], all)
 }
 
 async fn create_source(node: &Node, source: &Source, topics: Topics) {

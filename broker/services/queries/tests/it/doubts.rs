@@ -107,19 +107,3 @@ fn an_order_and_a_join_warn_of_texts_among_numbers() {
         }
     });
 }
-
-#[test]
-fn the_columns_of_a_window_function_may_name_its_source() {
-    on_one_node(async |node| {
-        node.sql("CREATE STREAM s (k STRING, at TIMESTAMP); INSERT INTO s VALUES ('a', '2026-01-01T00:00:30Z')").await;
-        for (function, count) in [
-            ("TUMBLE(s, s.at, INTERVAL '1' MINUTE)", 1),
-            ("HOP(s, S.at, INTERVAL '1' MINUTE, INTERVAL '2' MINUTE)", 2),
-            ("TABLE(SESSION(TABLE s PARTITION BY s.k, DESCRIPTOR(s.at), INTERVAL '1' MINUTE))", 1),
-            ("SESSION(s PARTITION BY (s.k), s.at, INTERVAL '1' MINUTE)", 1),
-        ] {
-            let sql = format!("SELECT k, window_start, COUNT(*) FROM {function} GROUP BY k, window_start");
-            assert_eq!(node.rows(&sql).await.len(), count, "{sql}");
-        }
-    });
-}

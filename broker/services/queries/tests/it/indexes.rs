@@ -8,7 +8,7 @@ use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{create, eventually, me, name, p, pass, produce, request, simulate};
 use levada_history::Dice;
 use levada_model::{Offset, TransactionalId};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use levada_sql::limits::SQL_KEYS_MAX;
 use serde_json::{Value, json};
 
@@ -149,6 +149,7 @@ async fn change_topic(node: &Node, dice: &mut Dice, topic: &str, now: i64) {
 
 #[test]
 fn indexed_queries_equal_scans_after_aborts_truncation_compaction_eviction_and_failover() {
+    let mut spared = [0; QUERIES.len()];
     for seed in 0..3 * soak() {
         let (nodes, memory_bytes) = [(1, 1 << 30), (1, 400 << 10), (3, 1 << 30)][seed as usize % 3];
         simulate(seed, async {
@@ -156,8 +157,7 @@ fn indexed_queries_equal_scans_after_aborts_truncation_compaction_eviction_and_f
             let node = cluster.node(1).with_sql_memory(memory_bytes);
             declare(&node, 2).await;
             let mut dice = Dice::new(seed);
-            let mut spared = [0; QUERIES.len()];
-            for step in 0..7 {
+            for step in 0..quick_or_full(4_i64, 7) {
                 for topic in ["p", "s", "o", "w"] {
                     change_topic(&node, &mut dice, topic, START_MS + step * 50_000).await;
                 }
@@ -174,8 +174,12 @@ fn indexed_queries_equal_scans_after_aborts_truncation_compaction_eviction_and_f
                     *spared += scanned.saturating_sub(indexed);
                 }
             }
-            assert!(!spared.contains(&0), "seed {seed}: a query has used no index: {spared:?}");
         });
+        // A quick run is too short to use each index, so these runs count together.
+        if seed >= quick_or_full(2, 0) {
+            assert!(!spared.contains(&0), "seed {seed}: a query has used no index: {spared:?}");
+            spared.fill(0);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use levada_history::Dice;
 use levada_metadata::MirrorChange;
 use levada_model::{Operation, Principal, ResourceKind, TransactionalId};
 use levada_queries::{CommitRecord, QueryCause};
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
 use self::fake::{CAUSE, FakeMirror};
@@ -61,7 +62,8 @@ async fn ask_at_gate(node: &Node, sql: &str) -> Subscription {
 #[test]
 fn an_index_that_is_further_gives_the_rows_of_the_commit_or_the_query_takes_a_newer_one() {
     // With the small memory, the index has a file. After a minute, compaction removes the rows of the first commit.
-    for (orders, memory_bytes, is_late) in [(20, 1 << 30, false), (20, 1 << 30, true), (2_000, 256 << 10, false)] {
+    let runs = [(20, 1 << 30, false), (20, 1 << 30, true), (2_000, 256 << 10, false)];
+    for (orders, memory_bytes, is_late) in runs.into_iter().take(quick_or_full(2, 3)) {
         simulate(1, async {
             let cluster = Cluster::start(1).await;
             let mirror = FakeMirror::start(&cluster, &TABLES).await;

@@ -7,7 +7,7 @@ use levada_engine::ProduceRecord;
 use levada_harness::{me, name, p, pass, produce, simulate};
 use levada_history::Dice;
 use levada_model::{Offset, Timestamp};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 
 use crate::live::Page;
@@ -94,7 +94,8 @@ async fn count_documents(node: &Node, column: usize, value: usize) -> u64 {
 
 #[test]
 fn the_first_rows_equal_those_of_a_scan_after_changes_truncation_compaction_and_eviction() {
-    for seed in 0..2 * soak() {
+    // The odd seeds evict.
+    for seed in quick_or_full(1, 0)..2 * soak() {
         simulate(seed, async {
             let cluster = Cluster::start(1).await;
             let node = cluster.node(1).with_sql_memory([1 << 30, 400 << 10][seed as usize % 2]);

@@ -20,10 +20,11 @@ use std::time::Duration;
 
 use levada_api::ProcessorTask;
 use levada_engine::StartPosition;
+use levada_harness::processors::called;
 use levada_harness::{eventually, fetch, me, name, pass};
-use levada_model::{Offset, ProcessorName};
+use levada_model::Offset;
 use levada_processors::ProcessorInfo;
-use levada_soak::soak;
+use levada_soak::seeds;
 use serde_json::Value;
 
 pub(crate) use self::materialized::consumed_rows;
@@ -86,12 +87,8 @@ fn column(records: &[Written], name: &str) -> Value {
     records.iter().map(|record| record.value.as_ref().map_or(Value::Null, |row| row[name].clone())).collect()
 }
 
-fn processor_name(name: &str) -> ProcessorName {
-    ProcessorName::new(name).expect("a processor's name")
-}
-
 async fn info(node: &Node, name: &str) -> ProcessorInfo {
-    node.processors.processor(&me(), &processor_name(name)).await.expect("it exists")
+    node.processors.processor(&me(), &called(name)).await.expect("it exists")
 }
 
 /// The sum of a count over all tasks of a processor.
@@ -121,9 +118,4 @@ async fn crash(cluster: &Cluster) -> Node {
     cluster.power_cut(1);
     cluster.restart(1).await;
     cluster.node(1)
-}
-
-/// The seeds of a random test. `LEVADA_SOAK` gives more.
-fn seeds(count: u64) -> std::ops::Range<u64> {
-    0..count * soak()
 }

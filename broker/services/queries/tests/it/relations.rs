@@ -45,7 +45,7 @@ fn nesting_selects_and_stages_are_bounded() {
         let orders =
             |count| (0..count).map(|at| format!("RANK() OVER (ORDER BY id + {at}) AS r{at}")).collect::<Vec<_>>();
         let ranked = |count| format!("SELECT id AS v, {} FROM s LIMIT 1", orders(count).join(", "));
-        assert_eq!(values(&node, &ranked(SQL_STAGES_MAX / 2 - 1)).await, json!([1]));
+        assert_eq!(values(&node, &ranked(quick_or_full(8, SQL_STAGES_MAX / 2 - 1))).await, json!([1]));
         let doubled = (1..40).map(|at| format!(", a{at} AS (SELECT * FROM a{0} UNION ALL SELECT * FROM a{0})", at - 1));
         let counts = ["SELECT COUNT(*) FROM s GROUP BY CUBE (id, g, x)"; SQL_STAGES_MAX / 8];
         for (sql, detail) in [

@@ -10,7 +10,7 @@ use levada_harness::{me, name, p, pass, produce, simulate};
 use levada_history::Dice;
 use levada_model::Offset;
 use levada_model::limits::FEED_COLUMNS_MAX;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -131,7 +131,7 @@ fn routed_queries_with_state_get_the_lines_of_the_same_query_alone() {
         "SELECT shop, SUM(n) AS total FROM t WHERE shop = 2 GROUP BY shop EMIT CHANGES",
         "SELECT id, n FROM t EMIT CHANGES",
     ];
-    for seed in 0..2 * soak() {
+    for seed in 0..quick_or_full(1, 2) * soak() {
         on_one_node(async |node| {
             node.create_stream("s", 2).await;
             node.create_table("t", 2).await;

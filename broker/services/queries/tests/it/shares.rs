@@ -9,6 +9,7 @@ use levada_harness::{me, pass, produce};
 use levada_metadata::Command;
 use levada_model::{ModuleName, Operation, Principal, ResourceKind, TopicName};
 use levada_queries::SqlLines;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -72,13 +73,15 @@ async fn fill_limits(node: &Node) {
 #[test]
 fn one_principal_leaves_a_quarter_of_each_counted_limit_to_the_others() {
     let persistent = "CREATE STREAM $ WITH (KAFKA_TOPIC='out', START='latest') AS SELECT n FROM s";
-    for (sql, share) in [
+    let limits = [
         ("SELECT COUNT(*) AS $ FROM s EMIT CHANGES", "a has 750 of the 1000 queries of this node"),
         (persistent, "a has 150 of the 200 processors"),
         ("CREATE STREAM $ (n INT) WITH (KAFKA_TOPIC='s')", "a has 6 of the 1000 streams and tables"),
         ("CREATE FUNCTION $(INT) RETURNS INT AS MODULE 'm'", "a has 6 of the 1000 functions"),
         ("", "a has 6 of the 1000 modules"),
-    ] {
+    ];
+    // The first two need a statement for each place.
+    for (sql, share) in limits.into_iter().skip(quick_or_full(2, 0)) {
         on_one_node(async |node| {
             let [a, b] = prepare(&node).await;
             let mut taken = Vec::new();

@@ -13,15 +13,15 @@ mod windows;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use levada_engine::EngineOptions;
-use levada_fake_host::{HostHandle, module};
+use levada_fake_host::module;
+use levada_harness::processors::called;
 use levada_metadata::Image;
-use levada_model::{ModuleName, Principal, ProcessorName};
+use levada_model::{ModuleName, Principal};
 use levada_queries::QueryCause;
 use levada_sql::SqlErrorKind;
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Node};
+use crate::support::{Cluster, Node, with_modules};
 
 const ORDERS: &str = "CREATE STREAM orders (id STRING KEY, customer STRING, total INT)";
 const CUSTOMERS: &str = "CREATE TABLE customers (id STRING PRIMARY KEY, city STRING)";
@@ -29,12 +29,6 @@ const CUSTOMERS: &str = "CREATE TABLE customers (id STRING PRIMARY KEY, city STR
 const TOTALS: &str = "CREATE TABLE totals AS SELECT customer, SUM(total) AS spent FROM orders GROUP BY customer";
 /// A query with two stages.
 const CITIES: &str = "CREATE TABLE cities AS SELECT city, COUNT(*) AS n FROM customers GROUP BY city";
-
-fn with_modules(_: u32, options: &mut EngineOptions) {
-    let host = HostHandle::default();
-    host.0.joins_jobs.store(true, Ordering::SeqCst);
-    options.modules = Some(Arc::new(host));
-}
 
 /// A cluster with the stream `orders`, the table `customers`, and the transform `m`.
 async fn start(nodes: u32) -> (Cluster, Node) {
@@ -44,10 +38,6 @@ async fn start(nodes: u32) -> (Cluster, Node) {
     node.put_module(&Principal::operator(), &m, module(&["transform"], json!({})), true).await.expect("a module");
     node.sql(&format!("{ORDERS}; {CUSTOMERS}")).await;
     (cluster, node)
-}
-
-fn called(name: &str) -> ProcessorName {
-    ProcessorName::new(name).expect("a name")
 }
 
 fn image(node: &Node) -> Arc<Image> {

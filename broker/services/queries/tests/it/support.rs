@@ -54,14 +54,16 @@ pub(crate) fn on_one_node(test: impl AsyncFnOnce(Node)) {
 /// Without type parameters, so that the simulation is compiled once.
 fn run_on_one_node<'a>(test: Box<dyn FnOnce(Node) -> LocalBoxFuture<'a, ()> + 'a>) {
     simulate(1, async {
-        let cluster = Cluster::start_with(1, |_, options| {
-            let host = HostHandle::default();
-            host.0.joins_jobs.store(true, Ordering::SeqCst);
-            options.modules = Some(Arc::new(host));
-        });
-        let cluster = cluster.await;
+        let cluster = Cluster::start_with(1, with_modules).await;
         test(cluster.node(1)).await;
     });
+}
+
+/// Gives a node of a cluster its own host for modules.
+pub(crate) fn with_modules(_: u32, options: &mut EngineOptions) {
+    let host = HostHandle::default();
+    host.0.joins_jobs.store(true, Ordering::SeqCst);
+    options.modules = Some(Arc::new(host));
 }
 
 /// The `detail` of each warning.

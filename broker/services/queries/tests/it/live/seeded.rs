@@ -17,7 +17,8 @@ use super::{Page, now_ms};
 use crate::persistent::{RELATION_QUERIES, consumed_rows};
 use crate::support::{Cluster, Node, record_at};
 
-const STEPS: usize = 24;
+/// The steps in which each kind of event has its turn.
+const ROUND_STEPS: usize = 12;
 const VIEWERS: usize = 8;
 /// So little that a few indexes fill it.
 const SQL_MEMORY_BYTES: u64 = 4 << 20;
@@ -83,19 +84,19 @@ fn each_viewer_has_the_result_of_its_query_run_once() {
     for seed in seeds(2) {
         seen.extend(simulate(seed, Box::pin(run(seed))));
     }
-    assert!(seen.len() >= 15, "too few queries have had rows: {seen:#?}");
+    assert!(seen.len() >= quick_or_full(6, 15), "too few queries have had rows: {seen:#?}");
 }
 
 async fn run(seed: u64) -> BTreeSet<&'static str> {
     let is_cluster = seed % 2 == 1;
     let mut world = World::start(seed, if is_cluster { 3 } else { 1 }).await;
-    for step in 0..STEPS {
-        match step % 12 {
+    for step in 0..quick_or_full(1, 2) * ROUND_STEPS {
+        match step % ROUND_STEPS {
             3 | 9 => world.replace_views().await,
             5 => world.truncate(step).await,
             6 => world.evict_indexes().await,
             7 if !is_cluster => world.node.compact("items").await,
-            7 if step < 12 => world.fail_over().await,
+            7 if step < ROUND_STEPS => world.fail_over().await,
             10 if !is_cluster => world.kill().await,
             11 => pass(Duration::from_secs(world.dice.below(10) as u64)).await,
             _ => {
@@ -189,7 +190,7 @@ impl World {
     }
 
     async fn truncate(&mut self, step: usize) {
-        let topic = name(if step >= 12 { "items" } else { "hits" });
+        let topic = name(if step >= ROUND_STEPS { "items" } else { "hits" });
         let state = self.node.processors.engine().topic(&topic).expect("it exists").state_full();
         let partition = state.partition(p(0)).expect("it exists");
         let start = Offset(partition.log_start().0.midpoint(partition.last_stable_offset().0));

@@ -1,7 +1,7 @@
 //! A value keeps its meaning when its expression moves into an inner query, an aggregate or a stored result.
 
 use levada_history::Dice;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::{Value, json};
 
 use crate::support::{Node, on_one_node};
@@ -120,7 +120,7 @@ async fn values(node: &Node, sql: &str) -> Value {
 fn naming_a_part_of_a_query_with_with_never_changes_the_result() {
     on_one_node(async |node| {
         node.sql(ROWS).await;
-        for seed in 0..150 * soak() {
+        for seed in 0..quick_or_full(50, 150) * soak() {
             let mut random = Dice::new(seed);
             let mut named = Vec::new();
             let [whole, moved] = expression(Sort::Other, 3, &mut named, &mut random);

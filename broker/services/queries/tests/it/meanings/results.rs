@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use levada_harness::processors::called;
 use levada_harness::{me, name, simulate};
 use levada_metadata::Command;
-use levada_model::{FEATURE_LEVEL, Feature, ProcessorName};
+use levada_model::{FEATURE_LEVEL, Feature};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_queries::QueryCause;
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ async fn column_names(node: &Node, source: &str) -> String {
 /// Lets a query look as if an earlier release had made its documents and its declaration from this statement.
 async fn make_older(node: &Node, query: &str, statement: &str) {
     let image = node.processors.engine().image();
-    let stages = image.stages(&ProcessorName::new(query).expect("a name")).into_iter().map(|stage| {
+    let stages = image.stages(&called(query)).into_iter().map(|stage| {
         let mut spec = Arc::unwrap_or_clone(image.processors[&stage].spec.clone());
         statement.clone_into(&mut spec.sql.query.as_mut().expect("a query").statement);
         (stage, Arc::new(spec))
@@ -203,7 +204,7 @@ fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
             let document = json!({"sources": [{"topic": "sales"}], field: part, "sink": {"topic": "sums"}});
             let spec =
                 levada_processors::to_spec(&serde_json::from_value(document).expect("a document"), String::new());
-            let processor = ProcessorName::new("p").expect("a name");
+            let processor = called("p");
             let put = node.processors.put_processor(&me(), &processor, spec.expect("it is valid")).await;
             assert!(matches!(put, Err(ProcessorError::OlderNode(_))), "{field}: {put:?}");
         }

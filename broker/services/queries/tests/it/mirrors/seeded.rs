@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use levada_engine::TransactionOutcome;
 use levada_harness::{Noise, pass, simulate};
 use levada_history::Dice;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::Value;
 
 use super::fake::FakeMirror;
@@ -34,7 +34,7 @@ struct World {
 
 #[test]
 fn each_result_and_each_version_is_that_of_one_commit() {
-    for seed in 0..2 * soak() {
+    for seed in 0..quick_or_full(1, 2) * soak() {
         simulate(seed, Box::pin(run(seed)));
     }
 }

@@ -9,7 +9,7 @@ use levada_model::Timestamp;
 use levada_processors::{ProcessorReset, StateQuery};
 use serde_json::{Value, json};
 
-use super::{column, crash, current, processor_name, results, run_for, seeds, total};
+use super::{called, column, crash, current, results, run_for, seeds, total};
 use crate::support::{Cluster, on_one_node, record_at};
 
 const CITIES: [&str; 4] = ["Faro", "Lisboa", "Porto", "Évora"];
@@ -95,7 +95,7 @@ fn a_summary_has_each_step_once_after_kills_and_shows_its_state() {
         let last = json!({ "customer_id": "c", "order_count": 8, "total_spent": 0.8 });
         assert_eq!((rows[7].value.as_ref(), rows[7].time), (Some(&last), 1_011));
 
-        let name = processor_name("orders_summary");
+        let name = called("orders_summary");
         let query = StateQuery { limit: 9, ..StateQuery::default() };
         let (entries, _) = node.processors.processor_state(&me(), &name, query).await.unwrap();
         assert_eq!(serde_json::from_slice::<Value>(entries[0].value.as_ref().unwrap()).unwrap(), last);
@@ -169,7 +169,7 @@ fn stages_compute_the_same_again_after_a_reset() {
         results(&node, "out").await;
         node.sql("PAUSE out").await;
         let reset = ProcessorReset { start: StartPosition::Earliest, dry_run: false };
-        node.processors.reset_processor(&me(), &processor_name("out"), reset).await.unwrap();
+        node.processors.reset_processor(&me(), &called("out"), reset).await.unwrap();
         node.sql("RESUME out").await;
         assert_eq!(column(&results(&node, "out").await, "n"), json!([1, 2, 1, 2]));
     });

@@ -7,9 +7,10 @@ use levada_engine::ProduceRecord;
 use levada_harness::{eventually, me, name, p, pass, produce, simulate};
 use levada_history::Dice;
 use levada_processors::{ProcessorError, StateQuery};
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
-use super::{at_rest, column, crash, current, info, processor_name, results, run_for, seeds, stored, total};
+use super::{at_rest, called, column, crash, current, info, results, run_for, seeds, stored, total};
 use crate::support::{Cluster, Node, on_one_node, record_at, set_streams_memory};
 
 /// Stores one record for each number.
@@ -25,7 +26,7 @@ async fn write_numbered(
 
 #[test]
 fn a_join_over_history_writes_the_same_rows_in_each_run_with_kills() {
-    for seed in seeds(3) {
+    for seed in seeds(quick_or_full(1, 3)) {
         simulate(seed, async {
             let cluster = Cluster::start(1).await;
             let mut dice = Dice::new(seed);
@@ -107,7 +108,7 @@ fn a_join_waits_for_the_writers_of_its_table_and_names_one_that_is_paused() {
         let waiting = info(&node, "out").await.tasks[0].waiting.clone().expect("it waits");
         assert!(waiting.reason.starts_with("processor clean is paused"), "{}", waiting.reason);
         let lag = node.processors.wait_for_writers(&[name("out")], Duration::from_secs(60)).await.unwrap_err();
-        assert_eq!((lag.processor, lag.is_stopped), (processor_name("clean"), true));
+        assert_eq!((lag.processor, lag.is_stopped), (called("clean"), true));
 
         node.sql("RESUME clean").await;
         assert_eq!(column(&results(&node, "out").await, "name"), json!(["ADA"]));
@@ -118,7 +119,7 @@ fn a_join_waits_for_the_writers_of_its_table_and_names_one_that_is_paused() {
         }
         assert_eq!(column(&results(&node, "out").await, "name"), json!(["ADA", "B", "C", "D"]));
         assert_eq!(info(&node, "out").await.tasks[0].waiting, None);
-        let state = node.processors.processor_state(&me(), &processor_name("out"), StateQuery::default()).await;
+        let state = node.processors.processor_state(&me(), &called("out"), StateQuery::default()).await;
         assert!(matches!(state, Err(ProcessorError::Stateless(_))), "{state:?}");
     });
 }

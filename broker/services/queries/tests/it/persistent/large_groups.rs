@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use levada_harness::{eventually, me, produce, simulate};
 use levada_history::Dice;
 use levada_model::{Feature, Timestamp};
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
-use super::{at_rest, crash, current, processor_name, results, run_for, total};
+use super::{at_rest, called, crash, current, results, run_for, total};
 use crate::support::{Cluster, Node, on_one_node, record_at, rows_of, set_streams_memory, sql_request};
 
 /// So the values are read from state files too.
@@ -65,8 +66,7 @@ fn different_values_are_counted_in_each_kind_of_window_also_after_a_power_cut() 
             assert_eq!(only_counts(&once), expected, "a bounded query of {name}");
 
             let start = start_minute.map(|minute| Timestamp(minute * 60_000));
-            let explained =
-                node.processors.explain_window(&me(), &processor_name(name), "home".to_owned(), start).await;
+            let explained = node.processors.explain_window(&me(), &called(name), "home".to_owned(), start).await;
             assert_eq!(explained.expect(name).matches, Some(true), "{name}");
         }
     });
@@ -184,9 +184,13 @@ fn a_key_above_the_limit_stops_its_query_until_the_limit_is_raised() {
         for part in [r#"join key \"hot\""#, "--streams-memory-bytes", "shorter window or grace period"] {
             assert!(message.contains(part), "{message}");
         }
-        set_streams_memory(1 << 30);
-        let node = crash(&cluster).await;
-        at_rest(&node, "j").await;
-        assert_eq!(total(&node, "j", |task| task.state_entries).await, 76);
+        // No smaller key exceeds the limit, and its restore copies all of it again.
+        let restores = quick_or_full(false, true);
+        if restores {
+            set_streams_memory(1 << 30);
+            let node = crash(&cluster).await;
+            at_rest(&node, "j").await;
+            assert_eq!(total(&node, "j", |task| task.state_entries).await, 76);
+        }
     });
 }

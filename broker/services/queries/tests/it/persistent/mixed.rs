@@ -6,7 +6,7 @@ use levada_harness::{eventually, me, simulate};
 use levada_processors::{ProcessorSpec, to_spec};
 use serde_json::{Value, json};
 
-use super::{at_rest, current, info, processor_name, results, total};
+use super::{at_rest, called, current, info, results, total};
 use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_of};
 
 const QUARTER_MS: i64 = 15 * 60_000;
@@ -42,7 +42,7 @@ fn spec(document: &Value) -> ProcessorSpec {
 async fn put(node: &Node, name: &str, source: &str, mut document: Value) {
     node.create_stream(name, 4).await;
     (document["sources"], document["sink"]) = (json!([{"topic": source}]), json!({"topic": name}));
-    node.processors.put_processor(&me(), &processor_name(name), spec(&document)).await.expect("it is stored");
+    node.processors.put_processor(&me(), &called(name), spec(&document)).await.expect("it is stored");
 }
 
 fn count_by_day(emit: &str) -> Value {
@@ -117,7 +117,7 @@ fn a_processor_that_read_its_source_directly_holds_time_for_a_new_writer() {
         at_rest(&node, "d").await;
         let rekey =
             json!({"sources": [{"topic": "x"}], "steps": [{"rekey": {"json": "/page"}}], "sink": {"topic": "p"}});
-        node.processors.put_processor(&me(), &processor_name("p"), spec(&rekey)).await.expect("it is stored");
+        node.processors.put_processor(&me(), &called("p"), spec(&rekey)).await.expect("it is stored");
         assert_eq!(counted(&node, "d", "value").await, 960);
     });
 }

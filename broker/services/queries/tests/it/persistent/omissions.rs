@@ -10,7 +10,7 @@ use levada_harness::{eventually, me, name, p, pass, simulate};
 use levada_model::{Feature, GroupName, Offset};
 use levada_processors::ProcessorReset;
 
-use super::{at_rest, info, processor_name, results, total};
+use super::{at_rest, called, info, results, total};
 use crate::support::{Cluster, Node, on_one_node, sql_request, warnings_of};
 
 const STREAM: &str = "CREATE STREAM s (g STRING, n INT) WITH (PARTITIONS=3)";
@@ -140,7 +140,7 @@ fn one_late_record_among_many_shows_also_after_a_replacement_and_until_a_reset()
 
         node.sql("PAUSE w").await;
         let reset = ProcessorReset { start: StartPosition::Latest, dry_run: false };
-        node.processors.reset_processor(&me(), &processor_name("w"), reset).await.expect("it is paused");
+        node.processors.reset_processor(&me(), &called("w"), reset).await.expect("it is paused");
         node.sql("RESUME w").await;
         let left = warnings(&node, "SELECT * FROM w").await + &message(&node, "w").await;
         assert!(left.contains("deleted or skipped") && !left.contains("1 record"), "{left}");
@@ -155,11 +155,11 @@ fn a_reset_of_a_query_without_state_counts_each_dead_letter_once() {
         results(&node, "copy").await;
         node.sql("PAUSE copy").await;
         let reset = ProcessorReset { start: StartPosition::Earliest, dry_run: false };
-        node.processors.reset_processor(&me(), &processor_name("copy"), reset).await.expect("it is paused");
+        node.processors.reset_processor(&me(), &called("copy"), reset).await.expect("it is paused");
         node.sql("RESUME copy").await;
         assert!(warnings(&node, "SELECT * FROM copy").await.starts_with("copy lacks records: 1 record failed"));
         // The committed counts quote the record, and this call needs no permission to read it.
-        let offsets = node.kafka_offsets(&me(), &GroupName::of_processor(&processor_name("copy"))).await.unwrap();
+        let offsets = node.kafka_offsets(&me(), &GroupName::of_processor(&called("copy"))).await.unwrap();
         assert_eq!(offsets.committed.values().map(|offset| &*offset.metadata).collect::<Vec<_>>(), [""; 3]);
     });
 }

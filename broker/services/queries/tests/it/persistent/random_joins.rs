@@ -6,6 +6,7 @@ use levada_engine::{Idempotence, ProduceRecord, ProduceRequest, TransactionOutco
 use levada_harness::{me, name, offsets, p, produce, request, simulate};
 use levada_history::Dice;
 use levada_model::TransactionalId;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
 use super::{Written, crash, current, results, run_for, seeds, total};
@@ -247,7 +248,7 @@ fn foreign_key_joins_equal_nested_loops() {
 #[test]
 fn a_join_continues_exactly_once_after_the_node_of_its_regroup_task_is_lost() {
     for (seed, (shape, kind)) in
-        seeds(2).zip([(Shape::StreamTable, "LEFT"), (Shape::Streams, "FULL")].into_iter().cycle())
+        seeds(quick_or_full(1, 2)).zip([(Shape::StreamTable, "LEFT"), (Shape::Streams, "FULL")].into_iter().cycle())
     {
         simulate(seed, async {
             let cluster = Cluster::start(3).await;

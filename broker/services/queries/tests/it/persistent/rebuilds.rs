@@ -201,7 +201,7 @@ fn a_rebuild_needs_each_permission_for_its_queries_and_none_for_its_hidden_topic
         let needed: Vec<_> = NEEDED.split(", ").collect();
         let owner = principal(&node, "owner", &needed).await;
         for query in ["paid", "sums"] {
-            node.processors.set_owner(&Principal::operator(), &processor_name(query), "owner").await.expect("an owner");
+            node.processors.set_owner(&Principal::operator(), &called(query), "owner").await.expect("an owner");
         }
         for missing in 0..needed.len() {
             let who =

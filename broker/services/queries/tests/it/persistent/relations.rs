@@ -13,7 +13,7 @@ use levada_queries::QueryCause;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
-use super::{column, crash, current, processor_name, results, run_for, seeds};
+use super::{called, column, crash, current, results, run_for, seeds};
 use crate::support::{Cluster, Node, on_one_node, rows_of, set_streams_memory, sql_request, warnings_of};
 
 const SOURCES: &str = "CREATE STREAM s (id INT, g STRING, n INT) WITH (PARTITIONS=2);
@@ -66,7 +66,7 @@ async fn write_rows(node: &Node, rows: &[(&str, i64, i64)]) {
 
 async fn reset(node: &Node, query: &str) {
     let reset = ProcessorReset { start: StartPosition::Earliest, dry_run: false };
-    node.processors.reset_processor(&me(), &processor_name(query), reset).await.expect("it is paused");
+    node.processors.reset_processor(&me(), &called(query), reset).await.expect("it is paused");
 }
 
 /// Records with the ids from `first` on, a little out of order, and changes of the table.
@@ -88,7 +88,8 @@ async fn write_wave(node: &Node, dice: &mut Dice, first: i64) {
 
 #[test]
 fn each_relation_has_the_rows_of_a_bounded_query_after_power_cuts_also_in_a_state_file() {
-    for seed in seeds(2) {
+    // The odd seeds have state files.
+    for seed in seeds(2).skip(quick_or_full(1, 0)) {
         simulate(seed, async {
             set_streams_memory(if seed % 2 == 0 { 1 << 30 } else { 128 << 10 });
             let cluster = Cluster::start(1).await;

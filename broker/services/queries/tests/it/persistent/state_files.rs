@@ -13,6 +13,7 @@ use levada_harness::{eventually, fetch, me, name, p, simulate};
 use levada_history::Dice;
 use levada_log::{Pending, SimStorage};
 use levada_model::{Feature, Offset};
+use levada_soak::quick_or_full;
 
 use super::{at_rest, info, run_for, seeds};
 use crate::support::{Cluster, Node};
@@ -45,7 +46,7 @@ struct Seen {
 #[test]
 fn power_cuts_inside_checkpoints_and_damaged_files_give_no_wrong_row() {
     let mut seen = Seen::default();
-    for seed in seeds(2) {
+    for seed in seeds(quick_or_full(1, 2)) {
         simulate(seed, async {
             let mut run = Run::start(seed, Cluster::start(1)).await;
             for round in 0..6 {
@@ -64,8 +65,9 @@ fn power_cuts_inside_checkpoints_and_damaged_files_give_no_wrong_row() {
             }
         });
     }
-    assert!(seen.cuts_with_unsynced_pages > 3 && seen.starts_from_a_copy > 20, "{seen:?}");
-    assert!(seen.starts_from_the_log > 3, "{seen:?}");
+    assert!(seen.cuts_with_unsynced_pages > quick_or_full(0, 3), "{seen:?}");
+    assert!(seen.starts_from_a_copy > quick_or_full(5, 20), "{seen:?}");
+    assert!(seen.starts_from_the_log > quick_or_full(0, 3), "{seen:?}");
 }
 
 #[test]
@@ -110,7 +112,7 @@ fn standbys_take_over_after_power_cuts_inside_their_own_checkpoints_and_those_of
 /// those that replace them.
 #[test]
 fn after_an_unclean_election_no_standby_and_no_file_brings_lost_commits_back() {
-    for (seed, source_replicas) in seeds(2).zip([[4, 1, 2], [4, 3, 2]].into_iter().cycle()) {
+    for (seed, source_replicas) in seeds(quick_or_full(1, 2)).zip([[4, 1, 2], [4, 3, 2]].into_iter().cycle()) {
         simulate(seed, async {
             let mut run = Run::start(seed, Cluster::start(4)).await;
             let node = run.cluster.node(1);

@@ -5,7 +5,7 @@ use levada_model::{FEATURE_LEVEL, Feature};
 use levada_processors::{ProcessorError, to_spec};
 use serde_json::json;
 
-use super::{column, current, processor_name, results, stored, total};
+use super::{called, column, current, results, stored, total};
 use crate::support::{Cluster, Node, on_one_node, rows_of, warnings_of};
 
 async fn times(node: &Node, topic: &str) -> Vec<i64> {
@@ -124,7 +124,7 @@ fn while_a_node_is_older_no_document_has_the_timestamp_of_a_sink() {
         assert_eq!(times(&node, "out").await, [9]);
         let document = json!({"sources": [{"topic": "s"}], "sink": {"topic": "out", "row": {"timestamp": "at"}}});
         let spec = to_spec(&serde_json::from_value(document.clone()).expect("a document"), document.to_string());
-        let put = node.processors.put_processor(&me(), &processor_name("p"), spec.expect("it is valid")).await;
+        let put = node.processors.put_processor(&me(), &called("p"), spec.expect("it is valid")).await;
         assert!(matches!(&put, Err(ProcessorError::Document(wrong)) if wrong[0].0 == "/sink/row/timestamp"), "{put:?}");
     });
 }

@@ -2,6 +2,7 @@
 
 use levada_api::SqlRequest;
 use levada_harness::{me, produce};
+use levada_soak::quick_or_full;
 use levada_sql::limits::SQL_JOINS_MAX;
 use serde_json::{Value, json};
 
@@ -257,7 +258,7 @@ fn a_join_keeps_only_its_smaller_side_and_a_query_in_an_expression_only_what_dif
         // A quarter of that memory is for one query. The records of `big` need more, even as bare rows.
         let node = node.with_sql_memory(1 << 20);
         fill(&node, 8_000).await;
-        for (sql, expected) in [
+        let cases = [
             ("SELECT COUNT(id + b.g) AS v FROM big b JOIN names n ON b.g = n.g", 8_000),
             ("SELECT COUNT(id + b.g) AS v FROM names n LEFT JOIN big b ON b.g = n.g", 8_000),
             ("SELECT COUNT(id + b.g) AS v FROM big b JOIN names n WITHIN 36500 DAYS ON b.g = n.g", 8_000),
@@ -270,7 +271,8 @@ fn a_join_keeps_only_its_smaller_side_and_a_query_in_an_expression_only_what_dif
                 9,
             ),
             ("SELECT COUNT(*) AS v FROM big a WHERE id = (SELECT MAX(id) FROM big b WHERE b.g = a.g)", 10),
-        ] {
+        ];
+        for (sql, expected) in cases.into_iter().step_by(quick_or_full(3, 1)) {
             assert_eq!(values(&node, sql).await, json!([expected]), "{sql}");
         }
     });

@@ -228,7 +228,7 @@ fn a_query_is_stored_with_its_values_and_one_without_them_is_named() {
 /// Gives a query the text that a release has stored.
 async fn store_text(node: &Node, query: &str, statement: &str) {
     let image = node.processors.engine().image();
-    let stages = image.stages(&processor_name(query)).into_iter().map(|stage| {
+    let stages = image.stages(&called(query)).into_iter().map(|stage| {
         let mut spec = Arc::unwrap_or_clone(image.processors[&stage].spec.clone());
         statement.clone_into(&mut spec.sql.query.as_mut().expect("a query").statement);
         (stage, Arc::new(spec))

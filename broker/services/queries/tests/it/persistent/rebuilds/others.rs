@@ -67,7 +67,7 @@ fn a_query_whose_owner_may_not_read_is_not_rebuilt_and_says_so() {
         start_shop(&node).await;
         let operator = Principal::operator();
         principal(&node, "owner", &["read topic paid", "write topic sums", "write topic paid.dead-letter"]).await;
-        node.processors.set_owner(&operator, &processor_name("sums"), "owner").await.expect("an owner");
+        node.processors.set_owner(&operator, &called("sums"), "owner").await.expect("an owner");
         let owner = Subject::new("owner").expect("a name");
         let read = Grant::new(ResourceKind::Topic, Pattern::Literal, "paid", &[Operation::Read]);
         node.change_access(&operator, vec![AccessChange::Revoke(owner.clone(), read.clone())]).await.expect("revoked");

@@ -9,10 +9,7 @@ use super::*;
 
 async fn put_processor(node: &Node, processor: &str, document: Value) {
     let spec = to_spec(&serde_json::from_str(&document.to_string()).expect("a document"), document.to_string());
-    node.processors
-        .put_processor(&me(), &processor_name(processor), spec.expect("it is valid"))
-        .await
-        .expect("it is put");
+    node.processors.put_processor(&me(), &called(processor), spec.expect("it is valid")).await.expect("it is put");
 }
 
 /// The number of records that a Kafka consumer gets from this offset of `paid` on.

@@ -58,9 +58,10 @@ const TABLES: [(&str, &[&str]); 5] = [
     ),
 ];
 
+/// In the quick form, only the cluster is killed while a rebuild copies.
 #[test]
 fn one_node_ends_with_the_rows_of_a_new_broker() {
-    run_seeds(1, &STEPS);
+    run_seeds(1, quick_or_full(&STEPS[..2], &STEPS[..]));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use levada_history::Dice;
 use levada_processors::StateQuery;
 use serde_json::{Value, json};
 
-use crate::persistent::{Written, at_rest, current, info, processor_name, results, stored};
+use crate::persistent::{Written, at_rest, called, current, info, results, stored};
 use crate::support::{Node, record_at};
 
 /// The queries with state. Each has one task.
@@ -114,7 +114,7 @@ async fn rows(node: &Node, query: &str, count: usize) -> Vec<Value> {
 
 async fn state(node: &Node, query: &str) -> BTreeMap<String, Value> {
     let all = StateQuery { limit: 1_000, ..StateQuery::default() };
-    let (entries, _) = node.processors.processor_state(&me(), &processor_name(query), all).await.expect("an answer");
+    let (entries, _) = node.processors.processor_state(&me(), &called(query), all).await.expect("an answer");
     let entries = entries.into_iter().map(|entry| (entry.key.to_string(), entry.value.expect("a value")));
     entries.map(|(key, value)| (key, serde_json::from_slice(&value).expect("JSON"))).collect()
 }

@@ -3,6 +3,7 @@
 use levada_api::NamedQuery;
 use levada_harness::me;
 use levada_queries::HolderError;
+use levada_soak::quick_or_full;
 use levada_sql::limits::SQL_MEMBERSHIP_VALUES_MAX;
 use serde_json::{Value, json};
 
@@ -53,8 +54,11 @@ fn the_usual_queries_of_a_dashboard_run_with_a_value_or_a_membership_as_their_se
         write_members(&node).await;
         node.write("orders", &[("d", r#"{"shop":7,"n":3,"product":"oak"}"#, 2)]).await;
         let nested = format!("shop IN (SELECT shop FROM parcels WHERE {MEMBERSHIP})");
-        for selector in ["shop = ?", MEMBERSHIP, &nested] {
-            for line in cases.replace("MINE", selector).lines() {
+        let selectors = ["shop = ?", MEMBERSHIP, &nested];
+        // In the quick form, the selectors take turns.
+        let turns = quick_or_full(selectors.len(), 1);
+        for (index, selector) in selectors.into_iter().enumerate() {
+            for line in cases.replace("MINE", selector).lines().skip(index % turns).step_by(turns) {
                 let [text, of_page, expected] = line.split(['⇐', '⇒']).collect::<Vec<_>>()[..] else {
                     panic!("{line}")
                 };
@@ -128,7 +132,10 @@ fn a_membership_gives_a_ticket_the_rows_of_a_token_for_each_pair_of_types() {
         let pairs = (0..types.len()).flat_map(|outer| (0..types.len()).map(move |inner| (outer, inner)));
         // A `STRING` cannot be compared with a number.
         for (outer, inner) in pairs.filter(|&(outer, inner)| outer == inner || types[outer.min(inner)] != "STRING") {
-            for members in ["0", "1", "2, 8", "5", "6, 7, 9", "10"] {
+            let sets = ["0", "1", "2, 8", "5", "6, 7, 9", "10"];
+            // In the quick form, the pairs take turns.
+            let turns = quick_or_full(3, 1);
+            for members in sets.into_iter().skip((outer + inner) % turns).step_by(turns) {
                 let shops = format!("SELECT shop FROM s{inner} WHERE member = ? AND n IN ({members})");
                 let text = format!("SELECT n FROM s{outer} WHERE shop IN ({shops}) ORDER BY n");
                 let of_token = node.try_sql(&me(), sql_request(&text.replace('?', "7"))).await.expect(&text);

@@ -7,6 +7,7 @@ use levada_api::{NamedQuery, SqlRequest};
 use levada_engine::TicketScope;
 use levada_harness::{me, pass, simulate};
 use levada_model::Feature;
+use levada_soak::quick_or_full;
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
@@ -80,11 +81,14 @@ fn each_spelling_gives_the_rows_of_a_token_without_a_warning() {
         c.n FROM members b LEFT JOIN (SELECT room, MAX(n) AS n FROM posts GROUP BY room) c ON c.room = b.room WHERE b.member = ? ⇒ [2,3]
         l.n FROM members b JOIN (SELECT DISTINCT ON (room) room, n FROM posts ORDER BY room, n) l ON l.room = b.room WHERE b.member = ? ⇒ [1,3]
         n FROM (SELECT team, SUM(n) AS n FROM posts GROUP BY team) WHERE team = ? ⇒ [6]";
-    for kind in KINDS {
+    // In the quick form, the kinds take turns.
+    let turns = quick_or_full(KINDS.len(), 1);
+    for (index, kind) in KINDS.into_iter().enumerate() {
         on_one_node(async |node| {
             declare(&node, kind).await;
             let mut faults = Vec::new();
-            for (rest, expected) in cases.lines().map(|line| line.trim().split_once(" ⇒ ").expect(line)) {
+            for line in cases.lines().skip(index % turns).step_by(turns) {
+                let (rest, expected) = line.trim().split_once(" ⇒ ").expect(line);
                 let text = format!("SELECT {rest}");
                 let checked = node.queries.check_ticket_query(&me(), &ticket_query(&format!("LIVE {text}"))).await;
                 if !checked.as_ref().is_ok_and(Vec::is_empty) {
