@@ -1,5 +1,5 @@
-// The editor of scripts, for a user who may use only the names of a team. It is one test, because each broker compiles the
-// interpreter.
+// The editor of scripts, for a user who may use only the names of a team. One test has all scripts, because each broker
+// compiles the interpreter.
 import type { Page } from '@playwright/test';
 import { expect, expectAccessible, test, type Broker } from './harness';
 import { createToken, logIn } from './harness/logins';
@@ -23,6 +23,18 @@ test('each kind of script shows what it does while it is typed, and is put to us
   page,
   broker,
 }) => {
+  const { token } = await createToken(broker, 'ana', 'develop', 'team.');
+  await page.goto('/ui/modules');
+  await logIn(page, token, 'ana');
+  expect(broker.readCompilations()).toEqual({});
+
+  // Without a topic, the editor cannot run the author's text.
+  const prepared = page.waitForResponse(/dry-run/, { timeout: 400_000 });
+  await page.getByRole('link', { name: 'Write a script' }).click();
+  expect((await prepared).status()).toBe(200);
+  const compilations = broker.readCompilations();
+  expect(Object.keys(compilations)).toHaveLength(2);
+
   await broker.createTopic('team.quakes', 3);
   await broker.feed('earthquakes', { topic: 'team.quakes', count: 90 });
   await broker.createTopic('team.sales', 4);
@@ -35,9 +47,6 @@ test('each kind of script shows what it does while it is typed, and is put to us
       value: { amount },
     })),
   );
-  const { token } = await createToken(broker, 'ana', 'develop', 'team.');
-  await page.goto('/ui/modules');
-  await logIn(page, token, 'ana');
 
   for (const step of [
     tryTransform,
@@ -49,6 +58,22 @@ test('each kind of script shows what it does while it is typed, and is put to us
     tryStateful,
   ])
     await test.step(step.name, () => step(page, broker));
+  expect(broker.readCompilations()).toEqual(compilations);
+});
+
+test('the editor prepares no interpreter for a user who may not write scripts', async ({ page, broker }) => {
+  const dryRuns: string[] = [];
+  page.on('request', (request) => {
+    if (request.url().endsWith('/dry-run')) dryRuns.push(request.url());
+  });
+  const { token } = await createToken(broker, 'ben', 'monitor');
+  await page.goto('/ui/modules');
+  await logIn(page, token, 'ben');
+  await page.goto(NEW);
+  const { editor, results } = partsOf(page);
+  await expect(editor).toBeVisible();
+  await expect(results).toContainText('There are no records to try it on');
+  expect(dryRuns).toEqual([]);
 });
 
 function partsOf(page: Page) {
@@ -78,8 +103,8 @@ async function saveAs(page: Page, name: string, button: string) {
 
 async function tryTransform(page: Page, broker: Broker) {
   const { title, editor, results, wrongLine } = partsOf(page);
-  await page.getByRole('link', { name: 'Write a script' }).click();
-  await expect(title).toHaveText('The script passes 90 of 90 records', { timeout: 400_000 });
+  await page.goto(NEW);
+  await expect(title).toHaveText('The script passes 90 of 90 records');
   await expect(page.getByLabel('Output of the script')).toContainText('checked');
 
   await editor.fill(keeping('value.magnitude >='));

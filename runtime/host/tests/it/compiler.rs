@@ -1,5 +1,6 @@
 //! Tests of the compiler as a process of its own.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
 use std::{io, thread};
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use levada_extension::{ModuleConfigError, ModuleHost, ModuleLoadError, StopCause, Verdicts};
 use levada_harness::Wait;
 use levada_host::{Compiler, Host, HostOptions};
+use tempfile::TempDir;
 
 use crate::hostile::{Guest, with_schema};
 use crate::support::{Bench, batch, clock};
@@ -56,6 +58,33 @@ fn a_host_for_dry_runs_compiles_a_module_once_and_counts_the_same_instructions()
         (codes, dry_run.stats().instructions.expect("they are counted"))
     });
     assert_eq!((usual.0, for_dry_runs), (2, (1, usual.1)));
+}
+
+#[test]
+fn after_the_dry_run_of_one_script_no_upload_or_dry_run_of_a_script_needs_the_compiler() {
+    // Each text is a transform: 2048 has `ok("transform")`.
+    let items = r#"(data (i32.const 2048) "\00\00\00\00\0c\08\00\00\09\00\00\00transform")
+        (func (export "load-script") (param i32 i32) (result i32) (i32.const 2048))"#;
+    let guest = Guest { world: "interpreter", items: items.to_owned(), ..Guest::new() };
+    let directory = TempDir::new().expect("a directory");
+    let tasks = directory.path().join("tasks");
+    let counting = format!("printf . >> {}; exec {}", tasks.display(), env!("CARGO_BIN_EXE_levada-compiler"));
+    let compiler = Compiler::Process { program: "/bin/sh".into(), arguments: ["-c".into(), counting.into()].into() };
+    let mut options = HostOptions::new(directory.path().join("compiled"), compiler, clock());
+    options.interpreter = Some(Bytes::from(guest.build()));
+    for is_restart in [false, true] {
+        let host = Host::open(options.clone()).expect("a host");
+        assert_eq!(tasks.exists(), is_restart, "a start compiles nothing");
+        for text in ["first", "second"] {
+            let (interpreter, wasm) = host.interpreter().expect("an interpreter");
+            interpreter.with_script(text).expect("a script").dry_run().expect("a dry run");
+            // No version names the interpreter until an upload stores it.
+            host.keep_only(&BTreeSet::new());
+            host.compile(&wasm).expect("a module");
+            let count = fs::read(&tasks).expect("the compiler has run").len();
+            assert_eq!(count, 3, "one task makes the component, and two compile its forms");
+        }
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 // The real program with a data directory of its own, and the requests that prepare a test.
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -80,6 +80,14 @@ export class Broker {
   readCpuMs(): number {
     const fields = readFileSync(`/proc/${String(this.#process?.pid)}/stat`, 'utf8').split(' ');
     return 10 * (Number(fields[13]) + Number(fields[14]));
+  }
+
+  /** The time of each file of machine code, by its path. Each compilation adds or replaces one file. */
+  readCompilations(): Record<string, number> {
+    const folder = join(this.#directory, 'compiled-modules');
+    const paths = readdirSync(folder, { recursive: true, encoding: 'utf8' });
+    const codes = paths.filter((path) => path.endsWith('.code'));
+    return Object.fromEntries(codes.map((path) => [path, statSync(join(folder, path)).mtimeMs]));
   }
 
   async remove(): Promise<void> {

@@ -19,7 +19,14 @@
   import { suggest } from './completion';
   import { operatorPointer } from './documents';
   import { draftKey, readDraft, writeDraft } from './drafts';
-  import { guessWorld, lineOf, runScript, type ScriptInputs, type ScriptRun } from './runs';
+  import {
+    guessWorld,
+    lineOf,
+    prepareInterpreter,
+    runScript,
+    type ScriptInputs,
+    type ScriptRun,
+  } from './runs';
   import { fieldsOf, fittingWindowMs } from './sample';
   import { TEMPLATES } from './templates';
 
@@ -123,7 +130,9 @@
   /** The last run with a picture. It stays while the text is half written. */
   let shown = $state.raw<ScriptRun>();
   /** The broker finishes a call even if its request is dropped. So runs take turns, and slow ones do not pile up there. */
-  let running: Promise<unknown> = Promise.resolve();
+  let running: Promise<unknown> = untrack(() =>
+    module ? prepareInterpreter(module.name, 'alter') : prepareInterpreter(proposeName(), 'create'),
+  );
   const run = new Resource(async (signal) => {
     if (!request) return undefined;
     const [name, inputs] = JSON.parse(request) as [string, ScriptInputs];

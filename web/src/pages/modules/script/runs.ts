@@ -6,6 +6,7 @@ import { readTopic } from '../../../api/topics';
 import { sum } from '../../../collections';
 import { formatCount, plural } from '../../../format';
 import { setAt } from '../../../records/edit';
+import { session } from '../../../state/session.svelte';
 import { dryRunProcessor } from '../../processors/requests';
 import { fromRunningRow, fromSink, rowsOf, type KeyRow } from '../../processors/windows/rows';
 import { cellsOf, describeCells, type Cell } from '../comparison';
@@ -89,6 +90,19 @@ export function guessWorld(text: string): Schemas['WorldWord'] {
 export function lineOf(error: string | undefined): number | undefined {
   const line = /.*\(script\.js:(\d+)\)/s.exec(error ?? '')?.[1];
   return line === undefined ? undefined : Number(line);
+}
+
+/**
+ * Makes the broker compile its interpreter, with a dry run that needs no topic and no working text. It never fails: the
+ * author's own runs report each problem.
+ */
+export async function prepareInterpreter(name: string, upload: 'create' | 'alter'): Promise<void> {
+  // The broker would reject the request, and report the denial to the operator.
+  if (!session.may('read', 'module', name) || !session.may(upload, 'module', name)) return;
+  const script = 'filter({ keep: () => true })';
+  await postDryRun(name, { world: 'transform', script, records: [{ value: 0 }] }, '{}').catch(
+    () => undefined,
+  );
 }
 
 /** A mistake in the script or its config is a result. Other errors are thrown. */
