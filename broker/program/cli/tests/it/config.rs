@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use levada_soak::quick_or_full;
 use tempfile::TempDir;
 use toml::{Table, Value};
 
@@ -97,7 +98,7 @@ fn every_option_comes_from_flag_environment_and_file_in_this_order() {
     assert_eq!(names, SETTINGS.iter().map(|(name, ..)| *name).collect(), "every setting has its row");
     let dir = TempDir::new().expect("a temporary directory");
     let file = dir.path().join("levada.toml");
-    for (name, first, second) in SETTINGS {
+    for (index, (name, first, second)) in SETTINGS.iter().enumerate() {
         let flag = format!("--{name}={second}");
         let variable = format!("LEVADA_{}", name.to_ascii_uppercase().replace('-', "_"));
         let first_value = in_file(&defaults, name, first);
@@ -110,6 +111,10 @@ fn every_option_comes_from_flag_environment_and_file_in_this_order() {
         write_file(&file, settings_in_file.to_string());
         assert_eq!(printed(serve().arg("--config").arg(&file))[*name], first_value, "{name} in the file");
 
+        // Each check starts the program, so the quick form tries the order with only some options.
+        if !index.is_multiple_of(quick_or_full(8, 1)) {
+            continue;
+        }
         let over_file = printed(serve().env("LEVADA_CONFIG", &file).env(&variable, second));
         assert_eq!(over_file[*name], second_value, "{variable} over the file");
         let over_all = printed(serve().arg("--config").arg(&file).env(&variable, first).arg(&flag));

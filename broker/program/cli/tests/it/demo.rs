@@ -43,7 +43,7 @@ fn started(server: &Server) {
 
 #[test]
 fn the_feed_is_repeated_with_later_times() {
-    let server = Server::new(&["--demo", "--demo-pace-ms=0"]);
+    let server = Server::new(&["--demo", "--demo-pace-ms=0", "--modules=false"]);
     started(&server);
     let records = follow(&server, "4000");
     let mut by_id: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
@@ -67,7 +67,7 @@ fn the_feed_is_repeated_with_later_times() {
 
 #[test]
 fn after_a_restart_the_feed_continues() {
-    let flags = ["--demo", "--demo-pace-ms=0"];
+    let flags = ["--demo", "--demo-pace-ms=0", "--modules=false"];
     let server = Server::new(&flags);
     started(&server);
     follow(&server, "2500");
@@ -91,7 +91,7 @@ fn after_a_restart_the_feed_continues() {
 #[test]
 fn the_pace_is_kept() {
     // One record per hour. The broker has stored a hundred before it is ready, and stores the next one at once.
-    let server = Server::new(&["--demo", "--demo-pace-ms=3600000"]);
+    let server = Server::new(&["--demo", "--demo-pace-ms=3600000", "--modules=false"]);
     assert!(count_earthquakes(&server) >= 100);
     follow(&server, "101");
     assert_eq!(count_earthquakes(&server), 101);

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::compiled::share_interpreter;
 use crate::module_proofs::broker::{Broker, header, texts};
 use crate::program::http_client;
 
@@ -19,6 +20,7 @@ const DECODER: &str = "transform({
 async fn a_script_decodes_requests_without_their_credentials_and_the_command_shows_why_one_failed() {
     let broker = Broker::new(&[]);
     let server = &broker.server;
+    share_interpreter(&server.dir);
     broker.client.put_script("words", DECODER.to_owned(), true).await.expect("it is a transform");
     assert!(server.levada(&["inlet", "set", "a"]).failed(2).contains("--topic"));
     server.levada(&["inlet", "set", "a", "--topic", "t", "--secret", "31415926"]).ok();

@@ -26,7 +26,7 @@ use levada_soak::{quick_or_full, seeds};
 use self::events::EVENTS;
 use self::shop::Shop;
 
-/// With it, the default seed compacts before it rebuilds, and lets retention remove that history only afterwards.
+/// With it, the short form compacts before it rebuilds, unless another seed is selected.
 const SEED_OFFSET: u64 = 2;
 
 /// The names of an event, and of a reader or writer that was tested after that event.

@@ -5,6 +5,7 @@ mod bench;
 mod client;
 mod cluster;
 mod compaction;
+mod compiled;
 mod config;
 mod consume;
 mod consume_group;

@@ -5,13 +5,16 @@ mod script_instances;
 mod scripts;
 mod with_processor;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use levada_examples::example;
 use levada_fixtures::CASES;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::compiled::share_module;
 use crate::program::{Printed, Server, http_client, levada, program, run, slowly, write_file};
 
 const QUAKES: &str =
@@ -25,6 +28,12 @@ fn file_of(name: &str) -> (TempDir, PathBuf) {
     (dir, path)
 }
 
+/// Runs `levada module push` with a file that several tests upload. They share its compilation.
+fn push_shared(server: &Server, name: &str, wasm: &std::path::Path, flags: &[&str]) -> Printed {
+    share_module(&server.dir, &std::fs::read(wasm).expect("it is there"));
+    server.levada(&[&["module", "push", name, text(wasm)], flags].concat())
+}
+
 fn text(path: &std::path::Path) -> &str {
     path.to_str().expect("text")
 }
@@ -34,7 +43,7 @@ fn a_module_is_uploaded_used_and_deleted() {
     let server = Server::new(&[]);
     assert_eq!(server.levada(&["module", "list"]).ok(), "no modules\n");
     let (_dir, wasm) = file_of("strong-quakes");
-    let pushed = server.levada(&["module", "push", "strong", text(&wasm)]).ok();
+    let pushed = push_shared(&server, "strong", &wasm, &[]).ok();
     assert_eq!(pushed, "uploaded version 1 of strong (active)\n");
     let again = server.levada(&["module", "push", "strong", text(&wasm), "--activate"]).ok();
     assert_eq!(again, "already uploaded: version 1 of strong (active)\n");
@@ -74,7 +83,7 @@ fn a_version_that_never_returns_fails_its_trial_and_no_record_is_refused() {
     let second = dir.path().join("second.wasm");
     write_file(&first, CASES);
     write_file(&second, levada_fixtures::ENDLESS);
-    let pushed = server.levada(&["module", "push", "m", text(&first), "--trial", "10m"]);
+    let pushed = push_shared(&server, "m", &first, &["--trial", "10m"]);
     assert!(pushed.err.contains("no trial begins: version 1 of m is its first one"), "{pushed:?}");
     assert_eq!(pushed.ok(), "uploaded version 1 of m (active)\n");
     server.levada(&["topic", "create", "t", "--config", "validator=module:m"]).ok();
@@ -155,7 +164,7 @@ fn a_dry_run_names_failed_records_and_shows_all_others() {
     assert!(out[2].starts_with("2: failed: a bad record (") && out[2].contains("cases.rs:"), "{out:?}");
 
     let server = Server::new(&[]);
-    server.levada(&["module", "push", "Cases_1.0", text(&wasm)]).ok();
+    push_shared(&server, "Cases_1.0", &wasm, &[]).ok();
     server.levada(&["topic", "create", "t"]).ok();
     server.pipe(&["produce", "t", "--format", "text"], "before\na\nbad\nb\n").ok();
     let stored =
@@ -179,7 +188,7 @@ fn a_failed_read_is_in_the_log_and_statistics_of_its_filter() {
     let dir = TempDir::new().expect("a temporary directory");
     let wasm = dir.path().join("cases.wasm");
     write_file(&wasm, CASES);
-    server.levada(&["module", "push", "cases", text(&wasm)]).ok();
+    push_shared(&server, "cases", &wasm, &[]).ok();
     server.levada(&["topic", "create", "t"]).ok();
     server.pipe(&["produce", "t", "--format", "text"], "a\nbad\nb\n").ok();
     let problem: Value = get(&server, "v1/topics/t/partitions/0/records?offset=1&filter=module:cases");
@@ -246,29 +255,33 @@ fn a_new_project_prints_its_next_commands() {
 #[test]
 fn the_demo_uploads_modules_and_a_broker_can_run_without() {
     let server = Server::new(&["--demo", "--demo-pace-ms=1000"]);
-    let expected: Vec<_> = levada_examples::examples().iter().map(|example| example.name.to_owned()).collect();
-    slowly().block_until("the broker has these modules", || module_names(&server) == expected);
+    let examples: BTreeSet<_> = levada_examples::examples().iter().map(|example| example.name.to_owned()).collect();
+    // The broker compiles each example.
+    let count = quick_or_full(2, examples.len());
+    slowly().block_until("the broker has the modules", || module_names(&server).len() >= count);
+    let uploaded = module_names(&server);
     let (status, dir) = server.terminate();
     assert!(status.success());
     let dir = dir.expect("it is its own");
     let server = Server::on(dir.path(), &["--modules=false"]);
-    assert_eq!(module_names(&server), expected, "they are kept");
+    let kept = module_names(&server);
+    assert!(uploaded.is_subset(&kept) && kept.is_subset(&examples), "{uploaded:?} are kept: {kept:?}");
     let (_file, wasm) = file_of("strong-quakes");
     assert!(server.levada(&["module", "push", "x", text(&wasm)]).failed(1).contains("modules-off"));
 }
 
-fn module_names(server: &Server) -> Vec<String> {
+fn module_names(server: &Server) -> BTreeSet<String> {
     let listed = server.levada(&["module", "list", "--output", "json"]).json();
     let names =
         listed.as_array().expect("a list").iter().map(|module| module["name"].as_str().expect("a name").to_owned());
-    names.collect::<Vec<_>>()
+    names.collect()
 }
 
 #[test]
 fn a_processor_uses_an_example_between_two_topics() {
     let server = Server::new(&[]);
     let (dir, wasm) = file_of("strong-quakes");
-    server.levada(&["module", "push", "strong-quakes", text(&wasm)]).ok();
+    push_shared(&server, "strong-quakes", &wasm, &[]).ok();
     for topic in ["quakes", "strong"] {
         server.levada(&["topic", "create", topic]).ok();
     }
@@ -300,7 +313,7 @@ fn a_processor_uses_an_example_between_two_topics() {
 fn consume_prints_only_what_its_filter_passes() {
     let server = Server::new(&[]);
     let (_dir, wasm) = file_of("strong-quakes");
-    server.levada(&["module", "push", "strong", text(&wasm)]).ok();
+    push_shared(&server, "strong", &wasm, &[]).ok();
     server.pipe(&["produce", "quakes", "--key-pointer", "/id"], QUAKES).ok();
     let consume = ["consume", "quakes", "--from", "earliest", "--template", "%k", "--filter", "strong"];
     for more in [&[][..], &["--partition", "0"], &["--follow", "--max", "1"]] {
@@ -313,7 +326,7 @@ fn consume_prints_only_what_its_filter_passes() {
 fn the_upload_of_a_large_module_says_why_it_takes_long() {
     let server = Server::new(&[]);
     let (dir, wasm) = file_of("strong-quakes");
-    assert_eq!(server.levada(&["module", "push", "small", text(&wasm)]).err, "");
+    assert_eq!(push_shared(&server, "small", &wasm, &[]).err, "");
     // A custom section of 2^21 bytes with an empty name.
     let section = [&[0, 0x80, 0x80, 0x80, 0x01][..], &vec![0; 1 << 21]].concat();
     let large = dir.path().join("large.wasm");

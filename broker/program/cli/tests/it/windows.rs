@@ -24,7 +24,7 @@ type Window = (String, i64, i64);
 
 impl Broker {
     pub(crate) async fn put_example(&self, name: &str) {
-        self.put(name, levada_examples::example(name).expect("an example").wasm).await;
+        self.put_shared(name, levada_examples::example(name).expect("an example").wasm).await;
     }
 
     /// Creates a processor that counts the records of topic `in`, unless `more` says otherwise. Its sink has its name.

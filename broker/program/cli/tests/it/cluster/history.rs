@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_harness::patiently;
 use levada_history::{Dice, Event, Setting, Workload};
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use rustix::process::Signal;
 
 use super::links::Links;
@@ -45,7 +45,7 @@ async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
     let tasks = start(&load, seed);
     let mut dice = Dice::new(seed);
     let faults = [Fault::CutIncoming, Fault::Kill, Fault::Pause, Fault::Cut, Fault::CutOutgoing];
-    for fault in (0..soak()).flat_map(|_| faults) {
+    for fault in (0..soak()).flat_map(|_| faults).take(quick_or_full(3, usize::MAX)) {
         let enough = load.ended().0 + PACE;
         patiently("transactions commit", async || load.ended().0 >= enough).await;
         nodes.wait_until_in_sync();

@@ -90,7 +90,7 @@ async fn a_subscription_keeps_its_credit_and_its_locks_and_its_end_expires_them(
 async fn a_webhook_runs_its_module_at_each_coordinator() {
     let mut endpoint = Endpoint::start().await;
     let mut nodes = start(&format!("--webhook-allow={}", endpoint.address)).await;
-    nodes.at(COORDINATOR).put("cases", CASES).await;
+    nodes.at(COORDINATOR).put_shared("cases", CASES).await;
     let steps = r#"[{"transform":{"module":"cases"}}]"#;
     nodes.levada(OTHER, &format!("queue webhook set q http://{}/ --steps {steps}", endpoint.address)).ok();
     for value in ["none", "bad", "first"] {

@@ -18,7 +18,7 @@ use crate::program::slowly;
 
 pub(super) const EVENTS: &[Event] = &[
     short("days pass: compaction, the expiry of tombstones and the tier", pass_days),
-    short("weeks pass: retention", pass_weeks),
+    long("weeks pass: retention", pass_weeks),
     long("all nodes restart", |shop| shop.site.restart()),
     long("a node fails", fail_over),
     long("a disk is replaced, and the old one is started again", replace_disk),
@@ -26,7 +26,7 @@ pub(super) const EVENTS: &[Event] = &[
     long("partitions are added", |shop| edit(shop, |project| project.partitions += 1)),
     long("partitions are retired", |shop| edit(shop, |project| project.partitions = (project.partitions - 1).max(1))),
     long("a topic is created again", recreate_topic),
-    short("apply changes a filter", edit_filter),
+    long("apply changes a filter", edit_filter),
     short("apply changes the columns of results", |shop| edit(shop, |project| project.has_more_columns ^= true)),
     long("apply changes an unused column", |shop| edit(shop, |project| project.has_unused_column ^= true)),
     long("apply changes a processor", edit_processor),
@@ -35,7 +35,7 @@ pub(super) const EVENTS: &[Event] = &[
     long("apply has a broken function", break_function),
     short("a worker rejects a record, and the user redrives it", reject_and_redrive),
     long("a worker rejects a record, and the user returns it to that queue", reject_and_return),
-    short("a decoder rejects a request, and the user redrives it", break_decoder_and_redrive),
+    long("a decoder rejects a request, and the user redrives it", break_decoder_and_redrive),
     long("a backup and a restore", back_up_and_restore),
     long("the other team fills the memory for ids", fill_memory_for_ids),
 ];

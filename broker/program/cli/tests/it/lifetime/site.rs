@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::Command;
 
 use levada_harness::Wait;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::runtime::{self, Runtime};
 
 use super::database;
 use crate::cluster::nodes::Nodes;
-use crate::program::{PATIENCE, Printed, ReservedPort, Server, http_client, levada, run, slowly, write_file};
+use crate::compiled::share_interpreter;
+use crate::program::{PATIENCE, Printed, ReservedPort, http_client, levada, run, slowly, write_file};
 use crate::queues::Endpoint;
 
 pub(super) const NODES: [u32; 3] = [1, 2, 3];
-/// The memory of each node. It is the least that a node accepts, so that the other team can fill its shares.
+/// The memory of each node in the long form: the least that a node accepts, so that the other team can fill its shares.
 pub(super) const MEMORY_BYTES: usize = 128 << 20;
 /// The secret of all inlets.
 pub(super) const INLET_SECRET: &str = "a-secret-of-the-shop";
@@ -60,8 +60,6 @@ pub(super) struct Site {
     tokens: BTreeMap<Login, String>,
     nodes: Nodes,
     kafka_ports: [ReservedPort; 3],
-    /// A data directory with the compiled interpreter of scripts.
-    compiled: TempDir,
 }
 
 impl Site {
@@ -71,10 +69,13 @@ impl Site {
         let kafka_ports = NODES.map(|_| ReservedPort::new());
         let mut nodes = Nodes::patient();
         write_file(&nodes.path("secret"), "the-join-secret-0123456789abcdef-0123456789");
+        // A node that has more than half of its memory spends CPU time on returning free pages.
+        let memory_bytes = quick_or_full(8 * MEMORY_BYTES, MEMORY_BYTES);
         for (node, port) in NODES.into_iter().zip(&kafka_ports) {
+            share_interpreter(&nodes.path(node));
             let mut flags = format!(
                 "--auth=on --join-secret-file={} --store-url=file://{} --kafka-listen={} --webhook-allow={} \
-                 --memory-bytes={MEMORY_BYTES} --modules-memory-bytes=536870912 --maintenance-interval-ms=2000 \
+                 --memory-bytes={memory_bytes} --modules-memory-bytes=536870912 --maintenance-interval-ms=2000 \
                  --group-initial-rebalance-delay-ms=0 --auto-create-topics=false",
                 nodes.path("secret").display(),
                 nodes.path("store").display(),
@@ -89,7 +90,6 @@ impl Site {
         nodes.listed = NODES.to_vec();
         nodes.start_together(&NODES);
         let tokens = BTreeMap::new();
-        let compiled = compile_interpreter();
         let mut site = Self {
             door: 1,
             endpoint,
@@ -100,9 +100,7 @@ impl Site {
             tokens,
             nodes,
             kafka_ports,
-            compiled,
         };
-        NODES.into_iter().for_each(|node| site.share_interpreter(node));
         site.wait_until_stable();
         site.create_tokens();
         let presets = [("shop", "develop", "shop_"), ("ads", "develop", "ads_"), ("ads", "consume", "shop_")];
@@ -228,7 +226,7 @@ impl Site {
         let new_disk = self.path("new-disk");
         self.nodes.stop(node);
         fs::rename(self.nodes.path(node), &old_disk).expect("it is ours");
-        self.share_interpreter(node);
+        share_interpreter(&self.nodes.path(node));
         self.nodes.start(node);
         self.wait_until_stable();
         slowly().block_until("the old node is removed", || {
@@ -257,18 +255,11 @@ impl Site {
         let dir = format!("--data-dir={}", self.path("1").display());
         levada(&["store", "restore", &store, &dir, "--accept-loss"]).ok();
         for node in NODES {
-            self.share_interpreter(node);
+            share_interpreter(&self.nodes.path(node));
             self.nodes.start(node);
         }
         self.wait_until_stable();
         self.create_tokens();
-    }
-
-    /// If each node compiled the interpreter itself, that would take most of the test's CPU time.
-    fn share_interpreter(&self, node: u32) {
-        let dir = self.nodes.path(node);
-        fs::create_dir_all(&dir).expect("a folder");
-        run(Command::new("cp").arg("-Rp").arg(self.compiled.path().join("compiled-modules")).arg(dir), b"").ok();
     }
 
     fn stop_all(&mut self) {
@@ -301,16 +292,6 @@ impl Site {
         }
         self.door = door;
     }
-}
-
-/// `apply` compiles both forms of the interpreter: one for its dry run, and one for the calls.
-fn compile_interpreter() -> TempDir {
-    let server = Server::new(&[]);
-    let folder = TempDir::new().expect("a folder");
-    write_file(&folder.path().join("project.toml"), "modules.all.file = 'all.js'");
-    write_file(&folder.path().join("all.js"), "filter({ keep: () => true })");
-    server.levada(&["apply", &folder.path().display().to_string()]).ok();
-    server.terminate().1.expect("it has its own directory")
 }
 
 /// The items of a JSON array. An absent array has none.

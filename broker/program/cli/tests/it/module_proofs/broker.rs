@@ -9,6 +9,7 @@ use levada_client::{AcksWord, Client, FetchQuery, NewRecord, Record};
 use levada_harness::{Pace, Wait};
 use serde_json::{Value, json};
 
+use crate::compiled::share_module;
 use crate::program::{PATIENCE, Server, http_client};
 
 /// Most records of one request.
@@ -57,6 +58,13 @@ impl Broker {
         let (put, _) = self.client.put_module(name, wasm.into(), true).await.expect("it is a module");
         assert_eq!(put.active_version, put.version);
         put.version
+    }
+
+    /// The same for a module that several tests upload. They share its compilation.
+    pub(crate) async fn put_shared(&self, name: &str, wasm: impl Into<Bytes>) -> u32 {
+        let wasm: Bytes = wasm.into();
+        share_module(&self.server.dir, &wasm);
+        self.put(name, wasm).await
     }
 
     pub(crate) async fn put_refused(&self, name: &str, wasm: impl Into<Bytes>) -> Problem {

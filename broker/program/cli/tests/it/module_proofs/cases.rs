@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use levada_client::{AcksWord, FetchQuery, NewRecord};
 use levada_fixtures::{CASES, Guest, embed, stamp};
 use levada_harness::Wait;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -32,7 +32,7 @@ async fn with_poison(broker: &Broker) {
     broker.topic("in", 2, json!({})).await;
     let values = [(0, "ok1"), (0, "bad"), (0, "ok2"), (1, "ok3"), (1, "ok4")];
     broker.store("in", &placed(&values)).await;
-    broker.put("cases", CASES).await;
+    broker.put_shared("cases", CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,7 +79,7 @@ async fn with_pause_a_failing_record_stops_the_processor_and_is_named() {
     let values = texts(&broker.all("out").await);
     assert!(!values.contains(&Some("ok2".to_owned())) && !values.contains(&Some("bad".to_owned())), "{values:?}");
     // Another version continues at the same position.
-    broker.put("cases", stamp(1)).await;
+    broker.put_shared("cases", stamp(1)).await;
     broker.client.resume_processor("p").await.expect("it continues");
     broker.wait_for_no_lag("p").await;
     assert_eq!(broker.all("out").await.len(), 5);
@@ -195,7 +195,7 @@ async fn without_free_memory_a_call_fails_with_a_retryable_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_number_and_size_of_outputs_is_stored_with_right_record_counts() {
     let broker = Broker::new(&[]);
-    broker.put("cases", CASES).await;
+    broker.put_shared("cases", CASES).await;
     broker.topic("in", 1, json!({})).await;
     for (sink, bytes) in [("small", 1 << 20), ("wide", 8 << 20)] {
         broker.topic(sink, 1, json!({ "max.message.bytes": bytes })).await;
@@ -298,8 +298,9 @@ async fn forged_compiled_files_are_replaced() {
     let mut broker = Broker::of(Server::on(dir.path(), &[]));
     broker.topic("stored", 1, json!({})).await;
     broker.client.produce("stored", &[NewRecord::text("1")], AcksWord::All).await.expect("it is stored");
-    for version in 1..=2 {
-        broker.put("m", stamp(version)).await;
+    let versions = quick_or_full(1, 2);
+    for version in 1..=versions {
+        broker.put_shared("m", stamp(version)).await;
     }
     type Forgery = fn(&[u8]) -> Vec<u8>;
     let forgeries: [Forgery; 4] = [
@@ -315,7 +316,7 @@ async fn forged_compiled_files_are_replaced() {
             write_file(&path, forge(&bytes));
         }
         broker = Broker::of(Server::on(dir.path(), &[]));
-        for version in 1..=2 {
+        for version in 1..=versions {
             // On a busy machine, the compiler can need longer than one read waits.
             let values = filter_with_retries(&broker, "stored", &format!("module:m@{version}"), "overloaded").await;
             assert_eq!(values, [format!("{{\"version\":{version},\"value\":1}}")]);

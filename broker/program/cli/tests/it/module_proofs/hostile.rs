@@ -1,20 +1,23 @@
 //! The hostile modules of `levada-fixtures` in a real broker. Each must have its expected outcome, and not disturb
 //! other producers.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use levada_api::{Effect, Problem};
 use levada_client::{AcksWord, Client, NewRecord};
 use levada_fixtures::{Guest, Hostile, Outcome, hostile};
 use levada_harness::patiently;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
 use super::broker::{Broker, document, header, says};
 use super::report;
 use crate::program::pause_between_checks;
+
+static HOSTILE: LazyLock<Vec<Hostile>> = LazyLock::new(hostile);
 
 /// Writes records one by one to another topic, and measures the latencies.
 struct Neighbour {
@@ -68,8 +71,8 @@ async fn each_hostile_module_has_its_expected_outcome_and_does_not_disturb_other
     let calm = calm.end().await;
     let neighbour = Neighbour::start(&broker, "neighbour");
     let mut accepted = Vec::new();
-    for module in hostile() {
-        if outcome(&broker, &module).await {
+    for module in HOSTILE.iter().step_by(quick_or_full(2, 1)) {
+        if outcome(&broker, module).await {
             accepted.push(module.name);
         }
     }
@@ -196,12 +199,11 @@ async fn a_processor_with_a_hostile_module_writes_dead_letters_and_others_contin
     let broker = Broker::new(&[]);
     broker.topic("in", 1, json!({})).await;
     broker.store("in", &["1", "2", "3"].map(|value| NewRecord::text(value).with_key("k"))).await;
-    let list = hostile();
     let names = ["recursion", "memory-bomb", "place-huge", "call-endless"];
     let rule = |name: &str| json!({ "on_error": { "attempts": 2, "topic": format!("aside.{name}") } });
-    broker.put("good", levada_fixtures::CASES).await;
+    broker.put_shared("good", levada_fixtures::CASES).await;
     for name in names {
-        let module = list.iter().find(|module| module.name == name).expect("it is listed");
+        let module = HOSTILE.iter().find(|module| module.name == name).expect("it is listed");
         broker.put(name, module.wasm.clone()).await;
         broker.topic(&format!("out.{name}"), 1, json!({})).await;
         let document = document("in", name, &format!("out.{name}"), rule(name));

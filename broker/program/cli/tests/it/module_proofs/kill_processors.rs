@@ -98,7 +98,7 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
     let mut dice = Dice::new(seed);
     let dir = TempDir::new().expect("a temporary directory");
     let mut broker = Broker::of(Server::on(dir.path(), FLAGS));
-    broker.put("cases", CASES).await;
+    broker.put_shared("cases", CASES).await;
     for topic in ["in", "exactly", "least"] {
         broker.topic(topic, PARTITIONS, json!({ "segment.bytes": 65_536, "durability": "page-cache" })).await;
     }

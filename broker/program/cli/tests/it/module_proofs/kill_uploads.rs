@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use levada_client::Client;
 use levada_fixtures::stamp;
 use levada_history::Dice;
-use levada_soak::soak;
+use levada_soak::{quick_or_full, soak};
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
@@ -19,7 +19,7 @@ use super::broker::Broker;
 use super::report;
 use crate::program::{PATIENCE, Server, pause_between_checks, seed};
 
-/// One for each kind of moment.
+/// One for each kind of moment. The quick form has the first half of them.
 const KILLS: u64 = 6;
 /// Much shorter than the write of a module's file.
 const FOLDER_PAUSE: Duration = Duration::from_micros(250);
@@ -67,7 +67,7 @@ async fn after_kill_9_an_upload_is_stored_completely_or_not_at_all() {
     let mut acknowledged = 0;
     let mut unknown = 0;
     let mut stored = 0;
-    for kill in 1..=KILLS * soak() {
+    for kill in 1..=quick_or_full(KILLS / 2, KILLS) * soak() {
         let number = u32::try_from(kill).expect("small");
         let name = if dice.falls(30) { format!("new-{kill}") } else { "m".to_owned() };
         let upload = Upload { name, stamp: number, activate: dice.falls(50) };

@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use super::broker::{Broker, document, refused};
 use super::report;
+use crate::compiled::share_module;
 use crate::program::{Server, http_client, pause_between_checks};
 
 const VERSIONS: u64 = 3;
@@ -102,8 +103,14 @@ async fn new_versions_under_load_lose_and_repeat_no_record() {
     for topic in ["in", "out"] {
         broker.topic(topic, PARTITIONS, json!({})).await;
     }
-    broker.put("stamp", stamp(1)).await;
-    broker.put("judge", CASES).await;
+    let last = u32::try_from(VERSIONS * soak()).expect("small");
+    // These are compiled before the load begins, which would delay the compiler.
+    for version in 2..=last {
+        share_module(&broker.server.dir, &stamp(version));
+        share_module(&broker.server.dir, &validator(version));
+    }
+    broker.put_shared("stamp", stamp(1)).await;
+    broker.put_shared("judge", CASES).await;
     broker.topic("judged", 1, json!({ "validator": "module:judge" })).await;
     broker.processor("p", &document("in", "stamp", "out", json!({ "commit_interval_ms": 20 }))).await;
     let load = Load {
@@ -118,14 +125,11 @@ async fn new_versions_under_load_lose_and_repeat_no_record() {
     }
     let reads = tokio::spawn(load.clone().read(broker.server.url.clone()));
     let accepted = tokio::spawn(load.clone().judge());
-    let last = u32::try_from(VERSIONS * soak()).expect("small");
     wait_for_output(&broker, 1).await;
     for version in 2..=last {
-        assert_eq!(broker.put("stamp", stamp(version)).await, version);
+        assert_eq!(broker.put_shared("stamp", stamp(version)).await, version);
         load.newest.store(version, Ordering::SeqCst);
-        // A new version of the validator with the same code and other bytes.
-        let custom = [&[0, 5, 0][..], &version.to_le_bytes()].concat();
-        broker.put("judge", [CASES, &custom].concat()).await;
+        broker.put_shared("judge", validator(version)).await;
         wait_for_output(&broker, version).await;
     }
     load.stop.store(true, Ordering::SeqCst);
@@ -154,6 +158,11 @@ async fn new_versions_under_load_lose_and_repeat_no_record() {
         used.len()
     ));
     assert!(used.len() > 2, "it was about something: {used:?}");
+}
+
+/// A version of the validator, with the same code and other bytes.
+fn validator(version: u32) -> Vec<u8> {
+    [CASES, &[0, 5, 0][..], &version.to_le_bytes()[..]].concat()
 }
 
 /// Waits until the sink has an output of this version. A slow processor would otherwise skip the version.

@@ -69,7 +69,7 @@ async fn a_partitioner_module_chooses_the_same_partitions_as_the_built_in_one() 
 async fn transforms_have_the_same_outputs_as_native_code() {
     let broker = Broker::new(&[]);
     broker.put("filter", wasm("json-filter")).await;
-    broker.put("stamp", stamp(7)).await;
+    broker.put_shared("stamp", stamp(2)).await;
     for topic in ["in", "kept", "stamped"] {
         broker.topic(topic, 1, json!({})).await;
     }
@@ -97,7 +97,7 @@ async fn transforms_have_the_same_outputs_as_native_code() {
     );
     same(
         &texts(&broker.all("stamped").await),
-        values.iter().map(|value| format!("{{\"version\":7,\"value\":{value}}}")),
+        values.iter().map(|value| format!("{{\"version\":2,\"value\":{value}}}")),
     );
 }
 

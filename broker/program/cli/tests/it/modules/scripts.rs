@@ -1,5 +1,5 @@
-//! Scripts in the real interpreter. One test has all cases, because each broker compiles the interpreter. Dry runs
-//! would compile it again, so the tests of the dashboard have those.
+//! Scripts in the real interpreter. The cases share one broker, and later ones use the topics of earlier ones. The
+//! tests of the dashboard have the dry runs.
 
 mod cuts;
 
@@ -8,6 +8,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::{get, text};
+use crate::compiled::share_interpreter;
 use crate::program::{Printed, Server, slowly, write_file};
 
 const KEEP_ALL: &str = "filter({ keep: () => true })";
@@ -15,6 +16,7 @@ const KEEP_ALL: &str = "filter({ keep: () => true })";
 #[test]
 fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
     let dir = tempfile::tempdir().expect("a temporary directory");
+    share_interpreter(dir.path());
     let server = Server::on(dir.path(), &[]);
     if levada_dashboard::INTERPRETER.is_none() {
         assert!(push(&server, "s", KEEP_ALL).failed(1).contains("Node.js 18"));

@@ -4,6 +4,7 @@ use levada_client::NewRecord;
 use serde_json::{Value, json};
 
 use super::dropped_late;
+use crate::compiled::share_module;
 use crate::module_proofs::broker::{Broker, refused, says, texts};
 
 const SINK: &str = "orders-count";
@@ -54,6 +55,7 @@ async fn the_built_in_count_is_updated_by_each_order() {
 async fn an_uploaded_module_counts_orders_and_its_digest_explains_the_value() {
     let broker = Broker::new(&[]);
     let wasm = levada_examples::example("record-count").expect("an example").wasm;
+    share_module(&broker.server.dir, wasm);
     let (module, _) = broker.client.put_module("mine", wasm.into(), true).await.expect("a module");
     count_orders(&broker, 3, json!({ "module": "mine" })).await;
     let explained = broker.client.explain_window(SINK, "B", Some(0)).await.expect("it is open");

@@ -11,6 +11,8 @@ use levada_extension::{
 use levada_host::{Compiler, Host, HostOptions};
 use levada_model::{ManualClock, Offset, PartitionIndex, Record, Timestamp, TopicName};
 
+use crate::compiled::{FOLDER, share_interpreter};
+
 const RECORDS: usize = 5;
 const MOMENT: Moment = Moment { time: Timestamp(5), seed: 7 };
 
@@ -63,7 +65,9 @@ struct Results {
 fn every_cut_of_the_input_gives_the_same_results() {
     let Some(wasm) = levada_dashboard::INTERPRETER else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let options = HostOptions::new(dir.path().into(), Compiler::InProcess, Arc::new(ManualClock::at(MOMENT.time)));
+    share_interpreter(dir.path());
+    let options =
+        HostOptions::new(dir.path().join(FOLDER), Compiler::InProcess, Arc::new(ManualClock::at(MOMENT.time)));
     let host = Host::open(HostOptions { interpreter: Some(Bytes::from_static(wasm)), ..options }).expect("a host");
     let (interpreter, _) = host.interpreter().expect("the interpreter compiles");
     for (number, (call, text)) in (0..).zip(SCRIPTS) {
