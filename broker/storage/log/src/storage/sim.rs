@@ -9,6 +9,7 @@ mod content;
 mod plan;
 mod tree;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -243,7 +244,7 @@ impl SimStorage {
     pub fn overwrite(&self, path: impl AsRef<Path>, bytes: &[u8]) {
         let file = self.file(path.as_ref());
         let mut content = file.content.lock();
-        *content = Content::durable(self.0.block_bytes, bytes.to_vec(), content.modified());
+        *content = Content::durable(self.0.block_bytes, Arc::new(bytes.to_vec()), content.modified());
     }
 
     /// Removes a file from the disk itself, as if a sync had made that durable.
@@ -453,10 +454,8 @@ impl File for SimFile {
         for part in parts {
             let end = position + part.len();
             let missing = self.shared.take(end.saturating_sub(content.bytes().len()));
-            let mut written = part[..part.len().saturating_sub(missing)].to_vec();
-            if let Some(last) = written.last_mut()
-                && is_garbled
-            {
+            let mut written = Cow::Borrowed(&part[..part.len().saturating_sub(missing)]);
+            if is_garbled && let Some(last) = written.to_mut().last_mut() {
                 *last ^= 1;
             }
             content.write(position, &written, now);

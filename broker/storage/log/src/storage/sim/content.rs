@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use levada_model::Timestamp;
 
 use super::plan::Fate;
 
 /// The bytes of a file. Blocks are numbered from 0.
+///
+/// The disk after a power cut or a kill shares the bytes until it changes them, because tests copy a disk many times.
 #[derive(Clone, Debug)]
 pub(super) struct Content {
     block_bytes: usize,
-    written: Vec<u8>,
-    synced: Vec<u8>,
+    written: Arc<Vec<u8>>,
+    synced: Arc<Vec<u8>>,
     /// Blocks written since the last sync.
     dirty: BTreeSet<usize>,
     /// Blocks whose sync failed. Linux marks such pages clean, so a second sync returns Ok and writes none of them.
@@ -26,11 +29,11 @@ pub(super) struct Content {
 
 impl Content {
     pub(super) fn new(block_bytes: usize, now: Timestamp) -> Self {
-        Self::durable(block_bytes, Vec::new(), now)
+        Self::durable(block_bytes, Arc::default(), now)
     }
 
     /// A file that is on the disk as it is.
-    pub(super) fn durable(block_bytes: usize, bytes: Vec<u8>, modified: Timestamp) -> Self {
+    pub(super) fn durable(block_bytes: usize, bytes: Arc<Vec<u8>>, modified: Timestamp) -> Self {
         Self {
             block_bytes,
             shortest: bytes.len(),
@@ -60,7 +63,7 @@ impl Content {
         if range.end > self.written.len() {
             self.extend(range.end);
         }
-        self.written[range.clone()].copy_from_slice(bytes);
+        Arc::make_mut(&mut self.written)[range.clone()].copy_from_slice(bytes);
         self.mark(range);
     }
 
@@ -69,17 +72,17 @@ impl Content {
         if len > self.written.len() {
             self.extend(len);
         } else {
-            self.written.truncate(len);
+            Arc::make_mut(&mut self.written).truncate(len);
             self.shortest = self.shortest.min(len);
         }
     }
 
     pub(super) fn sync(&mut self) {
         // The length first: blocks are copied within it.
-        self.synced.resize(self.written.len(), 0);
+        Arc::make_mut(&mut self.synced).resize(self.written.len(), 0);
         for block in std::mem::take(&mut self.dirty) {
             let range = self.range(block, self.written.len());
-            self.synced[range.clone()].copy_from_slice(&self.written[range]);
+            Arc::make_mut(&mut self.synced)[range.clone()].copy_from_slice(&self.written[range]);
         }
         self.shortest = self.written.len();
         self.synced_modified = self.modified;
@@ -92,7 +95,7 @@ impl Content {
     /// Changes a byte where it lies, as a failing disk does: no sync brings it back.
     pub(super) fn corrupt(&mut self, position: usize, xor_mask: u8) {
         for bytes in [&mut self.written, &mut self.synced] {
-            if let Some(byte) = bytes.get_mut(position) {
+            if let Some(byte) = Arc::make_mut(bytes).get_mut(position) {
                 *byte ^= xor_mask;
             }
         }
@@ -108,13 +111,16 @@ impl Content {
 
     /// What a power cut leaves. `length` is the length's fate, `blocks` those of the pending blocks in order.
     pub(super) fn crash(&self, length: Fate, blocks: &[Fate]) -> Self {
+        if blocks.is_empty() && !self.length_pends() {
+            return Self::durable(self.block_bytes, self.synced.clone(), self.synced_modified);
+        }
         let longest = self.written.len().max(self.synced.len());
         let surviving = match length {
             Fate::Lost => self.synced.len(),
             Fate::Kept => self.written.len(),
             Fate::Torn { bytes } => self.shortest.saturating_add(bytes).min(longest),
         };
-        let mut bytes = self.synced.clone();
+        let mut bytes = self.synced.to_vec();
         bytes.resize(longest, 0);
         for (block, fate) in self.pending_blocks().into_iter().zip(blocks) {
             let mut range = self.range(block, self.written.len());
@@ -126,12 +132,12 @@ impl Content {
             bytes[range.clone()].copy_from_slice(&self.written[range]);
         }
         bytes.truncate(surviving);
-        Self::durable(self.block_bytes, bytes, self.synced_modified)
+        Self::durable(self.block_bytes, Arc::new(bytes), self.synced_modified)
     }
 
     fn extend(&mut self, len: usize) {
         let zeros = self.written.len()..len.min(self.synced.len());
-        self.written.resize(len, 0);
+        Arc::make_mut(&mut self.written).resize(len, 0);
         // These bytes were cut off and are zeros now; until that is synced the disk may still have the old ones.
         self.mark(zeros);
     }
