@@ -4,6 +4,7 @@
 use levada_api::SelectStep;
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{Feature, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_soak::quick_or_full;
 
 use crate::binder::bind;
 use crate::faults::Faults;
@@ -106,7 +107,8 @@ fn no_function_panics_with_any_kind_of_arguments() {
     for function in functions().filter(|function| function.kind() == FunctionKind::Scalar) {
         for count in (0..=5).filter(|count| function.arguments.contains(count)) {
             // All pairs of a first argument and the others, and of the last argument and the others.
-            for (one, others) in values.iter().flat_map(|one| values.map(|others| (*one, others))) {
+            let pairs = values.iter().flat_map(|one| values.map(|others| (*one, others)));
+            for (one, others) in pairs.step_by(quick_or_full(4, 1)) {
                 for place in [0, count.saturating_sub(1)].into_iter().take(count.saturating_sub(1).max(1)) {
                     let arguments: Vec<_> = (0..count).map(|index| if index == place { one } else { others }).collect();
                     outcome(&format!("{}({})", function.name, arguments.join(", ")));

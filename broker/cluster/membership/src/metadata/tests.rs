@@ -13,6 +13,7 @@ use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, arbi
 use levada_model::{ManualClock, ProducerId, StoreId, Timestamp, TopicId, TopicName, limits};
 use levada_partition::FenceError;
 use levada_replication::FIRST_NODE;
+use levada_soak::quick_or_full;
 use levada_threads::Simulation;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, proptest};
@@ -141,7 +142,7 @@ fn earlier_version() -> SimStorage {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 64, rng_seed: RngSeed::Fixed(0), ..Config::default() })]
+    #![proptest_config(Config { cases: quick_or_full(16, 64), rng_seed: RngSeed::Fixed(0), ..Config::default() })]
 
     #[test]
     fn the_file_matches_the_applied_commands_also_after_power_cuts(

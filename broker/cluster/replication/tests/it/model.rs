@@ -232,7 +232,7 @@ fn after(world: &World, (step, number): (Step, usize), fault: Option<PlantedFaul
 #[test]
 fn no_short_run_breaks_a_guarantee() {
     let depth = 6 + soak().ilog(6) as usize;
-    ShortRuns(None).checker().target_max_depth(depth).spawn_bfs().join().assert_properties();
+    ShortRuns(None).checker().target_max_depth(quick_or_full(5, depth)).spawn_bfs().join().assert_properties();
     let broken = ShortRuns(Some(PlantedFault::MinimumIgnored)).checker().target_max_depth(depth).spawn_bfs().join();
     assert_eq!(broken.assert_any_discovery(GUARANTEES).last_state().violation, Some(Violation::CommittedRecordLost));
 }

@@ -1,4 +1,4 @@
-//! Three engines on one thread: the same seed gives the same run, with power cuts and everything that clients see.
+//! Several engines on one thread: the same seed gives the same run, with power cuts and everything that clients see.
 //!
 //! More seeds: `LEVADA_SIMULATION_SEEDS=1000`.
 
@@ -7,10 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use levada_engine::{CommitWhat, CreateTopic, Engine, GroupError, GroupFetch};
 use levada_harness::{LONG, me, name, request, to, values};
 use levada_history::Workload;
 use levada_log::PlantedFaults;
+use levada_soak::quick_or_full;
 use levada_threads::Simulation;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, advance};
@@ -24,7 +26,7 @@ use crate::history::run::{Ends, Run};
 const STEP: Duration = Duration::from_micros(100);
 
 #[test]
-fn a_seed_replays_the_run_of_three_engines() {
+fn a_seed_replays_the_run_of_several_engines() {
     let seeds = std::env::var("LEVADA_SIMULATION_SEEDS").map_or(1, |seeds| seeds.parse().expect("a number of seeds"));
     for seed in 0..seeds {
         let first = trace(seed);
@@ -38,7 +40,7 @@ fn a_seed_replays_the_run_of_three_engines() {
     }
 }
 
-/// What the clients of three engines see, and what is left in the end.
+/// What the clients of the engines see, and what is left in the end.
 fn trace(seed: u64) -> Vec<String> {
     let _simulation = Simulation::begin(seed);
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
@@ -49,8 +51,9 @@ fn trace(seed: u64) -> Vec<String> {
                 advance(STEP).await;
             }
         });
-        let (one, two, three) = tokio::join!(node(3 * seed), node(3 * seed + 1), node(3 * seed + 2));
-        [one, two, three, vec![format!("{:?}", begun.elapsed())]].concat()
+        let mut trace = join_all((0..quick_or_full(2, 3)).map(|number| node(3 * seed + number))).await.concat();
+        trace.push(format!("{:?}", begun.elapsed()));
+        trace
     })
 }
 

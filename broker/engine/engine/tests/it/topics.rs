@@ -12,6 +12,7 @@ use levada_harness::{
 };
 use levada_log::{SimStorage, Storage};
 use levada_model::{ConfigError, LeaderEpoch, Offset};
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 async fn alter(engine: &Engine, partitions: u32) -> levada_engine::TopicDescription {
@@ -292,7 +293,7 @@ async fn internal_topics_cannot_be_changed() {
 /// Checks a change of topics with a disk failure and a power cut at each of its steps.
 async fn cut_at_every_step(change: impl AsyncFn(&Engine) -> bool, check: impl AsyncFn(&Engine, bool)) {
     for plan in [levada_log::CrashPlan::all_lost(), levada_log::CrashPlan::all_kept()] {
-        for steps in 0.. {
+        for steps in (0..).step_by(quick_or_full(3, 1)) {
             let (bench, disk) = Bench::sim();
             let engine = bench.open();
             create(&engine, "t", 3, &[]).await;

@@ -18,6 +18,14 @@ static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     close_schemas(&mut document);
     document
 });
+/// The templates of the paths with their segments. Those with the fewest parameters come first.
+static TEMPLATES: LazyLock<Vec<(&str, Vec<&str>)>> = LazyLock::new(|| {
+    let paths = DOCUMENT["paths"].as_object().expect("paths");
+    let mut templates: Vec<(&str, Vec<&str>)> =
+        paths.keys().map(|template| (template.as_str(), template.split('/').collect())).collect();
+    templates.sort_by_key(|(template, _)| template.matches('{').count());
+    templates
+});
 static COMPONENTS: LazyLock<String> = LazyLock::new(|| DOCUMENT["components"].to_string());
 /// By the text of their schema. All tests share them, because each takes long to build.
 static VALIDATORS: Mutex<BTreeMap<String, Arc<ConfigSchema>>> = Mutex::new(BTreeMap::new());
@@ -139,17 +147,12 @@ impl Contract {
 
     /// The operation for `path`, with its template. Literal segments have priority over parameters.
     pub(crate) fn operation(&self, path: &str, method: &str) -> Option<(String, &Value)> {
-        let paths = self.document["paths"].as_object().expect("paths");
-        let fits = |template: &str| {
-            let wanted = template.split('/');
-            let given = path.split('/');
-            wanted.clone().count() == given.clone().count()
-                && wanted.zip(given).all(|(wanted, given)| wanted.starts_with('{') || wanted == given)
-        };
-        let mut found: Vec<_> = paths.iter().filter(|(template, _)| fits(template)).collect();
-        found.sort_by_key(|(template, _)| template.matches('{').count());
-        let (template, item) = found.first()?;
-        item.get(method).map(|operation| ((*template).clone(), operation))
+        let given: Vec<_> = path.split('/').collect();
+        let (template, _) = TEMPLATES.iter().find(|(_, wanted)| {
+            wanted.len() == given.len()
+                && wanted.iter().zip(&given).all(|(wanted, given)| wanted == given || wanted.starts_with('{'))
+        })?;
+        self.document["paths"][*template].get(method).map(|operation| ((*template).to_owned(), operation))
     }
 
     /// All responses of the document that have not occurred.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use levada_harness::{PATIENCE, patiently};
+use levada_soak::quick_or_full;
 use levada_threads::{WorkKind, core_count, work_times};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -21,7 +22,6 @@ use crate::ws::client::Client;
 const BRANCHES: usize = 3_000;
 /// So many costly values fit into 60 kB, which is little enough for a thread that serves requests.
 const FEW_VALUES: usize = 16;
-const MANY_VALUES: usize = 500;
 
 /// A node with the team `b`, and a team whose topic `NAME_codes` requires a costly schema.
 struct Teams {
@@ -30,6 +30,10 @@ struct Teams {
     name: &'static str,
     token: String,
     token_of_b: String,
+}
+
+fn many_values() -> usize {
+    quick_or_full(120, 500)
 }
 
 /// Each item of a costly value fits only the last branch.
@@ -75,7 +79,7 @@ impl Teams {
 
     /// Stores costly values in the topic `NAME_plain`, which has no schema.
     async fn fill_plain(&self) {
-        let records = json!({ "records": costly_records(MANY_VALUES, &json!({})) });
+        let records = json!({ "records": costly_records(many_values(), &json!({})) });
         self.node.json(Method::POST, &format!("/v1/topics/{}_plain/records", self.name), &records).await.expect(200);
     }
 
@@ -151,9 +155,9 @@ impl Teams {
 #[tokio::test]
 async fn each_kind_of_produce_takes_turns_and_ends_with_its_client() {
     let teams = Teams::start("produce").await;
-    let values = costly_values(MANY_VALUES);
-    let records = costly_records(MANY_VALUES, &json!({}));
-    let with_topic = costly_records(MANY_VALUES, &json!({ "topic": "produce_codes" }));
+    let values = costly_values(many_values());
+    let records = costly_records(many_values(), &json!({}));
+    let with_topic = costly_records(many_values(), &json!({ "topic": "produce_codes" }));
     let of_proxy = json!({ "value_schema_id": 1, "records": records });
     let lines: String = values.iter().map(|value| format!("{value}\n")).collect();
     let of_v3: String =
@@ -179,7 +183,7 @@ async fn a_small_request_with_a_high_cost_leaves_the_thread_that_serves_requests
     teams.wait_for_work(WorkKind::Schema).await;
     clients.shutdown().await;
 
-    let body = json!({ "records": costly_records(MANY_VALUES, &json!({})) }).to_string();
+    let body = json!({ "records": costly_records(many_values(), &json!({})) }).to_string();
     let clients = teams.send_crowd("/v1/topics/small_codes/records", "application/json", &body);
     teams.wait_for_work(WorkKind::Schema).await;
     teams.node.delete("/v1/principals/small").await.expect(204);
@@ -192,7 +196,7 @@ async fn a_small_request_with_a_high_cost_leaves_the_thread_that_serves_requests
 #[tokio::test]
 async fn a_produce_on_a_websocket_takes_turns_and_ends_with_its_socket() {
     let teams = Teams::start("socket").await;
-    let records = costly_records(MANY_VALUES, &json!({}));
+    let records = costly_records(many_values(), &json!({}));
     let login = format!("Bearer {}", teams.token);
     let sockets = join_all((0..crowd()).map(|_| async {
         let mut socket = Client::open_with(&teams.node, &[("authorization", login.as_str())]).await.expect("a socket");
@@ -254,7 +258,7 @@ async fn the_commit_of_a_processor_takes_turns_and_ends_with_its_owner() {
     })
     .await;
     let stored = teams.node.get("/v1/topics/copy_codes/records?from=earliest").await.expect(200).json();
-    assert!(stored["records"].as_array().expect("a list").len() < MANY_VALUES);
+    assert!(stored["records"].as_array().expect("a list").len() < many_values());
 }
 
 #[tokio::test]

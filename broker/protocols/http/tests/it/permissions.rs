@@ -11,6 +11,7 @@ use std::time::Duration;
 use http::Method;
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_model::{Operation, Principal, ResourceKind};
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
 use crate::contract::{Contract, is_catalog, is_confluent};
@@ -205,10 +206,12 @@ async fn each_request_needs_each_permission_of_its_row_and_no_other() {
     let token = broker.token("tester").await.secret;
     let values = prepare(&broker, &token, &endpoint, &database).await;
     let mut faults = Vec::new();
-    for (request, needs, outcome) in ROWS {
+    for (row, (request, needs, outcome)) in ROWS.iter().enumerate() {
         let request = values.iter().fold((*request).to_owned(), |text, (name, value)| text.replace(name, value));
         let needs: Vec<_> = needs.iter().map(|text| (text, Permission::parse(text))).collect();
-        let before = if request.starts_with("GET") { None } else { Some(state(&broker).await) };
+        // Reading the state takes longer than the requests of a row.
+        let compares_state = !request.starts_with("GET") && row.is_multiple_of(quick_or_full(5, 1));
+        let before = if compares_state { Some(state(&broker).await) } else { None };
         for (text, missing) in &needs {
             set_grants(&broker, missing.all_others()).await;
             let answer = send(&broker, &token, &request).await;

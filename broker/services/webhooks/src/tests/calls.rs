@@ -135,11 +135,11 @@ fn one_principal_cannot_use_all_webhooks_and_the_operator_cannot_exceed_the_limi
         let engine = &node.webhooks.senders.engine;
         let webhook = engine.image().webhooks.get(&jobs()).expect("it is stored").clone();
         node.webhooks.delete_webhook(&ada, &jobs()).await.expect("it exists");
-        for number in 1..WEBHOOKS_MAX {
+        let others = (1..WEBHOOKS_MAX).map(|number| {
             let queue = GroupName::new(&format!("q{number}")).expect("a name");
-            let command = Command::PutWebhook { queue, webhook: webhook.clone() };
-            engine.propose(&operator, command).await.expect("it is stored");
-        }
+            Command::PutWebhook { queue, webhook: webhook.clone() }
+        });
+        engine.propose(&operator, Command::All(others.collect())).await.expect("they are stored");
         let refused = node.try_put(&ada, &jobs(), document).await;
         assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.ends_with("one of its own")), "{refused:?}");
         for is_new in [true, false] {

@@ -11,6 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use levada_access::Grant;
 use levada_harness::simulate;
 use levada_model::{Operation, Principal};
+use levada_soak::quick_or_full;
 
 use super::grants;
 use rows::rows;
@@ -76,13 +77,15 @@ fn each_call_needs_each_of_its_permissions_and_no_other() {
         for row in rows() {
             let needs = grants(row.needs);
             let attempts = (0..needs.len()).map(|missing| (all_but(&needs, missing), world.user.clone()));
-            for (grants, who) in attempts.chain([(needs.clone(), Principal::anonymous())]) {
+            for (attempt, (grants, who)) in attempts.chain([(needs.clone(), Principal::anonymous())]).enumerate() {
                 world.set_grants(&grants).await;
-                let before = world.state().await;
+                // Reading the state takes longer than the call.
+                let before = if quick_or_full(attempt == 0, true) { Some(world.state().await) } else { None };
                 let result = (row.run)(&world, &who).await;
                 let is_rejected =
                     result.as_ref().is_err_and(|error| error.contains("Denied {") || error.contains(OMITTED));
-                if !is_rejected || world.state().await != before {
+                let has_changed = before.is_some() && before != Some(world.state().await);
+                if !is_rejected || has_changed {
                     faults.push(format!("{}\n  as {who} with {grants:?}: {result:?}, or it made a change", row.source));
                 }
             }

@@ -9,6 +9,7 @@ use levada_harness::{
     Calls, Cluster, Effect, create, eventually, me, name, offsets, pass, produce, record, set, simulate, to,
 };
 use levada_model::NodeId;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -36,7 +37,7 @@ pub(super) async fn led_by_second_node() -> Cluster {
 
 #[test]
 fn a_leader_that_no_follower_can_call_is_replaced_once_and_returns_after_the_repair() {
-    for cut in [Cluster::cut_one_way, Cluster::cut] {
+    for cut in [Cluster::cut_one_way, Cluster::cut].into_iter().take(quick_or_full(1, 2)) {
         simulate(1, async {
             let cluster = led_by_second_node().await;
             cut(&cluster, 3, 2);

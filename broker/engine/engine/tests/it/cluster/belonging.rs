@@ -6,6 +6,7 @@ use levada_engine::{Engine, NodeFailure, NotInSync};
 use levada_harness::{Calls, Cluster, Effect, PATIENCE, address, all, create, eventually, me, pass, simulate};
 use levada_log::SimStorage;
 use levada_model::NodeId;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -81,7 +82,8 @@ async fn remove(cluster: &Cluster, node: u32) {
 
 #[test]
 fn a_stray_node_stops_before_it_serves_at_any_place_in_the_list() {
-    for (node, has_join_secret) in [(1, true), (2, true), (4, true), (1, false), (2, false)] {
+    let cases = [(1, true), (2, true), (4, true), (1, false), (2, false)];
+    for (node, has_join_secret) in cases.into_iter().step_by(quick_or_full(2, 1)) {
         simulate(1, async {
             let cluster = found_with(4, has_join_secret).await;
             cluster.set_disk(node, stray_disk(has_join_secret).await);

@@ -11,6 +11,7 @@ use levada_harness::{
     Calls, Cluster, Effect, LONG, all, create, eventually, fetch, me, name, pass, produce, record, simulate,
 };
 use levada_model::{Feature, NodeId, Principal, RequestSource};
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 use super::replicas::write;
@@ -51,7 +52,7 @@ fn assert_skews(cluster: &Cluster, expected: &[(u32, i64, bool)]) {
 
 #[test]
 fn a_node_whose_clock_jumps_uses_the_time_of_the_majority_at_once_and_keeps_its_roles() {
-    for hours in [30 * 24, 2, -2] {
+    for hours in [30 * 24, 2, -2].into_iter().step_by(quick_or_full(2, 1)) {
         simulate(1, async {
             let cluster = Cluster::start(3).await;
             create(&cluster.node(1), "t", 1, &[]).await;

@@ -183,7 +183,7 @@ async fn strike(seed: u64) -> (Founding, Option<u32>) {
 #[test]
 #[expect(clippy::print_stderr, reason = "the seed of a panic")]
 fn no_order_of_starts_cut_links_and_one_lost_disk_gives_two_clusters() {
-    for seed in levada_soak::seeds(quick_or_full(10, 100)) {
+    for seed in levada_soak::seeds(quick_or_full(5, 100)) {
         eprintln!("seed {seed}");
         simulate(seed, async {
             let (mut founding, lost) = strike(seed).await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use levada_engine::{Acks, AlterTopic, Health, ProduceRequest, TopicError};
 use levada_harness::{Cluster, all, eventually, me, name, p, pass, request, simulate, to};
 use levada_model::Offset;
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 use super::availability::{create_on, write};
@@ -63,7 +64,7 @@ async fn all_return(cluster: &Cluster) {
 
 #[test]
 fn truncation_frees_full_disks_and_the_other_records_stay() {
-    for full in FULL_NODES {
+    for full in FULL_NODES.into_iter().step_by(quick_or_full(2, 1)) {
         simulate(1, async {
             let cluster = filled(full, RECORD_BYTES).await;
             truncate(&cluster, 2, RECORDS - 1).await;
@@ -76,7 +77,7 @@ fn truncation_frees_full_disks_and_the_other_records_stay() {
 
 #[test]
 fn a_full_node_accepts_a_lower_retention_which_frees_all_disks() {
-    for full in FULL_NODES {
+    for full in FULL_NODES.into_iter().step_by(quick_or_full(2, 1)) {
         simulate(1, async {
             let cluster = filled(full, RECORD_BYTES).await;
             let config = [("retention.ms".to_owned(), Some(json!(1_000)))].into();

@@ -84,7 +84,7 @@ fn a_change_waits_for_the_next_controller_when_the_controller_dies() {
 
 #[test]
 fn five_voters_continue_without_the_controller_and_any_other_one() {
-    for other in 0..4 {
+    for other in (0..4).step_by(quick_or_full(3, 1)) {
         simulate(23, async {
             let cluster = start_with(5, |_, options| options.cluster.voters = 5).await;
             eventually("all nodes vote", async || voters(&cluster, 1).len() == 5).await;
@@ -370,8 +370,8 @@ fn nodes_find_each_other_after_all_addresses_have_changed() {
 
 #[test]
 fn a_member_that_cannot_be_reached_at_a_new_address_waits_and_keeps_its_old_one() {
-    // No node listens at the first address, and another one at the second.
-    for wrong in [9, 2] {
+    // Another node listens at the first address, and none at the second.
+    for wrong in [2, 9].into_iter().take(quick_or_full(1, 2)) {
         simulate(19, async {
             let advertised = Arc::new(AtomicU32::new(3));
             let of_third = advertised.clone();

@@ -6,6 +6,7 @@ use levada_engine::{Acks, AlterTopic, CreateTopic, Election, Engine, NodeFailure
 use levada_harness::{Calls, Cluster, Effect, all, create, eventually, me, name, pass, produce, set, simulate, to};
 use levada_log::{SimStorage, Storage};
 use levada_model::NodeId;
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 use super::replicas::{assert_copies, replica, segments, try_write, write};
@@ -52,7 +53,9 @@ async fn values(cluster: &Cluster, node: u32) -> Vec<String> {
 #[test]
 fn no_record_is_lost_with_one_old_or_deleted_log_after_a_crash_of_all_nodes() {
     for mistake in [Mistake::Restore, Mistake::DeleteLog, Mistake::EmptyLog] {
-        for (minimum, victim) in [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2), (2, 3)] {
+        for (minimum, victim) in
+            [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2), (2, 3)].into_iter().step_by(quick_or_full(4, 1))
+        {
             simulate(1, async {
                 let cluster = started(3, &[1, 2, 3], minimum).await;
                 let disk = disk_after(&cluster, victim, mistake);

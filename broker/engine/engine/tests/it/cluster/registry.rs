@@ -14,6 +14,7 @@ use levada_harness::modules::named;
 use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
 use levada_model::{Compatibility, Feature, NodeId, OlderNode, SchemaId, SchemaType, Subject};
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
@@ -42,7 +43,7 @@ fn all_versions(engine: &Engine) -> Vec<FoundVersion> {
 
 #[test]
 fn concurrent_registrations_during_failovers_give_no_id_to_two_schemas_and_lose_none() {
-    for seed in 1..=2 {
+    for seed in 1..=quick_or_full(1, 2) {
         simulate(seed, async {
             let cluster = &Cluster::start(3).await;
             cluster.set_noise(Noise { jitter_ms: 20, faults_per_mille: 10 });

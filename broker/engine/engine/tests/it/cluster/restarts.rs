@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use levada_engine::NotInSync;
 use levada_harness::{Cluster, create, eventually, pass, simulate};
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 use super::availability::create_on;
@@ -49,7 +50,7 @@ fn a_rolling_restart_that_trusts_the_check_stops_no_write() {
 
 #[test]
 fn a_node_with_a_new_disk_passes_only_when_the_vote_and_the_replicas_of_its_predecessor_have_moved() {
-    for (nodes, has_backlog) in [(3, true), (3, false), (5, true)] {
+    for (nodes, has_backlog) in [(3, true), (3, false), (5, true)].into_iter().take(quick_or_full(2, 3)) {
         simulate(1, async move {
             let cluster = start_with_slow_copies(nodes).await;
             if has_backlog {

@@ -23,6 +23,7 @@ use levada_harness::{Cluster, Node, all, create, eventually, name, processors, p
 use levada_history::{Setting, View, Workload};
 use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorSpec;
+use levada_soak::quick_or_full;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -35,7 +36,6 @@ use self::writers::{FSYNC, TOPICS, Writer};
 use crate::history::client::Client;
 use crate::history::run::partition_of;
 
-const SEEDS: u64 = 2;
 /// The numbers of nodes and voters. The length is odd, so that each size also ends with a dead node.
 const SIZES: [(u32, usize); 7] = [(3, 3), (5, 5), (3, 3), (4, 3), (3, 3), (5, 3), (3, 3)];
 /// Of so many seeds one runs twice.
@@ -56,7 +56,7 @@ fn a_cluster_keeps_all_guarantees_under_faults_and_heals_and_a_seed_replays() {
 }
 
 fn check_seeds(run: Run) {
-    let seeds = levada_soak::seeds(SEEDS);
+    let seeds = levada_soak::seeds(quick_or_full(1, 2));
     let failed: Vec<_> = seeds.clone().filter(|seed| !passes(*seed, run)).collect();
     assert!(failed.is_empty(), "of the seeds {seeds:?}, these failed: {failed:?}");
 }

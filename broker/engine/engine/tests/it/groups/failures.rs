@@ -7,6 +7,7 @@ use levada_engine::{Engine, FenceError, GroupDescription, GroupError, GroupState
 use levada_harness::{Bench, Gate, LONG, Wait, create, me, name, p, poll_times, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, limits};
+use levada_soak::quick_or_full;
 use tokio::task::JoinSet;
 
 use super::{Member, committed, filled, group, joining, open};
@@ -234,6 +235,10 @@ async fn a_request_dropped_at_any_await_leaves_log_and_memory_consistent() {
     let mut complete = [false; 5];
     for times in 1..12 {
         for (number, complete) in complete.iter_mut().enumerate() {
+            // With more polls, only the timing of the threads differs.
+            if quick_or_full(*complete, false) {
+                continue;
+            }
             let (bench, disk) = Bench::sim();
             let engine = open(&bench);
             filled(&engine, "t", 2, 2).await;

@@ -9,6 +9,7 @@ use levada_engine::{Engine, GroupError, GroupFetch, MemberState};
 use levada_harness::{Bench, create, me, name, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::MemberId;
+use levada_soak::quick_or_full;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -247,7 +248,10 @@ fn flat_first(parts: &[levada_engine::GroupPart]) -> Option<(u32, u64)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_acknowledged_commit_join_and_assignment_survives_a_power_cut() {
-    let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(3);
+    let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS")
+        .ok()
+        .and_then(|seeds| seeds.parse().ok())
+        .unwrap_or(quick_or_full(1, 3));
     for seed in 0..seeds {
         let (bench, disk) = Bench::sim();
         let engine = open(&bench);

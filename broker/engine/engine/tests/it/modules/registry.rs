@@ -10,6 +10,7 @@ use levada_extension::{ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleW
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{engine, named, of, open, put};
 use levada_harness::{Bench, LONG, Node, START, create, me, name, set, until};
+use levada_metadata::{Command, ModuleVersionImage};
 use levada_model::limits;
 use serde_json::{Value, json};
 
@@ -264,9 +265,16 @@ async fn a_broker_without_a_host_keeps_modules_and_runs_none() {
 #[tokio::test]
 async fn versions_beyond_the_cap_and_a_closed_engine_are_rejected() {
     let (engine, _) = engine();
-    for rev in 0..limits::MODULE_VERSIONS_MAX {
-        put(&engine, "m", module(&TRANSFORM, json!({ "rev": rev }))).await;
-    }
+    put(&engine, "m", module(&TRANSFORM, json!({ "rev": "first" }))).await;
+    // One command stores the versions in between, because each upload writes the whole list again.
+    let handle = engine.processors.engine();
+    let first = ModuleVersionImage::clone(&handle.image().modules[&named("m")].versions[0]);
+    let between = (2..limits::MODULE_VERSIONS_MAX).map(|number| {
+        let version = ModuleVersionImage { digest: ModuleDigest::of(&number.to_be_bytes()), ..first.clone() };
+        Command::PutModule { name: named("m"), owner: me(), version, activate: false }
+    });
+    handle.propose(&me(), Command::All(between.collect())).await.expect("they are stored");
+    put(&engine, "m", module(&TRANSFORM, json!({ "rev": "last" }))).await;
     let more = engine.put_module(&me(), &named("m"), module(&TRANSFORM, json!({"rev": "more"})), true).await;
     let limit = limits::MODULE_VERSIONS_MAX as u64;
     assert!(matches!(more, Err(ModuleError::TooMany { limit: got, .. }) if got == limit), "{more:?}");

@@ -20,7 +20,7 @@ async fn at_every_write(
     stop: Stop,
     judge: impl AsyncFn(&Bench, SimStorage, bool),
 ) {
-    for n in 0.. {
+    for n in (0..).step_by(quick_or_full(3, 1)) {
         let (bench, disk) = Bench::sim();
         let engine = open(&bench, &HostHandle::default());
         engine.put_module(&me(), &named("m"), first(), true).await.expect("taken");

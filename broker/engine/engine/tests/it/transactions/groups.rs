@@ -7,6 +7,7 @@ use levada_engine::{
 use levada_harness::{Bench, until};
 use levada_log::CrashPlan;
 use levada_model::{MemberId, Offset};
+use levada_soak::quick_or_full;
 
 use super::*;
 use crate::groups::{committed, filled, group, open, partition_of, pass};
@@ -296,7 +297,7 @@ async fn a_power_cut_in_the_middle_of_a_commit_leaves_all_groups_with_it_or_none
     }
     let mut one = Transactor::start(&engine, "one").await;
     let mut crashed_disks = Vec::new();
-    for round in 1..20 {
+    for round in 1..quick_or_full(8, 20) {
         for of in &groups {
             one.add(of, &[(0, round)]).await;
         }

@@ -1,8 +1,11 @@
 //! All operations of processors, and all their errors.
 
+use std::sync::Arc;
+
 use http::Method;
 use levada_fake_host::module;
 use levada_model::limits::PROCESSORS_MAX;
+use levada_soak::quick_or_full;
 use serde_json::json;
 
 use crate::harness::Harness;
@@ -81,12 +84,19 @@ async fn with_state(harness: &Harness) {
 }
 
 async fn the_number_of_processors_is_limited(harness: &Harness) {
+    let limit = quick_or_full(2, PROCESSORS_MAX);
+    let harness = &Harness::start_under(Arc::clone(&harness.contract), |options| {
+        options.engine.max_processors = quick_or_full(limit, options.engine.max_processors);
+    })
+    .await;
+    harness.topic("raw").await;
+    harness.topic("done").await;
     let plain = document("raw", "done", json!([]));
-    for number in 1..PROCESSORS_MAX {
+    for number in 0..limit {
         put(harness, &format!("many-{number}"), &plain).await.expect(201);
     }
     assert_eq!(put(harness, "one-more", &plain).await.expect(409).code(), "processors-full");
-    for number in 1..PROCESSORS_MAX {
+    for number in 0..limit {
         harness.delete(&format!("/v1/processors/many-{number}")).await.expect(204);
     }
 }

@@ -2,6 +2,7 @@
 //! records have.
 
 use http::Method;
+use levada_soak::quick_or_full;
 use serde_json::{Value, json};
 
 use super::{Shop, from_page, get, open_socket, result, subscribe};
@@ -63,6 +64,10 @@ const MEMBERSHIPS: [(&str, &str); 15] = [
     ),
 ];
 
+fn memberships() -> impl Iterator<Item = (&'static str, &'static str)> {
+    MEMBERSHIPS.into_iter().step_by(quick_or_full(5, 1))
+}
+
 /// The first customer's shop for each `?`.
 fn params_of(sql: &str) -> Value {
     sql.matches('?').map(|_| 7).collect()
@@ -85,7 +90,7 @@ async fn prepare() -> (Shop, String) {
             json!({ "sql": format!("{sql} EMIT CHANGES"), "params": params_of(sql), "from": "earliest" }),
         );
     }
-    for (name, sql) in MEMBERSHIPS {
+    for (name, sql) in memberships() {
         queries.insert(name.to_owned(), json!({ "sql": sql, "params": params_of(sql) }));
     }
     let ticket =
@@ -169,7 +174,7 @@ async fn no_route_shows_the_records_of_another_customer() {
 async fn no_line_of_a_named_query_describes_an_excluded_row() {
     let (shop, ticket) = prepare().await;
     let broker = &shop.broker;
-    for (name, sql) in QUERIES.into_iter().chain(MEMBERSHIPS) {
+    for (name, sql) in QUERIES.into_iter().chain(memberships()) {
         let path = format!("/v1/sql?name={name}");
         for media in ["application/json", "text/event-stream"] {
             let answer = broker.send(from_page(broker, Method::GET, &path, &ticket).header("accept", media)).await;
@@ -274,7 +279,7 @@ async fn no_frame_shows_the_records_of_another_customer() {
 #[tokio::test]
 async fn no_version_of_a_live_query_shows_the_records_of_another_customer() {
     let (shop, _) = prepare().await;
-    for (name, sql) in QUERIES.into_iter().chain(MEMBERSHIPS) {
+    for (name, sql) in QUERIES.into_iter().chain(memberships()) {
         let query = json!({ "sql": format!("LIVE {sql}"), "params": params_of(sql) });
         let ticket = shop.ticket(json!({ "subject": "ana", "queries": { name: query } })).await;
         let mut socket = open_socket(&shop.broker, &ticket).await;

@@ -6,6 +6,7 @@ use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
 use levada_fake_host::module;
 use levada_harness::simulate;
 use levada_model::{Feature, ModuleName};
+use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -114,7 +115,10 @@ async fn write_large(node: &Node, topic: &str, numbers: Range<u64>) {
 fn each_door_finds_each_damage_of_each_kind_of_object() {
     sweep_regularly();
     for object in OBJECTS {
-        for damage in [Damage::Missing, Damage::Cut, Damage::FlippedBit] {
+        // Which door finds a flipped bit depends on the object. All doors find the other damages.
+        let quick_count = if object.kind == ObjectKind::Backup || object.from_end.is_some() { 3 } else { 1 };
+        for damage in [Damage::FlippedBit, Damage::Missing, Damage::Cut].into_iter().take(quick_or_full(quick_count, 3))
+        {
             on_site(1, async |site| pass_all_doors(&site, object, damage).await);
         }
     }

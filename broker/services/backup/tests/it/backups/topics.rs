@@ -436,7 +436,7 @@ fn a_sweep_during_the_copy_deletes_none_of_it_unless_the_backup_expires() {
 
 #[test]
 fn after_a_power_cut_at_any_moment_the_topic_is_whole_or_absent_and_can_be_restored_again() {
-    for (policy, nodes) in [("delete", 3), ("compact", 3), ("compact", 1)] {
+    for (policy, nodes) in [("delete", 3), ("compact", 1), ("compact", 3)].into_iter().take(quick_or_full(2, 3)) {
         on_site(nodes, async |site| {
             back_up_three_objects(&site, policy).await;
             let mut absent_count = 0;

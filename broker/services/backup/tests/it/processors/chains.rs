@@ -73,10 +73,9 @@ async fn run(seed: u64) {
             // The requests may fail while a node is dead. The answers come from the records that are stored.
             _ = node.produce(&me(), &name("orders"), request((3 * step..3 * step + 3).map(order).collect())).await;
             _ = node.produce(&me(), &name("notes"), request(vec![record(&step.to_string(), &note)])).await;
-            pass(Duration::from_millis(
-                load_dice.below(if has_killed.get() { quick_or_full(3_000, 1_000) } else { 60 }) as u64,
-            ))
-            .await;
+            // Each step causes hundreds of calls between the nodes.
+            let pause_ms_max = if has_killed.get() { quick_or_full(3_000, 1_000) } else { quick_or_full(500, 60) };
+            pass(Duration::from_millis(load_dice.below(pause_ms_max) as u64)).await;
         }
     };
     let backups_before_kill = quick_or_full(1, 2);

@@ -6,6 +6,7 @@ use std::io::Write;
 use bytes::{Bytes, BytesMut};
 use levada_log::{Batch, BatchBuf, CompressionError, NewBatch, RecordsError};
 use levada_model::{Compression, Timestamp, limits};
+use levada_soak::quick_or_full;
 use proptest::collection::vec;
 use proptest::prelude::{any, prop_assert, proptest};
 use proptest::sample::Index;
@@ -89,11 +90,11 @@ fn a_bomb_of_any_codec_stops_at_the_limit() {
 }
 
 #[test]
-fn a_gzip_bomb_of_one_mebibyte_that_unpacks_to_one_gibibyte_stops_at_the_limit() {
+fn a_gzip_bomb_with_a_record_of_one_gibibyte_stops_at_the_limit() {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
     // The length of a record of one gibibyte.
     encoder.write_all(b"\x80\x80\x80\x80\x08").expect("packs into memory");
-    for _ in 0..1024 {
+    for _ in 0..quick_or_full(64, 1024) {
         encoder.write_all(&vec![0; MIB]).expect("packs into memory");
     }
     let bomb = with_packed(Compression::Gzip, &encoder.finish().expect("packs into memory"));

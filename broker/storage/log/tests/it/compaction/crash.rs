@@ -2,6 +2,7 @@
 
 use levada_log::{CrashPlan, Recovery};
 use levada_model::{ProducerEpoch, ProducerId, Sequence};
+use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -196,7 +197,7 @@ fn the_trace_has_what_it_is_for() {
 #[test]
 fn a_power_cut_at_any_change_of_a_compaction_loses_nothing_and_brings_nothing_back() {
     let mut crashes = 0;
-    for changes in 0.. {
+    for changes in (0..).step_by(quick_or_full(3, 1)) {
         let (disk, trace) = cut_after(changes);
         let pending = disk.pending_count();
         let mut plans = vec![CrashPlan::all_lost(), CrashPlan::all_kept()];
@@ -218,7 +219,7 @@ fn a_power_cut_at_any_change_of_a_compaction_loses_nothing_and_brings_nothing_ba
         }
     }
 
-    assert!(crashes > 2_000, "a vacuous proof: {crashes}");
+    assert!(crashes > quick_or_full(300, 2_000), "a vacuous proof: {crashes}");
 }
 
 #[test]
@@ -226,7 +227,7 @@ fn a_pass_that_is_cut_after_one_that_was_cut_brings_nothing_back() {
     for changes in (0..).step_by(7) {
         let (first, trace) = cut_after(changes);
         let is_swapping = first.paths().iter().any(|path| path.contains("swap") || path.contains("cleaned"));
-        for second in (0..).take_while(|_| is_swapping) {
+        for second in (0..).step_by(quick_or_full(3, 1)).take_while(|_| is_swapping) {
             let disk = first.restart();
             disk.fail_after(second);
             // By now all that was deleted may go.
@@ -267,7 +268,7 @@ fn an_old_index_never_meets_a_new_segment() {
 
 #[test]
 fn a_recovery_that_is_cut_itself_finishes_the_swap_the_next_time() {
-    for changes in 0.. {
+    for changes in (0..).step_by(quick_or_full(3, 1)) {
         let (first, trace) = cut_after(changes);
         // Where no swap is under way the proofs of recovery hold.
         let is_swapping = first.paths().iter().any(|path| path.contains("swap") || path.contains("cleaned"));

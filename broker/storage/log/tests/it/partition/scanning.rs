@@ -10,6 +10,7 @@ use levada_log::{
     segment_files,
 };
 use levada_model::{LeaderEpoch, Offset, Record, Timestamp};
+use levada_soak::quick_or_full;
 use tempfile::TempDir;
 
 use super::{batch_at, open, options};
@@ -131,7 +132,7 @@ fn a_flipped_bit_costs_the_batch_that_it_hits_and_no_other() {
             let header = batch.header();
             // After the newest segment's last batch, the end of its offsets is not known.
             let is_last = batches.last() == Some(batch);
-            for position in range.clone() {
+            for position in range.clone().step_by(quick_or_full(3, 1)) {
                 let bits = if position - start < HEADER_BYTES as u64 { 0..8 } else { 0..1 };
                 for bit in bits {
                     let byte = batch.bytes()[usize::try_from(position - start).expect("small")];

@@ -98,7 +98,7 @@ fn a_flipped_bit_in_a_segment_costs_the_batch_that_it_hits_and_no_other() {
         for path in files(&disk, ".log") {
             let places = places(&model, &disk, &path);
             let len = disk.contents(&path).len() as u64;
-            for position in 0..len {
+            for position in (0..len).step_by(quick_or_full(5, 1)) {
                 let hit = places.iter().find(|(bytes, _)| bytes.contains(&position));
                 let in_head = hit.is_some_and(|(bytes, _)| position - bytes.start < HEADER_BYTES as u64);
                 // In the header each bit matters.
@@ -127,7 +127,7 @@ fn a_flipped_bit_in_any_other_file_costs_no_record_and_no_producer() {
                 let step = |position: u64| if kind == "checkpoint" && position % 4096 >= 512 { 97 } else { 1 };
                 let len = disk.contents(&path).len() as u64;
                 let positions = std::iter::successors(Some(0), |at| Some(at + step(*at)));
-                for position in positions.take_while(|position| *position < len) {
+                for position in positions.take_while(|position| *position < len).step_by(quick_or_full(5, 1)) {
                     let damaged = copy(&disk);
                     damaged.corrupt(&path, position, 1 << (position % 8));
                     after(&damaged, &model, way, &Loss::Nothing)

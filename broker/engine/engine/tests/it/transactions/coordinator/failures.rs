@@ -4,6 +4,7 @@ use levada_engine::{FenceError, OffsetCommit, StartPosition};
 use levada_harness::{Gate, LONG, create, poll_times, produce, until};
 use levada_log::CrashPlan;
 use levada_model::limits;
+use levada_soak::quick_or_full;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -437,6 +438,10 @@ async fn a_request_dropped_at_any_await_leaves_nothing_half_done() {
     let mut complete = [false; 5];
     for times in 1..16 {
         for (number, complete) in complete.iter_mut().enumerate() {
+            // With more polls, only the timing of the threads differs.
+            if quick_or_full(*complete, false) {
+                continue;
+            }
             let (bench, disk) = Bench::sim();
             let engine = bench.open();
             create(&engine, "t", 1, &[]).await;

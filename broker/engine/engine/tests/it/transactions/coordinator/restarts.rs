@@ -3,6 +3,7 @@
 use levada_engine::{StartPosition, TransactionState};
 use levada_harness::{Gate, create, fetch, until};
 use levada_log::CrashPlan;
+use levada_soak::quick_or_full;
 
 use super::*;
 
@@ -147,7 +148,7 @@ async fn a_coordinator_that_dies_between_prepare_and_markers_finishes_by_itself_
 /// A power cut at each step of ending a transaction.
 #[tokio::test]
 async fn an_end_interrupted_at_any_step_is_atomic() {
-    for outcome in [COMMIT, ABORT] {
+    for outcome in [COMMIT, ABORT].into_iter().take(quick_or_full(1, 2)) {
         let mut is_undone = false;
         let mut finished_by_itself = false;
         for changes in 0.. {
