@@ -1,7 +1,6 @@
 //! Whole engines with a mirror, in simulated time. No address is allowed, so the mirror never has a connection. Not
 //! here: all that needs a database (the folder `tests/postgres`).
 
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +11,9 @@ use levada_engine::{
     AlterTopic, Election, Engine, EngineHandle, EngineOptions, ExecuteRecord, ExecuteRequest, OpenError, ProduceError,
     Service, TopicError,
 };
-use levada_harness::{ClusterOf, OpenNode, Wait, create, me, name, p, produce, record, request, simulate};
+use levada_harness::{
+    ClusterOf, OpenNode, Wait, create, me, name, operator, p, produce, record, request, simulate, try_alter,
+};
 use levada_metadata::{Command, MirrorChange, MirrorDoubt, MirrorImage, MirrorPassword};
 use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;
 use levada_model::{MirrorName, Offset, Operation, Principal, ResourceKind, TransactionalId};
@@ -95,8 +96,7 @@ impl Node {
     }
 
     async fn alter(&self, setting: &str, value: Value) -> Result<(), TopicError> {
-        let config = BTreeMap::from([(setting.to_owned(), Some(value))]);
-        self.alter_topic(&me(), &name("orders"), AlterTopic { config, ..AlterTopic::default() }).await.map(drop)
+        try_alter(self, "orders", &[(setting, value)]).await
     }
 
     async fn until_reason(&self, part: &str) -> MirrorStatus {
@@ -115,10 +115,6 @@ impl Node {
 
 fn shop() -> MirrorName {
     MirrorName::new("shop").expect("a name")
-}
-
-fn operator() -> Principal {
-    Principal::operator()
 }
 
 fn change(change: MirrorChange) -> Command {

@@ -15,7 +15,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,8 +77,7 @@ struct FakeEndpoint(Receiver, EndpointOptions);
 
 impl OpenNode for Node {
     fn open(mut options: EngineOptions) -> Result<Self, OpenError> {
-        let host = HostHandle::default();
-        host.0.joins_jobs.store(true, Ordering::SeqCst);
+        let host = HostHandle::simulated();
         options.modules = Some(Arc::new(host.clone()));
         let (engine, webhooks) = Engine::open_with_all(options, |engine| {
             let allowed = AllowedAddresses {

@@ -106,6 +106,11 @@ pub fn module(worlds: &[&str], more: Value) -> Bytes {
 }
 
 impl HostHandle {
+    /// A host for a simulation: no simulated time passes while a module runs.
+    pub fn simulated() -> Self {
+        Self(Arc::new(Host { joins_jobs: AtomicBool::new(true), ..Host::default() }))
+    }
+
     /// Makes modules with `gated` or `gated_init` wait, or lets them continue.
     pub fn hold(&self, hold: bool) {
         *self.0.gate.lock() = hold;

@@ -6,18 +6,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    CreateTopic, Engine, FetchError, FetchRequest, Fetched, Isolation, ProduceRecord, ProduceRequest, Produced,
-    ReadForm, StartPosition, TicketScope, TopicDescription,
+    AlterTopic, CreateTopic, Engine, FetchError, FetchRequest, Fetched, Idempotence, Isolation, ProduceRecord,
+    ProduceRequest, Produced, ReadForm, StartPosition, TicketScope, TopicDescription, TopicError, TransactionHandle,
 };
-use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
+use levada_model::{GroupName, Offset, PartitionIndex, Principal, Record, TopicName, TransactionalId};
 use serde_json::Value;
 
 pub fn me() -> Principal {
     Principal::anonymous()
 }
 
+pub fn operator() -> Principal {
+    Principal::operator()
+}
+
 pub fn name(text: &str) -> TopicName {
     TopicName::new(text).expect("a topic's name")
+}
+
+pub fn group(text: &str) -> GroupName {
+    GroupName::new(text).expect("a group's name")
 }
 
 pub fn p(index: u32) -> PartitionIndex {
@@ -31,6 +39,15 @@ pub fn set(settings: &[(&str, Value)]) -> BTreeMap<String, Value> {
 pub async fn create(engine: &Engine, topic: &str, partitions: u32, config: &[(&str, Value)]) -> TopicDescription {
     let new = CreateTopic { name: name(topic), partitions, config: set(config) };
     engine.create_topic(&me(), new).await.expect("the topic is created")
+}
+
+pub async fn alter(engine: &Engine, topic: &str, config: &[(&str, Value)]) {
+    try_alter(engine, topic, config).await.expect("the change is valid");
+}
+
+pub async fn try_alter(engine: &Engine, topic: &str, config: &[(&str, Value)]) -> Result<(), TopicError> {
+    let config = set(config).into_iter().map(|(name, value)| (name, Some(value))).collect();
+    engine.alter_topic(&me(), &name(topic), AlterTopic { config, ..AlterTopic::default() }).await.map(drop)
 }
 
 /// A record with a value, and a key if it is not empty.
@@ -51,6 +68,16 @@ pub fn request(records: Vec<ProduceRecord>) -> ProduceRequest {
 
 pub async fn produce(engine: &Engine, topic: &str, records: Vec<ProduceRecord>) -> Produced {
     engine.produce(&me(), &name(topic), request(records)).await.expect("the request is taken")
+}
+
+/// Stores records in a transaction that stays open.
+pub async fn begin_with(engine: &Engine, topic: &str, id: &str, records: Vec<ProduceRecord>) -> TransactionHandle {
+    let id = TransactionalId::new(id).expect("an id");
+    let producer = engine.init_transactional_producer(&me(), &id, 600_000).await.expect("it starts");
+    let transaction = engine.begin_transaction(&me(), producer.id, producer.epoch).await.expect("it begins");
+    let request = ProduceRequest { once: Idempotence::Transaction { transaction, sequence: None }, ..request(records) };
+    offsets(&engine.produce(&me(), &name(topic), request).await.expect("the request is taken"));
+    transaction
 }
 
 /// The offsets of all stored records.

@@ -37,8 +37,8 @@ pub use self::wait::{LONG, PATIENCE, Pace, Wait, eventually, patiently, pause_be
 #[cfg(feature = "engine")]
 pub use self::{
     calls::{
-        all, create, fetch, me, name, offsets, p, produce, read_from, record, request, set, ticket_scope, to, try_all,
-        values,
+        all, alter, begin_with, create, fetch, group, me, name, offsets, operator, p, produce, read_from, record,
+        request, set, ticket_scope, to, try_all, try_alter, values,
     },
     cluster::{Cluster, ClusterOf, random_seed},
     gate::Gate,

@@ -1,7 +1,6 @@
 //! Engines and clusters with a host that runs native modules, and short forms of the calls for modules.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_engine::{Engine, EngineOptions, PutModule};
@@ -27,12 +26,7 @@ pub fn engine() -> (Node, HostHandle) {
 
 /// A simulated cluster in which each process has its own host.
 pub async fn start_cluster(nodes: u32) -> Cluster {
-    Cluster::start_with(nodes, |_, options| {
-        let host = HostHandle::default();
-        host.0.joins_jobs.store(true, Ordering::SeqCst);
-        options.modules = Some(Arc::new(host));
-    })
-    .await
+    Cluster::start_with(nodes, |_, options| options.modules = Some(Arc::new(HostHandle::simulated()))).await
 }
 
 pub fn named(name: &str) -> ModuleName {

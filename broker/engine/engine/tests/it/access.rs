@@ -31,7 +31,7 @@ use levada_engine::{
 };
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::named;
-use levada_harness::{Bench, Node, name, p, pass, read_from, record, request, set, values};
+use levada_harness::{Bench, Node, name, operator, p, pass, read_from, record, request, set, values};
 use levada_model::{MemberId, Operation, Principal, RequestSource, ResourceKind, TransactionalId};
 use serde_json::{Value, json};
 
@@ -57,10 +57,6 @@ impl RedriveFailure for RedriveFailed {
     }
 }
 
-fn operator() -> Principal {
-    Principal::operator()
-}
-
 fn subject(text: &str) -> Subject {
     Subject::new(text).expect("a subject")
 }
@@ -71,10 +67,8 @@ fn id(text: &str) -> TransactionalId {
 
 /// The options of a node that runs modules and rebalances at once.
 fn options(bench: &Bench) -> EngineOptions {
-    let host = HostHandle::default();
     let mut options = bench.options();
-    host.0.joins_jobs.store(true, Ordering::SeqCst);
-    options.modules = Some(Arc::new(host));
+    options.modules = Some(Arc::new(HostHandle::simulated()));
     (options.groups.initial_rebalance_delay, options.groups.rebalance_interval) = (Duration::ZERO, Duration::ZERO);
     options
 }

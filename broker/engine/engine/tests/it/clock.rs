@@ -1,8 +1,8 @@
 //! A wrong clock makes no data expire early, at the start or while the broker runs.
 
 use levada_engine::{Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
-use levada_harness::{Bench, all, create, me, name, p, produce, record, request};
-use levada_model::{Clock as _, GroupName, Timestamp};
+use levada_harness::{Bench, all, create, group, me, name, p, produce, record, request};
+use levada_model::{Clock as _, Timestamp};
 use serde_json::json;
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;
@@ -15,17 +15,13 @@ fn keyed() -> ProduceRequest {
     }
 }
 
-fn group() -> GroupName {
-    GroupName::new("g").expect("a group")
-}
-
 /// Records, an idempotency key, the offset of a group, and a tombstone that a compaction has seen.
 async fn fill(engine: &Engine) {
     create(engine, "t", 1, &[]).await;
     create(engine, "c", 1, &[("cleanup.policy", json!("compact"))]).await;
     engine.produce(&me(), &name("t"), keyed()).await.expect("taken");
     let commit = OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Latest };
-    engine.commit_group_offsets(&me(), &group(), vec![commit], false).await.expect("committed");
+    engine.commit_group_offsets(&me(), &group("g"), vec![commit], false).await.expect("committed");
     let mut tombstone = record("k", "");
     tombstone.record.value = None;
     produce(engine, "c", vec![tombstone]).await;
@@ -43,7 +39,7 @@ async fn clean(engine: &Engine) {
 async fn has_everything(engine: &Engine) {
     assert_eq!(all(engine, "t", 0, 0).await, [(0, "paid".to_owned())]);
     assert_eq!(all(engine, "c", 0, 0).await.len(), 1, "a tombstone");
-    assert_eq!(engine.group_offsets(&me(), &group()).await.expect("a group").len(), 1);
+    assert_eq!(engine.group_offsets(&me(), &group("g")).await.expect("a group").len(), 1);
     assert!(engine.produce(&me(), &name("t"), keyed()).await.expect("taken").duplicate, "a retry");
 }
 

@@ -17,6 +17,7 @@ use levada_engine::{
     AssignorName, CommitWhat, Engine, EngineOptions, GroupCommitted, GroupCursor, GroupError, GroupFetch, GroupFetched,
     GroupOptions, GroupStart, JoinGroup, MemberState, Membership,
 };
+pub(crate) use levada_harness::group;
 use levada_harness::{Bench, LONG, me, name, until, values};
 use levada_model::{GroupName, MemberId, Offset};
 
@@ -26,10 +27,6 @@ pub(crate) const SESSION_MS: i64 = 45_000;
 const FIRST_GENERATION: u32 = 122_163_200;
 /// How long members may take to give up partitions.
 const REBALANCE_MS: i64 = 60_000;
-
-pub(crate) fn group(text: &str) -> GroupName {
-    GroupName::new(text).expect("a group's name")
-}
 
 /// An engine that rebalances at once.
 pub(crate) fn open(bench: &Bench) -> Engine {

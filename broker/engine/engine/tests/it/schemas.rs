@@ -1,31 +1,25 @@
 //! Schemas in produces and reads: the two settings, modules, retries, limits, and nodes that lag. Not here: the
 //! registry's calls.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_engine::{
-    Acks, AlterTopic, BatchesRequest, Engine, Idempotence, ProduceError, ProduceRecord, ProduceRequest, RecordFault,
-    SchemaCause, StartPosition, TopicError, keep_stored,
+    Acks, BatchesRequest, Engine, Idempotence, ProduceError, ProduceRecord, ProduceRequest, RecordFault, SchemaCause,
+    StartPosition, TopicError, keep_stored,
 };
 use levada_extension::partition_of_key;
 use levada_fake_host::module;
 use levada_harness::modules::{engine, put};
 use levada_harness::schemas::{OrderForm, Orders, avro_string, framed, register};
-use levada_harness::{Bench, START, create, fetch, me, name, p, produce, record, request, simulate};
+use levada_harness::{Bench, START, create, fetch, me, name, p, produce, record, request, simulate, try_alter};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::{Feature, Header, LeaderEpoch, Offset, Record, SchemaType};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cluster::versions;
 
 const ORDER: &str = r#"{"k":"a","n":1}"#;
-
-async fn alter(engine: &Engine, setting: &str, value: Value) -> Result<(), TopicError> {
-    let config = BTreeMap::from([(setting.to_owned(), Some(value))]);
-    engine.alter_topic(&me(), &name("t"), AlterTopic { config, ..AlterTopic::default() }).await.map(drop)
-}
 
 /// The decoded values in partition 0; none for a record that is not decoded.
 async fn decoded(engine: &Engine, topic: &str) -> Vec<Option<Bytes>> {
@@ -62,16 +56,16 @@ async fn a_topic_decodes_the_schemas_that_its_setting_names() {
         produce(&engine, topic, vec![own.record("a", 1), foreign.record("a", 1)]).await;
         assert_eq!(decoded(&engine, topic).await, [Some(ORDER.into()), None]);
     }
-    alter(&engine, "schema.decode", json!("any")).await.expect("altered");
+    try_alter(&engine, "t", &[("schema.decode", json!("any"))]).await.expect("altered");
     assert_eq!(decoded(&engine, "t").await, [Some(ORDER.into()), Some(ORDER.into())]);
     // A number of Java's LongSerializer, which begins as a frame does.
     let key = Some(Bytes::copy_from_slice(&1_700_000_000_000_i64.to_be_bytes()));
     let mut decoder = fetch(&engine, "t", 0, StartPosition::Earliest).await.expect("a read").decoder.expect("any");
     assert_eq!(decoder.decode_record(&Record { key, ..Record::default() }), Ok(None));
 
-    alter(&engine, "schema.decode", json!("none")).await.expect("altered");
+    try_alter(&engine, "t", &[("schema.decode", json!("none"))]).await.expect("altered");
     assert_eq!(decoded(&engine, "t").await, [None, None]);
-    let error = alter(&engine, "schema.required", json!("value")).await.expect_err("nothing could fit");
+    let error = try_alter(&engine, "t", &[("schema.required", json!("value"))]).await.expect_err("nothing could fit");
     assert!(error.to_string().contains("as long as schema.decode is \"none\""), "{error}");
 }
 
@@ -86,7 +80,7 @@ async fn a_required_schema_checks_the_payload_of_records_and_of_batches() {
         tombstone.record.value = None;
         let records = [orders.record("a", 1), orders.broken("a"), tombstone, record("k", ORDER)];
         produce_batch(&engine, &records).await.expect("nothing is required yet");
-        alter(&engine, "schema.required", json!("value")).await.expect("altered");
+        try_alter(&engine, "t", &[("schema.required", json!("value"))]).await.expect("altered");
 
         let in_batch = causes(produce_batch(&engine, &records).await.expect_err("two are wrong"));
         assert!(matches!(in_batch[..], [(1, SchemaCause::Mismatch { .. }), (3, SchemaCause::NoFrame)]), "{in_batch:?}");
@@ -180,11 +174,11 @@ fn the_settings_wait_for_the_upgrade_of_the_last_node() {
         create(&cluster.node(1), "t", 1, &[]).await;
         level.store(Feature::Schemas.level(), Ordering::Relaxed);
         for node in [1, 2, 3] {
-            let refused = alter(&cluster.node(1), "schema.required", json!("value")).await;
+            let refused = try_alter(&cluster.node(1), "t", &[("schema.required", json!("value"))]).await;
             assert!(matches!(refused, Err(TopicError::OlderNode(_))), "{refused:?}");
             versions::upgrade(&cluster, node).await;
             cluster.in_sync().await;
         }
-        alter(&cluster.node(1), "schema.required", json!("value")).await.expect("all nodes know it");
+        try_alter(&cluster.node(1), "t", &[("schema.required", json!("value"))]).await.expect("all nodes know it");
     });
 }

@@ -1,17 +1,17 @@
 //! The effect of every topic setting and every engine option.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use levada_engine::{
-    Acks, AlterTopic, BatchesRequest, Engine, EngineOptions, Idempotence, PartitionError, ProduceError, ProduceRecord,
+    Acks, BatchesRequest, Engine, EngineOptions, Idempotence, PartitionError, ProduceError, ProduceRecord,
     ProduceRequest, RecordFault, StartPosition, StoreError,
 };
 use levada_harness::{
-    Bench, START, all, create, fetch, me, name, offsets, p, pass, produce, record, request, simulate, to,
+    Bench, START, all, alter, create, fetch, me, name, offsets, p, pass, produce, record, request, simulate, to,
 };
 use levada_model::{Compression, ConfigKey, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// Tests by the setting whose effect they show.
 const SHOWN: [(&str, &str); 24] = [
@@ -71,11 +71,6 @@ fn segments(disk: &levada_log::SimStorage, id: &str) -> usize {
     disk.paths().iter().filter(|path| path.contains(id) && path.ends_with(".log")).count()
 }
 
-async fn alter(engine: &Engine, setting: &str, value: Value) {
-    let config = BTreeMap::from([(setting.to_owned(), Some(value))]);
-    engine.alter_topic(&me(), &name("t"), AlterTopic { config, ..AlterTopic::default() }).await.expect("altered");
-}
-
 #[tokio::test]
 async fn compression_applies_to_batches_that_the_broker_builds() {
     let (bench, _) = Bench::sim();
@@ -90,7 +85,7 @@ async fn compression_applies_to_batches_that_the_broker_builds() {
         ("zstd", Compression::Zstd),
     ];
     for (place, (word, compression)) in (0..).zip(words) {
-        alter(&engine, "compression.type", json!(word)).await;
+        alter(&engine, "t", &[("compression.type", json!(word))]).await;
         produce(&engine, "t", vec![record("", &"x".repeat(500))]).await;
         let fetched = fetch(&engine, "t", 0, StartPosition::Offset(Offset(place))).await.expect("a read");
         assert_eq!(fetched.batches[0].header().compression(), compression);
@@ -105,10 +100,10 @@ async fn durability_decides_whether_an_append_syncs() {
     create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
     assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
-    alter(&engine, "durability", json!("fsync")).await;
+    alter(&engine, "t", &[("durability", json!("fsync"))]).await;
     assert_eq!(engine.stats().syncs - before, 1, "what is there becomes durable as well");
     assert_eq!(syncs_of_one_append(&engine).await, 1);
-    alter(&engine, "durability", json!("page-cache")).await;
+    alter(&engine, "t", &[("durability", json!("page-cache"))]).await;
     assert_eq!(syncs_of_one_append(&engine).await, 0);
     let before = engine.stats().syncs;
     engine.run_maintenance().await;
@@ -130,7 +125,7 @@ async fn the_newest_keys_are_remembered() {
     for (key, expected) in [("a", false), ("b", false), ("a", true), ("c", false), ("b", true), ("a", false)] {
         assert_eq!(is_repeat(&engine, key).await, expected, "{key}");
     }
-    alter(&engine, "max.idempotency.keys", json!(3)).await;
+    alter(&engine, "t", &[("max.idempotency.keys", json!(3))]).await;
     assert!(!is_repeat(&engine, "d").await && is_repeat(&engine, "c").await && is_repeat(&engine, "a").await);
 }
 
@@ -207,7 +202,7 @@ async fn retention_removes_old_segments() {
     let topic = engine.describe_topic(&me(), &name("t")).expect("there");
     assert_eq!((topic.partitions[0].log_start_offset, topic.partitions[0].high_watermark), (Offset(2), Offset(3)));
     let kept = segments(&disk, &id);
-    alter(&engine, "retention.ms", json!(-1)).await;
+    alter(&engine, "t", &[("retention.ms", json!(-1))]).await;
     bench.clock.advance(1_000_000);
     engine.run_maintenance().await;
     assert_eq!(segments(&disk, &id), kept);

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{ClusterOptions, CreateTopic, Engine, EngineOptions, GroupOptions};
-use levada_harness::Wait;
+use levada_harness::{Bench, Wait};
+pub(crate) use levada_harness::{START, me, name};
 use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions, TestClient};
 use levada_log::SimStorage;
-use levada_model::{ManualClock, Principal, Timestamp, TopicName};
+use levada_model::{ManualClock, Principal};
 use serde_json::{Value, json};
 use tokio::sync::SetOnce;
 use uuid::Uuid;
 
-/// The time at which tests begin.
-pub(crate) const START: Timestamp = Timestamp(1_700_000_000_000);
 /// Long enough for anything that shall happen.
 pub(crate) const LONG: Duration = Duration::from_secs(120);
 
@@ -32,36 +31,28 @@ impl Broker {
     }
 
     pub(crate) async fn start_with(change: fn(&mut EngineOptions)) -> Self {
-        let clock = Arc::new(ManualClock::at(START));
-        Self::open(SimStorage::new(clock.clone()), clock, ClusterOptions::default(), change)
+        Self::open(Bench::sim(), ClusterOptions::default(), change)
     }
 
     /// A broker whose logs are real files in this directory. It cannot restart.
     #[cfg(target_os = "linux")]
     pub(crate) fn start_on_disk(dir: &std::path::Path) -> Self {
-        let clock = Arc::new(ManualClock::at(START));
-        let disk = SimStorage::new(clock.clone());
-        let options = options(Arc::new(levada_log::DiskStorage), clock.clone(), ClusterOptions::default());
-        let engine = Engine::open(EngineOptions { data_dir: dir.to_owned(), ..options }).expect("the engine opens");
-        Self { listener: listen(&engine, |_| {}), engine, clock, disk, change: |_| {} }
+        let bench = Bench::on(levada_log::DiskStorage, dir);
+        let unused = SimStorage::new(bench.clock.clone());
+        Self::open((bench, unused), ClusterOptions::default(), |_| {})
     }
 
     /// A node of a cluster, which is not ready yet.
     pub(crate) fn start_in(cluster: ClusterOptions) -> Self {
-        let clock = Arc::new(ManualClock::at(START));
-        Self::open(SimStorage::new(clock.clone()), clock, cluster, |_| {})
+        Self::open(Bench::sim(), cluster, |_| {})
     }
 
-    fn open(
-        disk: SimStorage,
-        clock: Arc<ManualClock>,
-        cluster: ClusterOptions,
-        change: fn(&mut EngineOptions),
-    ) -> Self {
-        let mut options = options(Arc::new(disk.clone()), clock.clone(), cluster);
+    fn open((bench, disk): (Bench, SimStorage), cluster: ClusterOptions, change: fn(&mut EngineOptions)) -> Self {
+        let groups = GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() };
+        let mut options = EngineOptions { groups, cluster, ..bench.options() };
         change(&mut options);
         let engine = Engine::open(options).expect("the engine opens");
-        Self { listener: listen(&engine, |_| {}), engine, clock, disk, change }
+        Self { listener: listen(&engine, |_| {}), engine, clock: bench.clock, disk, change }
     }
 
     /// The same engine behind a listener with other options.
@@ -73,7 +64,9 @@ impl Broker {
     pub(crate) async fn restart(self) -> Self {
         drop(self.listener);
         self.engine.close().await.expect("the engine closes");
-        Self::open(self.disk.restart(), self.clock, ClusterOptions::default(), self.change)
+        let disk = self.disk.restart();
+        let bench = Bench { clock: self.clock, ..Bench::on(disk.clone(), "data") };
+        Self::open((bench, disk), ClusterOptions::default(), self.change)
     }
 
     pub(crate) async fn client(&self) -> TestClient {
@@ -102,39 +95,6 @@ impl Broker {
             wait.pause(&format!("{line} is in {page}")).await;
         }
     }
-}
-
-fn options(storage: Arc<dyn levada_log::Storage>, clock: Arc<ManualClock>, cluster: ClusterOptions) -> EngineOptions {
-    EngineOptions {
-        clock,
-        storage,
-        data_dir: "data".into(),
-        groups: GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() },
-        access: Default::default(),
-        auto_create_topics: false,
-        num_partitions: 1,
-        default_retention_ms: None,
-        transaction_timeout_max: Duration::from_mins(15),
-        producer_expiration: Duration::from_hours(24),
-        maintenance_interval: Duration::from_hours(1),
-        journal_bytes: 32 << 10,
-        linger: Duration::ZERO,
-        compaction_memory_bytes: 1 << 20,
-        log_files_max: usize::MAX,
-        file_bytes_max: None,
-        watermarks: Default::default(),
-        modules: None,
-        store: None,
-        cluster,
-    }
-}
-
-pub(crate) fn me() -> Principal {
-    Principal::anonymous()
-}
-
-pub(crate) fn name(topic: &str) -> TopicName {
-    TopicName::new(topic).expect("a valid name")
 }
 
 fn listen(engine: &Engine, change: impl FnOnce(&mut KafkaOptions)) -> KafkaListener {

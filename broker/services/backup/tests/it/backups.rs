@@ -19,7 +19,7 @@ use levada_api::StoreState;
 use levada_backup::{BackupError, BackupOptions, RestoreError, RestoreOptions, RestoreReport, restore};
 use levada_engine::{Engine, OffsetCommit, StartPosition};
 use levada_harness::{eventually, pass};
-use levada_model::{BackupId, GroupName, Offset, Principal};
+use levada_model::{BackupId, Offset, Principal};
 use levada_object_store::{Call, Faults};
 use serde_json::{Value, json};
 
@@ -27,10 +27,6 @@ use crate::support::*;
 
 /// How long the tests of sweeps keep backups. The controller then sweeps every 10 s.
 const KEEP: Duration = Duration::from_secs(40);
-
-fn operator() -> Principal {
-    Principal::operator()
-}
 
 /// Nodes that start from now on sweep, and make backups only on request.
 fn sweep_regularly() {
@@ -52,10 +48,6 @@ async fn write(engine: &Engine, topic: &str, numbers: Range<u64>) {
 /// Records whose values are their offsets.
 fn numbered(offsets: Range<u64>) -> Vec<(u64, String)> {
     offsets.map(|offset| (offset, offset.to_string())).collect()
-}
-
-fn group(text: &str) -> GroupName {
-    GroupName::new(text).expect("a group's name")
 }
 
 async fn commit(engine: &Engine, of: &str, topic: &str, offset: u64) {

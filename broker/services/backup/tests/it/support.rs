@@ -3,24 +3,19 @@
 use std::cell::Cell;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use levada_api::IcebergTable;
 use levada_backup::{BackupMade, BackupOptions, BackupService, RestoreOptions, RestoreReport, restore};
-use levada_engine::{
-    AlterTopic, Engine, EngineHandle, EngineOptions, EngineStore, Idempotence, OpenError, ProduceRecord,
-    ProduceRequest, TopicError, TransactionHandle,
-};
+use levada_engine::{Engine, EngineHandle, EngineOptions, EngineStore, OpenError};
 use levada_fake_host::HostHandle;
 pub(crate) use levada_harness::*;
 use levada_metadata::Image;
-use levada_model::{BackupId, Principal, TopicId, TransactionalId};
+use levada_model::{BackupId, Principal, TopicId};
 use levada_object_store::SimStore;
 use levada_processors::ProcessorService;
 use levada_tables::TableService;
-use serde_json::Value;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 /// Longer than any test, also one whose clock jumps.
@@ -66,30 +61,6 @@ pub(crate) fn on_site(nodes: u32, test: impl AsyncFnOnce(Site)) {
 /// Without type parameters, so that the simulation is compiled once.
 fn run_on_site<'a>(nodes: u32, test: Box<dyn FnOnce(Site) -> LocalBoxFuture<'a, ()> + 'a>) {
     simulate(1, async { test(Site::start(nodes).await).await });
-}
-
-pub(crate) async fn alter(engine: &Engine, topic: &str, config: &[(&str, Value)]) {
-    try_alter(engine, topic, config).await.expect("the change is valid");
-}
-
-pub(crate) async fn try_alter(engine: &Engine, topic: &str, config: &[(&str, Value)]) -> Result<(), TopicError> {
-    let config = set(config).into_iter().map(|(name, value)| (name, Some(value))).collect();
-    engine.alter_topic(&me(), &name(topic), AlterTopic { config, ..AlterTopic::default() }).await.map(drop)
-}
-
-/// Stores records in a transaction that stays open.
-pub(crate) async fn begin_with(
-    engine: &Engine,
-    topic: &str,
-    id: &str,
-    records: Vec<ProduceRecord>,
-) -> TransactionHandle {
-    let id = TransactionalId::new(id).expect("an id");
-    let producer = engine.init_transactional_producer(&me(), &id, 600_000).await.expect("it starts");
-    let transaction = engine.begin_transaction(&me(), producer.id, producer.epoch).await.expect("it begins");
-    let request = ProduceRequest { once: Idempotence::Transaction { transaction, sequence: None }, ..request(records) };
-    offsets(&engine.produce(&me(), &name(topic), request).await.expect("the request is taken"));
-    transaction
 }
 
 /// The paths in the bucket that have this text.
@@ -157,9 +128,7 @@ impl Site {
         let shared = bucket.clone();
         let more = configure.clone();
         let cluster = Cluster::start_with(nodes, move |node, options| {
-            let host = HostHandle::default();
-            host.0.joins_jobs.store(true, Ordering::SeqCst);
-            options.modules = Some(Arc::new(host));
+            options.modules = Some(Arc::new(HostHandle::simulated()));
             options.store = Some(EngineStore { root: shared.root(), has_url: true });
             more(node, options);
         });

@@ -11,15 +11,10 @@ use levada_engine::{
 use levada_extension::ModuleCallError;
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{engine, named, of, open, put};
-use levada_harness::{Bench, START, all, create, me, name, offsets, p, produce, record, request};
+use levada_harness::{Bench, START, all, alter, create, me, name, offsets, p, produce, record, request};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::{Compression, LeaderEpoch, Offset, Record};
-use serde_json::{Value, json};
-
-async fn alter(engine: &Engine, setting: &str, value: Value) {
-    let config = BTreeMap::from([(setting.to_owned(), Some(value))]);
-    engine.alter_topic(&me(), &name("t"), AlterTopic { config, ..AlterTopic::default() }).await.expect("altered");
-}
+use serde_json::json;
 
 /// The partitions that records went to.
 fn partitions(produced: &Produced) -> Vec<u32> {
@@ -41,7 +36,7 @@ async fn the_partitioner_places_records_without_a_partition() {
     assert_eq!(*host.0.calls.lock(), [5, 1], "it is asked for those alone");
     produce(&engine, "t", vec![there]).await;
     assert_eq!(host.0.calls.lock().len(), 2, "and not at all where all are named");
-    alter(&engine, "partitioner.config", json!({"to": 2})).await;
+    alter(&engine, "t", &[("partitioner.config", json!({"to": 2}))]).await;
     assert_eq!(placed(&engine, &["a", "bb"]).await, [2, 2]);
     let executed = ExecuteRequest {
         records: vec![ExecuteRecord { topic: name("t"), record: record("a", "v") }],
@@ -79,11 +74,11 @@ async fn murmur2_replaces_a_partitioner_without_a_valid_result_and_this_is_repor
     put(&engine, "m", module(&["partitioner"], json!({}))).await;
     create(&engine, "t", 4, &[]).await;
     let murmur2 = placed(&engine, &["trap", "a", "b"]).await;
-    alter(&engine, "partitioner", json!("module:m")).await;
+    alter(&engine, "t", &[("partitioner", json!("module:m"))]).await;
     let keys = ["a", "bb", "trap", "ccc", "trap", "b", "dddd"];
     assert_eq!(placed(&engine, &keys).await, [1, 2, murmur2[0], 3, murmur2[0], 1, 0], "only where it traps");
     assert_eq!(fallbacks(&engine), (1, "module m: it trapped".to_owned()));
-    alter(&engine, "partitioner.config", json!({"to": 4})).await;
+    alter(&engine, "t", &[("partitioner.config", json!({"to": 4}))]).await;
     assert_eq!(placed(&engine, &["trap", "a", "b"]).await, murmur2, "out of range");
     assert_eq!(fallbacks(&engine).0, 2);
     host.0.busy.store(true, Ordering::SeqCst);
@@ -167,8 +162,8 @@ async fn a_retry_stores_the_records_that_the_first_attempt_did_not() {
     // The state after a crash between the appends to two partitions.
     let part = send(vec![record("a", "reject")]).await.expect("taken");
     assert_eq!(placements(&part), [(1, 0)]);
-    alter(&engine, "partitioner.config", json!({"to": 1})).await;
-    alter(&engine, "validator", json!("module:m")).await;
+    alter(&engine, "t", &[("partitioner.config", json!({"to": 1}))]).await;
+    alter(&engine, "t", &[("validator", json!("module:m"))]).await;
     let done =
         send(vec![record("a", "reject"), record("bb", "v")]).await.expect("stored records are not validated again");
     assert_eq!((placements(&done), done.duplicate), (vec![(1, 0), (2, 0)], false));
@@ -192,10 +187,10 @@ async fn there_is_no_fallback_if_only_the_partitioner_can_locate_a_first_attempt
     let first =
         engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await.expect("taken");
     engine.truncate_topic(&me(), &name("t"), vec![(p(1), Offset(1)), (p(2), Offset(1))]).await.expect("truncated");
-    alter(&engine, "partitioner.config", json!({"to": 9})).await;
+    alter(&engine, "t", &[("partitioner.config", json!({"to": 9}))]).await;
     let refused = engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await;
     assert!(matches!(refused, Err(ProduceError::Partitioner { .. })), "{refused:?}");
-    alter(&engine, "partitioner.config", json!({})).await;
+    alter(&engine, "t", &[("partitioner.config", json!({}))]).await;
     let again =
         engine.produce(&me(), &name("t"), keyed(vec![record("a", "v"), record("bb", "v")])).await.expect("taken");
     assert_eq!((placements(&again), again.duplicate), (placements(&first), true));
@@ -234,8 +229,8 @@ async fn keyless_records_follow_those_before_them_unless_a_module_places_them() 
         assert_eq!(produce_keyless_to(&engine, partition).await, [partition, partition]);
     }
     assert!(produce_keyless_to(&engine, 4).await[0] < 4, "one that is not there is not followed");
-    alter(&engine, "partitioner", json!("module:m")).await;
-    alter(&engine, "partitioner.config", json!({"to": 1})).await;
+    alter(&engine, "t", &[("partitioner", json!("module:m"))]).await;
+    alter(&engine, "t", &[("partitioner.config", json!({"to": 1}))]).await;
     assert_eq!(produce_keyless_to(&engine, 3).await, [1, 1]);
 }
 
@@ -286,7 +281,7 @@ async fn the_validator_rejects_records_with_their_indexes() {
     }
     assert_eq!(engine.stats().records_rejected, 3);
     assert_eq!(judged(&engine, &["a", "b"]).await.expect("they pass"), [0, 1]);
-    alter(&engine, "validator.config", json!({"drop": "bad"})).await;
+    alter(&engine, "t", &[("validator.config", json!({"drop": "bad"}))]).await;
     assert_eq!(judged(&engine, &["drop"]).await.expect("the config says otherwise"), [2]);
     assert!(judged(&engine, &["bad"]).await.is_err());
     let executed = ExecuteRequest {
@@ -297,7 +292,7 @@ async fn the_validator_rejects_records_with_their_indexes() {
     };
     let executed = engine.execute_transaction(&me(), executed).await;
     assert!(matches!(executed, Err(TransactionError::Produce { .. })), "{executed:?}");
-    alter(&engine, "validator", json!("none")).await;
+    alter(&engine, "t", &[("validator", json!("none"))]).await;
     judged(&engine, &["bad", "reject"]).await.expect("there is no validator");
 }
 

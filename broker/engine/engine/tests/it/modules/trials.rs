@@ -225,9 +225,7 @@ fn failures_at_all_nodes_cause_one_rollback_which_a_restarted_node_has_too() {
 fn trials_and_time_limits_wait_for_the_upgrade_of_all_nodes() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            let host = HostHandle::default();
-            host.0.joins_jobs.store(true, Ordering::SeqCst);
-            options.modules = Some(Arc::new(host));
+            options.modules = Some(Arc::new(HostHandle::simulated()));
             options.cluster.feature_level = if node == 1 { Feature::Trials.level() - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;

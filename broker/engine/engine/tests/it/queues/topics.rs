@@ -1,24 +1,11 @@
 //! What happens to a queue when its topic changes: transactions, compaction, retention, more partitions, deletion.
 
-use levada_engine::{
-    AlterTopic, GroupStart, Idempotence, ProduceRequest, PutQueue, TransactionHandle, TransactionOutcome,
-};
-use levada_harness::{request, to};
-use levada_model::{Offset, TransactionalId};
+use levada_engine::{AlterTopic, GroupStart, PutQueue, TransactionOutcome};
+use levada_harness::{begin_with, to};
+use levada_model::Offset;
 use serde_json::json;
 
 use super::*;
-
-/// Stores a record in a transaction that stays open.
-async fn begin_with(engine: &Engine, value: &str) -> TransactionHandle {
-    let id = TransactionalId::new(value).expect("an id");
-    let producer = engine.init_transactional_producer(&me(), &id, 60_000).await.expect("it starts");
-    let transaction = engine.begin_transaction(&me(), producer.id, producer.epoch).await.expect("it begins");
-    let once = Idempotence::Transaction { transaction, sequence: None };
-    let request = ProduceRequest { once, ..request(vec![to(0, value)]) };
-    offsets(&engine.produce(&me(), &name("t"), request).await.expect("the request is taken"));
-    transaction
-}
 
 #[test]
 fn only_a_queue_that_reads_uncommitted_records_gets_open_and_aborted_ones() {
@@ -26,8 +13,8 @@ fn only_a_queue_that_reads_uncommitted_records_gets_open_and_aborted_ones() {
         let engine = &worker.engine;
         let eager = Worker::create(engine, "eager", "t", &[("share.isolation.level", "read_uncommitted")]).await;
         send(&worker, "before").await;
-        let aborted = begin_with(engine, "aborted").await;
-        let committed = begin_with(engine, "committed").await;
+        let aborted = begin_with(engine, "t", "aborted", vec![to(0, "aborted")]).await;
+        let committed = begin_with(engine, "t", "committed", vec![to(0, "committed")]).await;
         send(&worker, "after").await;
         assert_eq!(worker.finish_all().await, ["before"]);
         assert_eq!(eager.finish_all().await, ["before", "aborted", "committed", "after"]);

@@ -10,10 +10,11 @@ use levada_engine::{
     Engine, Idempotence, ProduceError, ProduceRequest, Producer, StoreError, TransactionError, TransactionHandle,
     TransactionOffset, TransactionOffsets, TransactionOutcome,
 };
-use levada_harness::{Bench, all, me, name, p, request, to};
-use levada_model::{GroupName, Offset, TransactionalId};
+use levada_harness::{Bench, all, group, me, name, p, request, to};
+use levada_model::{Offset, TransactionalId};
 
 use super::{ABORT, COMMIT};
+use crate::groups::pass;
 
 /// Time-out of the transactions of the tests, in milliseconds.
 const TIMEOUT_MS: i64 = 10_000;
@@ -89,10 +90,6 @@ pub(crate) fn offsets_of(of: &str, topic: &str, offset: u64) -> TransactionOffse
     TransactionOffsets { group: group(of), member_id: None, offsets: vec![offset] }
 }
 
-fn group(text: &str) -> GroupName {
-    GroupName::new(text).expect("a group's name")
-}
-
 /// The offset that a group has committed in partition 0 of its one topic.
 pub(crate) async fn committed(engine: &Engine, of: &str) -> Option<u64> {
     let offsets = engine.group_offsets(&me(), &group(of)).await.ok()?;
@@ -102,12 +99,6 @@ pub(crate) async fn committed(engine: &Engine, of: &str) -> Option<u64> {
 /// The committed values of partition 0.
 pub(crate) async fn read(engine: &Engine, topic: &str) -> Vec<String> {
     all(engine, topic, 0, 0).await.into_iter().map(|(_, value)| value).collect()
-}
-
-/// Advances the clock and runs the pending work.
-async fn pass(bench: &Bench, engine: &Engine, millis: i64) {
-    bench.clock.advance(millis);
-    engine.run_maintenance().await;
 }
 
 /// Ids of the transactions that are open or being ended.
