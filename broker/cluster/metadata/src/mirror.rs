@@ -187,7 +187,7 @@ impl Image {
         origins
     }
 
-    /// Whether a stream looks up rows in a processor that come from such a table.
+    /// Whether a processor joins a stream with a mirrored table, or with a table that is made from one.
     pub fn looks_up_mirrored(&self, spec: &ProcessorSpec, is_mirrored: &dyn Fn(&TopicName) -> bool) -> bool {
         spec.looked_up_topics().iter().any(|table| !self.mirrored_origins(table, is_mirrored).is_empty())
     }
@@ -305,7 +305,7 @@ impl Image {
         Ok(())
     }
 
-    /// Stores what only the mirror of these tables has shown so far: which results may lack their rows.
+    /// Gives a flaw to each result of a stream that looks up these tables, so that its warning outlasts their mirror.
     fn mark_look_ups(&mut self, is_released: &dyn Fn(&TopicName) -> bool) {
         let mut results = Vec::new();
         for processor in self.processors.values() {

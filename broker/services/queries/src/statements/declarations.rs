@@ -40,8 +40,9 @@ impl Attempt<'_> {
             false => ObjectKind::Stream,
         };
         let mut done = done(&format!("CREATE {kind}"), &declaration.name);
-        stored_kind(&self.image, &name, span)?
-            .map_or(Ok(()), |old| check_existing(&name, [old, kind], if_exists, span))?;
+        if let Some(old_kind) = stored_kind(&self.image, &name, span)? {
+            check_existing(&name, [old_kind, kind], if_exists, span)?;
+        }
         if let Some(old) = &old {
             if !replaces {
                 let is_same = (&old.topic, &old.row) == (&declaration.topic, &declaration.row)

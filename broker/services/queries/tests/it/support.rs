@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,9 +60,7 @@ fn run_on_one_node<'a>(test: Box<dyn FnOnce(Node) -> LocalBoxFuture<'a, ()> + 'a
 
 /// Gives a node of a cluster its own host for modules.
 pub(crate) fn with_modules(_: u32, options: &mut EngineOptions) {
-    let host = HostHandle::default();
-    host.0.joins_jobs.store(true, Ordering::SeqCst);
-    options.modules = Some(Arc::new(host));
+    options.modules = Some(Arc::new(HostHandle::simulated()));
 }
 
 /// The `detail` of each warning.

@@ -108,7 +108,7 @@ async fn random_kills_power_cuts_and_aborts_leave_each_key_of_a_stateful_module_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_while_the_source_grows_count_each_record_once_also_with_at_least_once() {
     for case in 0..quick_or_full(1, 2) * soak() as usize {
-        let guarantee = [Guarantee::ExactlyOnce, Guarantee::AtLeastOnce][case % 2];
+        let guarantee = [Guarantee::AtLeastOnce, Guarantee::ExactlyOnce][case % 2];
         let mut broker = Broker::new(2).await;
         put(&broker, ProcessorSpec { guarantee, ..aggregating(count()) }).await;
         for round in 0..8 {

@@ -14,8 +14,7 @@ use crate::support::{Cluster, Node, rows_of, warnings_of};
 
 /// A node with the function `shout` and the aggregate `tally`, which counts.
 async fn start() -> (Cluster, HostHandle) {
-    let host = HostHandle::default();
-    host.0.joins_jobs.store(true, Ordering::SeqCst);
+    let host = HostHandle::simulated();
     let shared = host.clone();
     let cluster = Cluster::start_with(1, move |_, options| options.modules = Some(Arc::new(shared.clone()))).await;
     let node = cluster.node(1);

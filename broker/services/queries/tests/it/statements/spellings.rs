@@ -1,4 +1,5 @@
-//! The spellings that `tests/cases/spellings.sql` cannot have: very long texts, and a comment that ends with its line.
+//! The checks that `tests/cases/spellings.sql` cannot make: very long texts, a comment that ends with its line, and
+//! that a query can be stored.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +26,17 @@ fn values_have_many_rows_and_a_type_only_few_levels() {
         assert_eq!(node.rows(&sum).await, [json!({"n": 2_001_000})]);
         let error = node.error(&format!("CREATE STREAM u (a INT{})", "[]".repeat(1_000))).await.to_string();
         assert!(error.contains("levels"), "{error}");
+    });
+}
+
+#[test]
+fn a_stored_table_groups_by_all_values_without_aggregates() {
+    on_one_node(async |node| {
+        node.sql(&format!("{ORDERS}; INSERT INTO orders VALUES ('1', 'a', 1), ('2', 'a', 2), ('3', 'b', 4)")).await;
+        let query = "SELECT ALL UCASE(customer) AS c, 1 AS one, SUM(total) + 1 AS n FROM orders GROUP BY ALL";
+        node.sql(&format!("CREATE TABLE t AS {query}")).await;
+        let groups = [json!({"c": "A", "one": 1, "n": 4}), json!({"c": "B", "one": 1, "n": 5})];
+        assert_eq!(sorted(&node, "SELECT * FROM t").await, groups);
     });
 }
 
