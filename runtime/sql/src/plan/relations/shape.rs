@@ -115,7 +115,12 @@ impl Shape {
         self.map(&mut |values| outputs.columns_with(values))
     }
 
-    /// The same for the query that has these rows as its source with this index. Each value is a column of that source.
+    /// The same rows without these values as their key, their window or their time.
+    pub(in crate::plan) fn without_values(&self, removed: &[Expr]) -> Self {
+        self.map(&mut |values| values.iter().filter(|value| !has_value(removed, value)).cloned().collect())
+    }
+
+    /// The same rows for the query that has them as its source with this index. Each value is a column of that source.
     pub(in crate::plan) fn resolve(&self, source: usize, names: &mut Names<'_>) -> Self {
         let mut shape = self.map(&mut |values| {
             let columns =

@@ -96,6 +96,30 @@ fn the_key_is_stated_or_planned_and_else_the_hash_with_a_number() {
 }
 
 #[test]
+fn a_value_that_only_sorts_the_rows_is_no_part_of_their_key() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (k STRING); INSERT INTO s (ROWTIME, k) VALUES (1, 'a'), (2, 'b'), (9000, 'a')").await;
+        for (query, count) in [
+            ("COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 3 SECONDS) ORDER BY WINDOWSTART", 2),
+            ("COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 3 SECONDS) ORDER BY WINDOWEND DESC LIMIT 2", 2),
+            ("WINDOWEND, COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 3 SECONDS) ORDER BY WINDOWSTART", 2),
+            (
+                "COUNT(*) AS n FROM s WINDOW HOPPING (SIZE 2 SECONDS, ADVANCE BY 1 SECOND) WHERE ROWTIME > 2 ORDER BY WINDOWSTART",
+                2,
+            ),
+            ("k, COUNT(*) AS n FROM s WINDOW SESSION (1 SECOND) GROUP BY k ORDER BY WINDOWSTART", 3),
+            ("WINDOWSTART, COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 3 SECONDS) GROUP BY k ORDER BY k", 3),
+            ("COUNT(*) AS n FROM s GROUP BY k ORDER BY k", 2),
+        ] {
+            node.sql(&format!("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {query}")).await;
+            let in_view = node.rows("SELECT n FROM v ORDER BY n").await;
+            assert_eq!(in_view, node.rows(&format!("SELECT n FROM (SELECT {query}) q ORDER BY n")).await, "{query}");
+            assert_eq!(in_view.len(), count, "{query}");
+        }
+    });
+}
+
+#[test]
 fn a_start_a_new_text_another_writer_and_other_partitions_write_only_the_differences() {
     simulate(1, async {
         let cluster = Cluster::start(1).await;

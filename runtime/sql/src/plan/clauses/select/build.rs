@@ -13,7 +13,7 @@ use crate::plan::expressions::names::outer_index;
 use crate::plan::expressions::trees::{self, rewrite};
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relations::relation::{Operation, Relation};
-use crate::plan::relations::shape::{Kind, Shape, has_value};
+use crate::plan::relations::shape::{Kind, Shape};
 use crate::syntax::{Expr, ExprKind, Name, SelectItem, SortOrder};
 
 /// Without `ORDER BY`, these aggregates take the rows in the order of their records.
@@ -351,7 +351,7 @@ impl Select<'_> {
         sorted.columns.truncate(selected);
         // Which rows it has can depend on all others, so they are neither records nor final.
         sorted.shape.kind = if sorted.shape.is_table() { Kind::Table } else { Kind::Rows };
-        sorted.shape.key.iter_mut().for_each(|part| part.values.retain(|value| !has_value(&hidden_values, value)));
+        sorted.shape = sorted.shape.without_values(&hidden_values);
         sorted
     }
 }
