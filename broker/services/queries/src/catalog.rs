@@ -122,7 +122,7 @@ fn is_materialized(image: &Image, name: &str) -> bool {
     ProcessorName::new(name).is_ok_and(|name| image.is_view(&name))
 }
 
-fn describe_unreadable(name: &str) -> String {
+pub(crate) fn describe_unreadable(name: &str) -> String {
     format!("this node cannot read the definition of {name}: upgrade the node to the release that has stored it")
 }
 
@@ -148,11 +148,18 @@ impl<'a> Catalog<'a> {
         names.filter_map(|name| Some((name, self.visible_entry(name)?.into_view()?)))
     }
 
-    /// One for each entry that the lists of streams, tables and views leave out.
-    pub(crate) fn unreadable_warnings(&self) -> impl Iterator<Item = String> {
+    /// The names of the entries that the lists of streams, tables and views leave out.
+    pub(crate) fn unreadable_sources(&self) -> Vec<&str> {
         let names = self.image.declarations.keys();
         let unreadable = names.filter(|name| matches!(self.visible_entry(name), Some(CatalogEntry::Unreadable)));
-        unreadable.map(|name| describe_unreadable(name.as_str()))
+        unreadable.map(TopicName::as_str).collect()
+    }
+
+    /// The names of the entries that the list of functions leaves out.
+    pub(crate) fn unreadable_functions(&self) -> Vec<&str> {
+        let names = self.image.functions.keys();
+        let unreadable = names.filter(|name| matches!(self.visible_function(name), Some(CatalogEntry::Unreadable)));
+        unreadable.map(ModuleName::as_str).collect()
     }
 
     /// Whether it has a stream, a table or a view of this name.

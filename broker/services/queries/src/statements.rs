@@ -30,7 +30,7 @@ use levada_model::limits::PROCESSORS_MAX;
 use levada_model::{Denied, Operation, Principal, Resource, ShareUse, check_share};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
-use levada_sql::plan::{ObjectKind, PersistentQuery, Plan, ShowKind};
+use levada_sql::plan::{ObjectKind, PersistentQuery, Plan};
 use levada_sql::{Span, SqlError};
 
 use self::declarations::DropScope;
@@ -80,9 +80,7 @@ pub(crate) async fn run(
     let mut warnings = attempt.warnings(&planned.plan).await;
     warnings.extend(attempt.result_warnings(&planned.plan).await);
     warnings.extend(attempt.view_warning(&planned.plan));
-    if matches!(planned.plan, Plan::Show(ShowKind::Streams | ShowKind::Tables | ShowKind::Views)) {
-        warnings.extend(attempt.catalog().unreadable_warnings());
-    }
+    warnings.extend(attempt.unreadable_warnings(&planned.plan));
     let answer = match planned.plan {
         Plan::Create(plan) => attempt.create(*plan).await,
         Plan::CreateFunction { declaration, span, if_exists } => {

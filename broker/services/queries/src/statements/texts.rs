@@ -1,15 +1,16 @@
-//! `SHOW CREATE`: the statements that make the stored definitions again.
+//! `SHOW CREATE`: the statements that make the stored definitions again, and the definitions that are unreadable.
 
 use levada_metadata::{Image, QuerySpec};
 use levada_model::Resource;
-use levada_sql::plan::ObjectKind;
+use levada_sql::SqlError;
+use levada_sql::plan::{ObjectKind, Plan, ShowKind};
 use levada_sql::syntax::{Name, with_partitions, with_property};
 use serde_json::{Value, json};
 
 use super::declarations::is_own;
 use super::lists::List;
 use super::{Answer, Attempt};
-use crate::catalog::{Catalog, kind_of};
+use crate::catalog::{Catalog, describe_unreadable, kind_of};
 use crate::error::QueryCause;
 
 /// A stored definition.
@@ -26,6 +27,7 @@ impl Attempt<'_> {
     pub(super) async fn show_create(&self, kind: Option<ObjectKind>, name: Option<Name>) -> Result<Answer, QueryCause> {
         let mut texts = self.stored_texts().await;
         if let Some(name) = name {
+            self.check_readable(kind, &name)?;
             let of_kind = texts.iter().filter(|text| kind.is_none() || text.kind == kind);
             let names: Vec<_> = of_kind.map(|text| text.name.as_str()).collect();
             let Some(index) = name.find(names.iter().copied())? else {
@@ -42,6 +44,28 @@ impl Attempt<'_> {
             list.add(&[json!(text.name), json!(kind_word(text.kind)), json!(text.statement)]);
         }
         Ok(list.into())
+    }
+
+    /// One for each entry that a list leaves out, because this node cannot read it.
+    pub(super) fn unreadable_warnings(&self, plan: &Plan) -> Vec<String> {
+        let kind = match plan {
+            Plan::Show(ShowKind::Streams | ShowKind::Tables | ShowKind::Views | ShowKind::MaterializedViews) => {
+                Some(ObjectKind::Table)
+            }
+            Plan::Show(ShowKind::Functions) => Some(ObjectKind::Function),
+            Plan::ShowCreate(kind, None) => *kind,
+            _ => return Vec::new(),
+        };
+        unreadable_names(&self.catalog(), kind).into_iter().map(describe_unreadable).collect()
+    }
+
+    fn check_readable(&self, kind: Option<ObjectKind>, name: &Name) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        let names = unreadable_names(&catalog, kind);
+        match name.find(names.iter().copied())? {
+            Some(index) => Err(SqlError::invalid(name.span, describe_unreadable(names[index]))),
+            None => Ok(()),
+        }
     }
 
     /// All that the principal may see. A result whose query it may not see is only a declaration.
@@ -62,6 +86,15 @@ pub(super) fn kind_word(kind: Option<ObjectKind>) -> &'static str {
         Some(ObjectKind::MaterializedView) => "materialized view",
         Some(ObjectKind::Function) => "function",
         None => "query",
+    }
+}
+
+/// The unreadable entries that may be of this kind, or all of them.
+fn unreadable_names<'a>(catalog: &'a Catalog<'_>, kind: Option<ObjectKind>) -> Vec<&'a str> {
+    match kind {
+        Some(ObjectKind::Function) => catalog.unreadable_functions(),
+        Some(_) => catalog.unreadable_sources(),
+        None => [catalog.unreadable_sources(), catalog.unreadable_functions()].concat(),
     }
 }
 

@@ -277,10 +277,13 @@ fn an_unreadable_definition_fails_only_the_statements_that_name_it() {
             "CREATE STREAM orders (id STRING KEY)",
             "CREATE OR REPLACE VIEW orders AS SELECT 1 AS x",
             "DROP STREAM IF EXISTS orders",
+            "SHOW CREATE orders",
         ] {
             assert_refused(&node, sql, Invalid, "cannot read the definition of orders").await;
         }
-        assert!(warnings_of(&node.sql("SHOW STREAMS").await).concat().contains("definition of orders"));
+        for sql in ["SHOW STREAMS", "SHOW MATERIALIZED VIEWS", "SHOW CREATE ALL"] {
+            assert!(warnings_of(&node.sql(sql).await).concat().contains("definition of orders"), "{sql}");
+        }
         node.sql("SELECT * FROM customers; DROP TABLE customers; DROP VIEW large").await;
     });
 }
