@@ -1,6 +1,6 @@
 //! What each command does to the image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_model::{
@@ -209,7 +209,9 @@ impl Image {
         if keep_state || self.remove_state(name).is_none() {
             self.processor(name)?;
         }
+        let earlier = self.results_of_look_ups();
         self.processors.remove(name);
+        self.mark_ended_look_ups(&earlier);
         self.forget_failed_rebuild(name);
         Ok(Applied::Done)
     }
@@ -391,7 +393,9 @@ impl Image {
         }
         self.put_state(name, spec, layout, new.paused)?;
         let is_new = new.version == 1;
+        let earlier = if is_new { BTreeSet::new() } else { self.results_of_look_ups() };
         self.processors.insert(name.clone(), Arc::new(new));
+        self.mark_ended_look_ups(&earlier);
         Ok(Applied::Processor { is_new })
     }
 

@@ -305,18 +305,42 @@ impl Image {
         Ok(())
     }
 
+    /// The results that may lack rows of any mirror.
+    pub(crate) fn results_of_look_ups(&self) -> BTreeSet<TopicName> {
+        if self.mirrors.is_empty() {
+            return BTreeSet::new();
+        }
+        self.results_looking_up(&|table| self.mirror_of(table).is_some())
+    }
+
+    /// Gives a flaw to each result whose warning would end with a deleted or replaced processor. `earlier` has the
+    /// [`Self::results_of_look_ups`] from before that change.
+    pub(crate) fn mark_ended_look_ups(&mut self, earlier: &BTreeSet<TopicName>) {
+        if earlier.is_empty() {
+            return;
+        }
+        // A join whose last stage is deleted has only an internal topic as its result.
+        for result in earlier.difference(&self.results_of_look_ups()).filter(|result| !result.is_internal()) {
+            self.mark_result(result, &ResultUpdate::Add(Flaw::MirrorLookUps));
+        }
+    }
+
     /// Gives a flaw to each result of a stream that looks up these tables, so that its warning outlasts their mirror.
     fn mark_look_ups(&mut self, is_released: &dyn Fn(&TopicName) -> bool) {
-        let mut results = Vec::new();
+        for result in &self.results_looking_up(is_released) {
+            self.mark_result(result, &ResultUpdate::Add(Flaw::MirrorLookUps));
+        }
+    }
+
+    fn results_looking_up(&self, is_mirrored: &dyn Fn(&TopicName) -> bool) -> BTreeSet<TopicName> {
+        let mut results = BTreeSet::new();
         for processor in self.processors.values() {
-            if self.looks_up_mirrored(&processor.spec, is_released) {
+            if self.looks_up_mirrored(&processor.spec, is_mirrored) {
                 let last = processor.spec.sql.query.as_ref().and_then(|query| self.processors.get(query.name()));
                 results.extend(last.unwrap_or(processor).spec.sinks().cloned());
             }
         }
-        for result in &results {
-            self.mark_result(result, &ResultUpdate::Add(Flaw::MirrorLookUps));
-        }
+        results
     }
 
     fn new_mirror(&self, name: &MirrorName, spec: &Arc<MirrorSpec>) -> Result<MirrorImage, Refusal> {

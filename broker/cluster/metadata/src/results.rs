@@ -69,7 +69,7 @@ pub enum Flaw {
     CountedTwice,
     /// Its topic was deleted and created again while its query existed.
     NewTopic,
-    /// A stream has looked up rows in a table that is no longer mirrored.
+    /// A stream has looked up rows in a mirrored table, and the mirror or a query between them has ended.
     MirrorLookUps,
 }
 

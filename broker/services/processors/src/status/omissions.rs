@@ -93,9 +93,8 @@ impl Processors {
             let written = result.through(image, &definition.image.spec, &all);
             let of_history = old_rows_warning(image, &definition.image.spec, definition.first_positions());
             let of_retention = missed_rows(&self.engine, definition, image.results.get(written.topic).map(Arc::as_ref));
-            for doubt in
-                join_doubt(image, &definition.image.spec).into_iter().chain(of_history).chain(of_retention.as_deref())
-            {
+            let of_join = join_doubt(image, &definition.image.spec, written.topic);
+            for doubt in of_join.into_iter().chain(of_history).chain(of_retention.as_deref()) {
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
             let may_read =

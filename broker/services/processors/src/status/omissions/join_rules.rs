@@ -3,20 +3,21 @@
 
 use levada_api::{JoinKindWord, RowKindWord};
 use levada_metadata::{Flaw, Image, ProcessorSpec};
+use levada_model::TopicName;
 
 use crate::kinds::join::{join_of, stream_table_of};
 use crate::kinds::properties::ResultMeaning;
 use crate::kinds::properties_of;
 
-/// The cause and the remedy.
-pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
-    doubt_about_stages(image, spec).or_else(|| doubt_about_mirror(image, spec))
+/// The cause and the remedy. The processor, or its query, writes `result`.
+pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec, result: &TopicName) -> Option<&'static str> {
+    doubt_about_stages(image, spec).or_else(|| doubt_about_mirror(image, spec, result))
 }
 
-/// A mirror's rows have the times of their appends, so no wait would make this join right. When the mirror is
-/// deleted, [`Flaw::MirrorLookUps`] continues the warning.
-fn doubt_about_mirror(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
-    if image.mirrors.is_empty() {
+/// A mirror's rows have the times of their appends, so no wait would make this join right. When the mirror or a
+/// query is deleted, [`Flaw::MirrorLookUps`] continues the warning.
+fn doubt_about_mirror(image: &Image, spec: &ProcessorSpec, result: &TopicName) -> Option<&'static str> {
+    if image.mirrors.is_empty() || image.flaws_of(result).any(|flaw| *flaw == Flaw::MirrorLookUps) {
         return None;
     }
     image.looks_up_mirrored(spec, &|topic| image.mirror_of(topic).is_some()).then_some(Flaw::MIRROR_ADVICE)

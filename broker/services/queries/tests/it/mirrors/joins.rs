@@ -75,6 +75,24 @@ fn the_warning_about_a_join_outlasts_its_mirror_until_another_query_has_computed
     });
 }
 
+#[test]
+fn the_warning_about_a_join_outlasts_each_query_between_the_mirror_and_the_result() {
+    simulate(1, async {
+        let (_cluster, node, _mirror) = start(1).await;
+        node.sql(&format!("CREATE STREAM s (id BIGINT); {TOTALS}")).await;
+        node.sql(&format!("CREATE STREAM ended AS {JOIN}; CREATE STREAM replaced AS {JOIN}")).await;
+        node.sql("CREATE STREAM made AS SELECT s.id, x.n FROM s JOIN totals x ON s.id = x.k").await;
+        node.sql("INSERT INTO s VALUES (1), (8)").await;
+        assert_eq!(node.rows("SELECT n FROM ended").await, [json!({"n": 1})]);
+        node.sql("TERMINATE ended; TERMINATE totals; DROP STREAM replaced").await;
+        node.sql("CREATE STREAM replaced AS SELECT id, id AS n FROM s").await;
+        for result in ["ended", "made", "replaced"] {
+            assert!(is_warned(&node, result).await, "{result}");
+        }
+        assert!(!is_warned(&node, "totals").await);
+    });
+}
+
 async fn is_warned(node: &Node, result: &str) -> bool {
     let found = warnings(node, &me(), &format!("SELECT n FROM {result}")).await;
     found.contains(&format!("{result} may be wrong: a stream looks up rows of a mirror"))
