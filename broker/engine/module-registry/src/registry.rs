@@ -55,7 +55,7 @@ pub struct Modules {
     /// The next random seed for a call.
     seeds: AtomicU64,
     closing: AtomicBool,
-    /// Held while unknown modules are removed, and while a file is written.
+    /// Held while unknown modules are removed, while a file is written, and while an upload begins.
     changing_files: Mutex<()>,
     /// Modules that are being compiled or stored: they are not removed, although no version may have them yet.
     uploading: Mutex<Vec<ModuleDigest>>,
@@ -190,8 +190,10 @@ impl Modules {
         }
     }
 
-    /// Keeps a module that no version may have yet, until [`end_upload`](Self::end_upload).
+    /// Keeps a module that no version may have yet, until [`end_upload`](Self::end_upload). Blocks.
     pub fn begin_upload(&self, digest: ModuleDigest) {
+        // A removal that is running does not know this module, and would delete its compiled files.
+        let _changing = self.changing_files.lock();
         self.uploading.lock().push(digest);
     }
 

@@ -104,7 +104,8 @@ impl ModuleChanges {
         put: BoxFuture<'_, Result<PutModule, ModuleError>>,
     ) -> Result<PutModule, ModuleError> {
         let modules = self.context.modules.clone();
-        modules.begin_upload(digest);
+        let registry = modules.clone();
+        run_blocking(move || registry.begin_upload(digest)).await;
         let put = put.await;
         // If the metadata may have the version, the next start decides.
         if !matches!(put, Err(ModuleError::Fenced(FenceError { possible: true, .. }))) {

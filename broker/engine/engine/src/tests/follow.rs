@@ -1,8 +1,10 @@
 //! Commands that no call of this engine has proposed, as those of another node: topics and modules follow them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
 
 use levada_extension::{ModuleDigest, ModuleHost, ModuleWorld};
 use levada_fake_host::{HostHandle, module};
@@ -10,6 +12,7 @@ use levada_harness::Wait;
 use levada_log::{SimStorage, Storage};
 use levada_metadata::{Command, ModuleVersionImage};
 use levada_model::{ManualClock, ModuleName, Principal, Timestamp, TopicId};
+use levada_module_registry::Modules;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -101,6 +104,37 @@ async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     assert!(host.0.artifacts.lock().contains(&digest), "it is being uploaded");
     modules.end_upload(digest);
     assert!(host.0.artifacts.lock().is_empty(), "no version has it");
+}
+
+#[tokio::test]
+async fn an_upload_begins_only_after_a_running_removal() {
+    let engine = open();
+    let context = &engine.parts.context;
+    let host = HostHandle::default();
+    // No task of the engine uses this registry.
+    let modules = Arc::new(Modules::new(
+        Some(Arc::new(host.clone())),
+        context.directory.clone(),
+        context.data_dir.join("other"),
+        context.metadata.clone(),
+        context.access.clone(),
+    ));
+    let wasm = module(&["transform"], json!({}));
+    let digest = ModuleDigest::of(&wasm);
+    context.directory.storage().create_dir(&context.data_dir.join("other")).expect("the disk works");
+    modules.store_file(digest, wasm).await.expect("the disk works");
+    let (began, has_begun) = mpsc::channel();
+    thread::scope(|scope| {
+        let compiled_files = host.0.artifacts.lock();
+        scope.spawn(|| modules.remove_unknown());
+        Wait::busy().block_until("only the compiled files are left", || modules.read_file(digest).is_err());
+        scope.spawn(|| {
+            modules.begin_upload(digest);
+            began.send(()).expect("the test waits");
+        });
+        assert!(has_begun.recv_timeout(Duration::from_millis(50)).is_err());
+        drop(compiled_files);
+    });
 }
 
 #[tokio::test]
