@@ -13,7 +13,7 @@ use crate::SecretText;
 #[schema(example = json!({"url": "postgresql://levada:secret@db.example.com/shop?sslmode=verify-full"}))]
 pub struct PutMirror {
     /// The database, as `psql` takes it. No response shows the password. Without a password, an existing mirror keeps
-    /// its password for the same server and user.
+    /// its password for the same server and user. A changed `ca` needs the password again.
     #[serde(deserialize_with = "crate::strict::secret")]
     #[schema(value_type = String)]
     pub url: SecretText,
