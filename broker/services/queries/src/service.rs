@@ -70,6 +70,11 @@ pub struct QueryStats {
 impl QueryService {
     /// `memory_bytes` is the most memory for all queries and key indexes.
     pub fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Arc<Self> {
+        Self::with_queries_max(processors, memory_bytes, SQL_QUERIES_MAX)
+    }
+
+    /// The same with another limit than [`SQL_QUERIES_MAX`], so that a test needs few queries to reach it.
+    pub fn with_queries_max(processors: Arc<ProcessorService>, memory_bytes: u64, queries_max: usize) -> Arc<Self> {
         let indexes = Arc::new(KeyIndexes::new(processors.clone(), memory_bytes));
         let mirrors = Arc::new(Mirrors::new(processors.clone()));
         let service = Arc::new(Self {
@@ -87,7 +92,7 @@ impl QueryService {
             row_secret: RandomState::new(),
             live_permits: PermitPool::new(SQL_LIVE_COMPUTATIONS_MAX, "computations of live queries of this node"),
             processors,
-            permits: PermitPool::new(SQL_QUERIES_MAX, "queries of this node"),
+            permits: PermitPool::new(queries_max, "queries of this node"),
             viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
         });
         service.processors.set_view_queries(Arc::<Self>::downgrade(&service));

@@ -8,12 +8,12 @@ use levada_api::SqlRequest;
 use levada_harness::{me, name, pass, produce};
 use levada_queries::{QueryCause, QueryError};
 use levada_sql::SqlErrorKind;
-use levada_sql::limits::{SQL_QUERIES_MAX, SQL_TEXT_BYTES_MAX};
+use levada_sql::limits::SQL_TEXT_BYTES_MAX;
 use serde_json::json;
 use serde_json::value::to_raw_value;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{Node, on_one_node, record_at, sql_request};
+use crate::support::{FEW_QUERIES, Node, on_one_node, record_at, sql_request};
 
 const MEMORY_BYTES: u64 = 2 << 20;
 
@@ -127,9 +127,10 @@ fn each_limit_of_a_text_or_a_value_ends_the_query() {
 #[test]
 fn a_node_runs_so_many_queries_and_a_dropped_request_frees_its_place() {
     on_one_node(async |node| {
+        let node = node.with_few_queries(1 << 30);
         node.sql("CREATE STREAM s (n INT)").await;
         let mut running = Vec::new();
-        for _ in 0..SQL_QUERIES_MAX {
+        for _ in 0..FEW_QUERIES {
             running.push(node.subscribe(&me(), sql_request("SELECT COUNT(*) FROM s EMIT CHANGES LIMIT 9")).await);
         }
         assert!(matches!(node.error("SELECT n FROM s").await.cause, QueryCause::Busy(_)));

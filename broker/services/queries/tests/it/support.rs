@@ -17,6 +17,9 @@ use levada_queries::{QueryError, QueryService, SqlLines};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
+/// A limit of queries that a test reaches quickly.
+pub(crate) const FEW_QUERIES: usize = 60;
+
 /// A cluster of one node is a single broker that can be killed and started again.
 pub(crate) type Cluster = ClusterOf<Node>;
 
@@ -91,6 +94,12 @@ impl Node {
     /// The same node with other queries, which have this much memory.
     pub(crate) fn with_sql_memory(&self, bytes: u64) -> Self {
         Self { queries: QueryService::new(self.processors.clone(), bytes), ..self.clone() }
+    }
+
+    /// The same, where the limit of queries is [`FEW_QUERIES`].
+    pub(crate) fn with_few_queries(&self, memory_bytes: u64) -> Self {
+        let queries = QueryService::with_queries_max(self.processors.clone(), memory_bytes, FEW_QUERIES);
+        Self { queries, ..self.clone() }
     }
 
     /// All lines of a request that ends.

@@ -4,11 +4,10 @@
 use levada_api::SqlRequest;
 use levada_harness::{me, produce};
 use levada_queries::QueryCause;
-use levada_sql::limits::SQL_QUERIES_MAX;
 use serde_json::{Value, json};
 
 use super::{SMALL_MEMORY_BYTES, watch, with_params};
-use crate::support::{Node, Subscription, on_one_node, record_at, rows_of, sql_request, warnings_of};
+use crate::support::{FEW_QUERIES, Node, Subscription, on_one_node, record_at, rows_of, sql_request, warnings_of};
 
 const SHOP: &str = "CREATE STREAM events (c INT, n INT, p STRING) WITH (PARTITIONS=3);
     CREATE STREAM returns (c INT, n INT, p STRING);
@@ -167,18 +166,18 @@ fn the_tiles_of_customers_do_not_count_for_the_limit_of_queries() {
 #[test]
 fn with_full_memory_small_tiles_continue_and_count_for_the_limit_of_queries() {
     on_one_node(async |node| {
-        let node = node.with_sql_memory(SMALL_MEMORY_BYTES);
+        let node = node.with_few_queries(SMALL_MEMORY_BYTES);
         node.sql(SHOP).await;
         let tile = "SELECT SUM(n) AS n FROM returns WHERE c = ? EMIT CHANGES";
         let mut viewers = Vec::new();
-        for customer in 0..SQL_QUERIES_MAX {
+        for customer in 0..FEW_QUERIES {
             viewers.push(watch(&node, with_params(tile, &[json!(customer)])).await.0);
         }
         node.sql("INSERT INTO returns VALUES (0, 5, 'p')").await;
         assert_eq!(viewers[0].line().await["row"], json!({ "n": 5 }));
-        let in_memory = SQL_QUERIES_MAX - node.queries.stats().limited as usize;
+        let in_memory = FEW_QUERIES - node.queries.stats().limited as usize;
         assert!((10..50).contains(&in_memory), "{in_memory}");
-        for customer in SQL_QUERIES_MAX..SQL_QUERIES_MAX + in_memory {
+        for customer in FEW_QUERIES..FEW_QUERIES + in_memory {
             viewers.push(watch(&node, with_params(tile, &[json!(customer)])).await.0);
         }
         assert!(matches!(node.error(&tile.replace('?', "-1")).await.cause, QueryCause::Busy(_)));
