@@ -8,6 +8,38 @@ pub use levada_model::json::differs_only_by_case;
 use super::lexer::is_word;
 use crate::error::{Span, SqlError};
 
+/// Operators, literals and the first words of clauses.
+const RESERVED: [&str; 29] = [
+    "AND",
+    "ARRAY",
+    "AS",
+    "BETWEEN",
+    "CASE",
+    "DISTINCT",
+    "ELSE",
+    "EMIT",
+    "FALSE",
+    "FROM",
+    "GROUP",
+    "HAVING",
+    "IN",
+    "IS",
+    "JOIN",
+    "LIKE",
+    "LIMIT",
+    "NOT",
+    "NULL",
+    "ON",
+    "OR",
+    "ORDER",
+    "PARTITION",
+    "SELECT",
+    "THEN",
+    "TRUE",
+    "WHEN",
+    "WHERE",
+    "WINDOW",
+];
 /// Most names that an error lists.
 const LISTED_NAMES_MAX: usize = 12;
 /// Longest name that is compared for a suggestion.
@@ -101,45 +133,8 @@ impl fmt::Display for Name {
     }
 }
 
-/// Operators, literals and the first words of clauses.
 pub(super) fn is_reserved(word: &str) -> bool {
-    // That is the longest of them.
-    let mut buffer = [0_u8; "PARTITION".len()];
-    let Some(upper) = buffer.get_mut(..word.len()) else { return false };
-    upper.copy_from_slice(word.as_bytes());
-    upper.make_ascii_uppercase();
-    matches!(
-        &*upper,
-        b"AND"
-            | b"ARRAY"
-            | b"AS"
-            | b"BETWEEN"
-            | b"CASE"
-            | b"DISTINCT"
-            | b"ELSE"
-            | b"EMIT"
-            | b"FALSE"
-            | b"FROM"
-            | b"GROUP"
-            | b"HAVING"
-            | b"IN"
-            | b"IS"
-            | b"JOIN"
-            | b"LIKE"
-            | b"LIMIT"
-            | b"NOT"
-            | b"NULL"
-            | b"ON"
-            | b"OR"
-            | b"ORDER"
-            | b"PARTITION"
-            | b"SELECT"
-            | b"THEN"
-            | b"TRUE"
-            | b"WHEN"
-            | b"WHERE"
-            | b"WINDOW"
-    )
+    RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(word))
 }
 
 fn needs_quotes(text: &str) -> bool {
