@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::format::{END_MARK_BYTES, ENTRIES_AT, SLOTS_AT};
 pub use self::format::{JournalContents, JournalEntry};
@@ -39,6 +39,8 @@ const GROWTH_BYTES_MIN: u64 = 16 << 10;
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
 /// Zeros are written for rounds of this size, whatever the present load is: all later generations use the same bytes.
 const SMALL_ROUND_BYTES: u64 = 4 << 10;
+/// Most zeros of one sync while the file is erased. All other syncs of the disk wait behind them.
+const ERASE_STEP_BYTES: u64 = 256 << 10;
 
 /// What a journal needs of the program around it.
 pub trait JournalHost: Send + Sync {
@@ -149,28 +151,23 @@ impl Journal {
     }
 
     /// As [`empty`](Self::empty), and durably overwrites all void entries. Then the file has no copy of a removed
-    /// record.
+    /// record. Appends continue meanwhile.
     ///
     /// # Errors
     /// As [`empty`](Self::empty).
     pub fn erase(&self) -> Result<(), Arc<StorageError>> {
-        let writer = &mut *self.writer.lock();
-        if writer.is_full || !writer.logs.is_empty() {
-            self.void_entries(writer)?;
+        self.empty()?;
+        let mut writer = self.writer.lock();
+        // From the back, because new entries overwrite the front.
+        let mut void_end = writer.used_end;
+        while void_end > ENTRIES_AT {
+            if let Some(failure) = &writer.failure {
+                return Err(failure.clone());
+            }
+            void_end = self.erase_step(&mut writer, void_end).map_err(|error| writer.note_failure(error))?;
+            MutexGuard::bump(&mut writer);
         }
-        let Some(file) = writer.file.clone() else { return Ok(()) };
-        if writer.used_end <= ENTRIES_AT {
-            return Ok(());
-        }
-        self.without_appends(writer, &|writer| {
-            // A write that failed may have ended anywhere.
-            let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
-            write_zeros(&*file, ENTRIES_AT..writer.used_end.min(file_bytes), SMALL_ROUND_BYTES)
-                .map_err(StorageError::at("write", &self.path))?;
-            file.sync_data().map_err(StorageError::at("sync", &self.path))?;
-            writer.used_end = ENTRIES_AT;
-            Ok(())
-        })
+        Ok(())
     }
 
     /// Empties the journal for good. Returns whether it has a file to remove. The caller then durably gives the
@@ -256,35 +253,44 @@ impl Journal {
         Ok(writer.file.insert(file).clone())
     }
 
+    /// Durably overwrites the last void bytes before `void_end`. Returns where the remaining void bytes end.
+    fn erase_step(&self, writer: &mut Writer, void_end: u64) -> Result<u64, StorageError> {
+        let Some(file) = &writer.file else { return Ok(ENTRIES_AT) };
+        let valid_end = if writer.end == ENTRIES_AT { ENTRIES_AT } else { writer.end + END_MARK_BYTES };
+        let start = ((void_end - 1) / ERASE_STEP_BYTES * ERASE_STEP_BYTES).max(valid_end);
+        // A write that failed may have ended anywhere.
+        let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
+        write_zeros(&**file, start..void_end.min(file_bytes), SMALL_ROUND_BYTES)
+            .map_err(StorageError::at("write", &self.path))?;
+        file.sync_data().map_err(StorageError::at("sync", &self.path))?;
+        if writer.used_end == void_end {
+            writer.used_end = start;
+        }
+        Ok(if start == valid_end { ENTRIES_AT } else { start })
+    }
+
+    /// Meanwhile logs sync their own segments, and after a failure they continue to.
     fn empty_if(&self, is_due: &dyn Fn(&Writer) -> bool) -> Result<(), Arc<StorageError>> {
         let writer = &mut *self.writer.lock();
-        if is_due(writer) { self.void_entries(writer) } else { Ok(()) }
-    }
-
-    fn void_entries(&self, writer: &mut Writer) -> Result<(), Arc<StorageError>> {
-        self.without_appends(writer, &|writer| {
-            let logs = &writer.logs;
-            try_each(&*self.host, logs.len(), &|index| logs[index].sync_journaled())?;
-            self.begin_generation(writer, 0)?;
-            writer.logs.clear();
-            Ok(())
-        })
-    }
-
-    /// Does long work on the file. Meanwhile logs sync their own segments, and after a failure they continue to.
-    fn without_appends(
-        &self,
-        writer: &mut Writer,
-        work: &dyn Fn(&mut Writer) -> Result<(), StorageError>,
-    ) -> Result<(), Arc<StorageError>> {
+        if !is_due(writer) {
+            return Ok(());
+        }
         if let Some(failure) = &writer.failure {
             return Err(failure.clone());
         }
         writer.is_full = true;
         self.is_ready.store(false, Ordering::Release);
-        work(writer).map_err(|error| writer.note_failure(error))?;
+        self.void_entries(writer).map_err(|error| writer.note_failure(error))?;
         writer.is_full = false;
         self.is_ready.store(self.bytes_max > 0, Ordering::Release);
+        Ok(())
+    }
+
+    fn void_entries(&self, writer: &mut Writer) -> Result<(), StorageError> {
+        let logs = &writer.logs;
+        try_each(&*self.host, logs.len(), &|index| logs[index].sync_journaled())?;
+        self.begin_generation(writer, 0)?;
+        writer.logs.clear();
         Ok(())
     }
 

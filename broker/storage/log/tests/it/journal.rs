@@ -6,6 +6,7 @@ mod waiting;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
 
 use levada_log::{
     Appended, Batch, CompactionOptions, CrashPlan, Damage, Fate, Journal, JournalHost, LogIdentity, LogOptions,
@@ -350,6 +351,32 @@ fn an_erased_journal_has_no_record_of_any_generation_and_loses_none() {
         node.append_to_all("d").expect("stored");
         assert_eq!(node.after_power_cut().ends(), [5; LOGS]);
     }
+}
+
+#[test]
+fn a_large_journal_is_erased_in_steps_and_keeps_the_entries_that_arrive_meanwhile() {
+    let disk = Node::with_entries().disk.crash(&CrashPlan::all_lost());
+    disk.overwrite(FILE, &[disk.contents(FILE), vec![0xee; 1 << 20]].concat());
+    let node = Node::open(disk.crash(&CrashPlan::all_lost()), 1 << 20).expect("it opens");
+    let syncs = node.disk.file_syncs();
+    node.journal.erase().expect("erased");
+    assert_eq!(node.disk.file_syncs() - syncs, 5, "one for each 256 KiB");
+
+    let mut node = Node::open(disk, 1 << 20).expect("it opens");
+    let journal = node.journal.clone();
+    let is_erased = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for _ in (0..50).take_while(|_| !is_erased.load(Ordering::Relaxed)) {
+                node.append_to_all("c").expect("stored");
+            }
+        });
+        journal.erase().expect("erased");
+        is_erased.store(true, Ordering::Relaxed);
+    });
+    let stored = node.disk.crash(&CrashPlan::all_lost()).contents(FILE);
+    assert!(!stored.chunks(8).any(|bytes| bytes == [0xee; 8]));
+    assert_eq!(node.after_power_cut().ends(), node.ends());
 }
 
 #[test]

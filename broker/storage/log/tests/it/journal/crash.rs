@@ -46,7 +46,7 @@ impl History {
     }
 
     fn step(&mut self, node: &mut Node) -> Result<(), Box<dyn Error>> {
-        let kind = self.below(18);
+        let kind = self.below(19);
         let index = self.below(LOGS as u64) as usize;
         let start = node.logs[index].marks().log_start.0;
         let end = node.logs[index].marks().log_end.0;
@@ -89,6 +89,7 @@ impl History {
                 log.sync()?;
             }
             7 => log.settle()?,
+            8 => node.journal.erase()?,
             _ => self.append(node)?,
         }
         Ok(node.journal.empty_if_full()?)

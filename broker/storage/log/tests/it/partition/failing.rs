@@ -117,6 +117,17 @@ fn a_large_group_gets_no_zeros() {
 }
 
 #[test]
+fn a_small_group_after_a_large_one_gets_the_smallest_step_of_zeros() {
+    let (disk, mut log) = sim();
+    let path = "/p/00000000000000000000.log";
+    append(&mut log, batch_at(0, &[&"x".repeat(100_000)]), 0);
+    append(&mut log, batch_at(1, &["one"]), 1);
+    let valid = disk.contents(path).len();
+    log.prepare_ahead();
+    assert_eq!(disk.contents(path).len() - valid, 16 << 10);
+}
+
+#[test]
 fn a_read_error_fails_the_read_and_no_more() {
     let (disk, mut log) = sim();
     append(&mut log, batch_at(0, &["one"]), 0);
