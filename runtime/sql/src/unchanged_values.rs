@@ -2,7 +2,9 @@
 //!
 //! A query is warned only if it uses or returns such a value. The placeholder stays: only the database has the value.
 
-use memchr::memmem;
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
 
 use crate::faults::Faults;
 use crate::value::Value;
@@ -28,7 +30,8 @@ pub(crate) fn check_for_placeholder(value: &Value<'_>, faults: &mut Faults) {
 
 /// Whether some records have the placeholder at any depth.
 pub(crate) fn contains_placeholder(records: &[u8]) -> bool {
-    memmem::find(records, PLACEHOLDER.as_bytes()).is_some()
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PLACEHOLDER));
+    FINDER.find(records).is_some()
 }
 
 pub(crate) fn warn_of_placeholder(faults: &mut Faults) {

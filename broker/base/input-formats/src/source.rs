@@ -4,7 +4,8 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use crate::InputError;
 
-const BUFFER_BYTES: usize = 64 << 10;
+/// Each small request of a producer needs a buffer. The allocator keeps buffers up to this size for each thread.
+const BUFFER_BYTES: usize = 32 << 10;
 
 pub(crate) struct Source<'a> {
     input: BufReader<Box<dyn Read + Send + 'a>>,

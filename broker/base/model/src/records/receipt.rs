@@ -8,6 +8,18 @@ use thiserror::Error;
 
 use crate::{LockId, Offset, PartitionIndex, QueueEpoch};
 
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
+/// For each byte, its value as a digit. Other bytes have a value above each radix.
+const DIGIT_VALUES: [u8; 256] = {
+    let mut values = [u8::MAX; 256];
+    let mut value = 0;
+    while value < 16 {
+        values[DIGITS[value as usize] as usize] = value;
+        value += 1;
+    }
+    values
+};
+
 /// One delivery of one record of a queue's topic. It contains no node, so it works at any node.
 ///
 /// ```
@@ -73,11 +85,11 @@ impl FromStr for QueueReceipt {
     fn from_str(text: &str) -> Result<Self, ReceiptError> {
         let mut rest = text.as_bytes();
         let receipt = Self {
-            partition: PartitionIndex(take_number(&mut rest, 10)?),
-            offset: Offset(take_number(&mut rest, 10)?),
-            delivery_count: take_number(&mut rest, 10)?,
-            epoch: QueueEpoch(take_number(&mut rest, 16)?),
-            lock: LockId(take_number(&mut rest, 16)?),
+            partition: PartitionIndex(take_number::<10, _>(&mut rest)?),
+            offset: Offset(take_number::<10, _>(&mut rest)?),
+            delivery_count: take_number::<10, _>(&mut rest)?,
+            epoch: QueueEpoch(take_number::<16, _>(&mut rest)?),
+            lock: LockId(take_number::<16, _>(&mut rest)?),
         };
         if rest == receipt.checksum() { Ok(receipt) } else { Err(ReceiptError) }
     }
@@ -112,24 +124,26 @@ fn write_number<const RADIX: u64>(out: &mut Vec<u8>, mut number: u64) {
 }
 
 fn last_digit<const RADIX: u64>(number: u64) -> u8 {
-    b"0123456789abcdef"[usize::try_from(number % RADIX).expect("it is a digit")]
+    DIGITS[usize::try_from(number % RADIX).expect("it is a digit")]
 }
 
 /// Takes a number and its hyphen. The number has no sign, leading zeros or capital letters.
-fn take_number<T: TryFrom<u64>>(rest: &mut &[u8], radix: u8) -> Result<T, ReceiptError> {
-    let length = rest.iter().position(|byte| *byte == b'-').ok_or(ReceiptError)?;
-    let digits = &rest[..length];
-    *rest = &rest[length + 1..];
+fn take_number<const RADIX: u8, T: TryFrom<u64>>(rest: &mut &[u8]) -> Result<T, ReceiptError> {
+    let mut number = 0_u64;
+    let mut length = 0;
+    while let Some(digit) = rest.get(length).map(|byte| DIGIT_VALUES[usize::from(*byte)])
+        && digit < RADIX
+    {
+        number =
+            number.checked_mul(RADIX.into()).and_then(|tens| tens.checked_add(digit.into())).ok_or(ReceiptError)?;
+        length += 1;
+    }
+    let (digits, after) = rest.split_at(length);
     if matches!(digits, [] | [b'0', _, ..]) {
         return Err(ReceiptError);
     }
-    let number = digits.iter().try_fold(0_u64, |number, byte| {
-        // Arithmetic and no branch, because digits and letters alternate at random.
-        let digit = (byte & 0xf) + 9 * (byte >> 6);
-        let is_digit = digit < radix && last_digit::<16>(digit.into()) == *byte;
-        if is_digit { number.checked_mul(radix.into())?.checked_add(digit.into()) } else { None }
-    });
-    number.and_then(|number| number.try_into().ok()).ok_or(ReceiptError)
+    *rest = after.strip_prefix(b"-").ok_or(ReceiptError)?;
+    number.try_into().map_err(|_| ReceiptError)
 }
 
 #[cfg(test)]

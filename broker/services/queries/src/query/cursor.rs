@@ -1,7 +1,7 @@
 //! The cursor of a push query: for each of its streams the id of the topic, and the next offset of each partition.
 //! Clients do not read it.
 
-use std::fmt;
+use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use levada_engine::Topic;
@@ -13,6 +13,8 @@ use crate::error::QueryCause;
 
 /// Between the positions of two streams.
 const SEPARATOR: &str = "_";
+/// The cursor of one stream with few partitions.
+const USUAL_CHARS: usize = 64;
 
 /// The position of a query in each of its streams.
 pub(crate) struct Cursor(pub(crate) Vec<StreamPosition>);
@@ -32,7 +34,9 @@ impl Cursor {
 
     /// None if it would be too long for a request.
     pub(super) fn encode(&self) -> Option<String> {
-        let text = self.to_string();
+        // Each record of a query gives a cursor, and `to_string` would grow the text in several steps.
+        let mut text = String::with_capacity(USUAL_CHARS);
+        write!(text, "{self}").expect("it is in memory");
         (text.len() <= CURSOR_CHARS_MAX).then_some(text)
     }
 

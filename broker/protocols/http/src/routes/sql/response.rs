@@ -18,6 +18,8 @@ use crate::response::{IsEndless, RETRY_MS, streamed, write_problem_event};
 
 /// The id of the last event of a query that must not run again.
 pub(super) const END_ID: &str = "end";
+/// The line with the id of an event, for a topic with few partitions.
+const USUAL_ID_BYTES: usize = 128;
 
 /// How a response separates its lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,7 +138,7 @@ fn array_items(chunk: &SqlChunk, is_first: bool) -> Vec<u8> {
 }
 
 fn events(chunk: &SqlChunk, is_first: bool) -> Vec<u8> {
-    let mut out = Vec::with_capacity(chunk.as_bytes().len() + 8 * chunk.len() + 16);
+    let mut out = Vec::with_capacity(chunk.as_bytes().len() + 8 * chunk.len() + USUAL_ID_BYTES);
     if is_first {
         out.extend_from_slice(format!("retry: {RETRY_MS}\n").as_bytes());
     }
@@ -147,7 +149,7 @@ fn events(chunk: &SqlChunk, is_first: bool) -> Vec<u8> {
         out.push(b'\n');
         match line_type {
             SqlLineType::End => end_event(&mut out, Some(END_ID)),
-            SqlLineType::Progress => end_event(&mut out, cursor_of(line).as_deref()),
+            SqlLineType::Progress => end_event(&mut out, cursor_of(line)),
             _ => end_event(&mut out, None),
         }
     }
@@ -156,14 +158,15 @@ fn events(chunk: &SqlChunk, is_first: bool) -> Vec<u8> {
 
 fn end_event(out: &mut Vec<u8>, id: Option<&str>) {
     if let Some(id) = id {
-        out.extend_from_slice(format!("id: {id}\n").as_bytes());
+        for part in ["id: ", id, "\n"] {
+            out.extend_from_slice(part.as_bytes());
+        }
     }
     out.push(b'\n');
 }
 
-fn cursor_of(progress: &[u8]) -> Option<String> {
-    match serde_json::from_slice(progress) {
-        Ok(SqlLine::Progress { cursor, .. }) => cursor,
-        _ => None,
-    }
+/// No character of a cursor needs an escape, so the line need not be parsed.
+fn cursor_of(progress: &[u8]) -> Option<&str> {
+    let (_, rest) = str::from_utf8(progress).ok()?.split_once(r#""cursor":""#)?;
+    rest.split('"').next()
 }
