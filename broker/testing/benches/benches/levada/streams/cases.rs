@@ -294,8 +294,10 @@ pub(crate) fn start_with_memory(dir: &Path, limit_bytes: u64) -> Broker {
     Broker::start(dir, &[&format!("--streams-memory-bytes={limit_bytes}")])
 }
 
+/// The topic keeps all records, so that a table can use it without a warning, and no compaction adds to the work.
 pub(crate) fn create(broker: &Broker, topic: &str, partitions: u32) {
-    broker.json(Method::POST, "/v1/topics", &json!({ "name": topic, "partitions": partitions }));
+    let config = json!({ "retention.ms": -1 });
+    broker.json(Method::POST, "/v1/topics", &json!({ "name": topic, "partitions": partitions, "config": config }));
 }
 
 fn store(broker: &Broker, values: &[String]) {

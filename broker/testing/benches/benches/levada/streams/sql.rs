@@ -55,6 +55,10 @@ pub(crate) fn joins(setting: &Setting<'_>) {
     let all = values.len() as u64;
     let pairs = values.len() as u64 / 2;
     store_pairs(&broker, &values[..values.len() / 2]);
+    for name in ["invoice_table", "payment_table"] {
+        run(&broker, &format!("CREATE TABLE {name} (id STRING PRIMARY KEY, {FIELDS})"));
+        store_by_id(&broker, name, &values[..values.len() / 2]);
+    }
 
     let named = "SELECT o.id AS id, c.name, o.amount FROM orders o JOIN customers c ON o.customer = c.id";
     let tables = format!("{PAID} FROM invoice_table i JOIN payment_table p ON i.id = p.id");
@@ -206,14 +210,9 @@ pub(crate) fn stream_join() -> Persistent {
     Persistent::new("STREAM", &format!("{PAID} FROM invoices i JOIN payments p WITHIN 10 SECONDS ON i.id = p.id"))
 }
 
-/// Two topics, each as a stream and as a table.
 pub(crate) fn declare_pairs(broker: &Broker) {
-    for name in ["invoice", "payment"] {
-        run(broker, &format!("CREATE STREAM {name}s (id STRING KEY, {FIELDS})"));
-        run(
-            broker,
-            &format!("CREATE TABLE {name}_table (id STRING PRIMARY KEY, {FIELDS}) WITH (KAFKA_TOPIC='{name}s')"),
-        );
+    for name in ["invoices", "payments"] {
+        run(broker, &format!("CREATE STREAM {name} (id STRING KEY, {FIELDS})"));
     }
 }
 
