@@ -9,6 +9,9 @@ import (
 	"net/http"
 )
 
+// The longest receipt, with its name and the delivery count after it.
+const recordEndBytes = 128
+
 type httpWorker struct {
 	client http.Client
 	// That of the queue.
@@ -34,15 +37,16 @@ func (w *httpWorker) receive(recordsMax int32) int64 {
 	if len(w.receipts) > 0 {
 		request["accept"] = w.receipts
 	}
-	rest := w.call(http.MethodPost, "/receive", request)
-	for w.receipts = nil; ; {
-		_, after, isFound := bytes.Cut(rest, []byte(`"receipt":"`))
-		if !isFound {
-			return int64(len(w.receipts))
+	w.receipts = nil
+	// A receipt is near the end of its record, and Base64 has no brace. A search for the receipt's name through all values
+	// would need more CPU time than the broker does.
+	for part := range bytes.SplitSeq(w.call(http.MethodPost, "/receive", request), []byte("}")) {
+		end := part[max(0, len(part)-recordEndBytes):]
+		if _, after, isFound := bytes.Cut(end, []byte(`"receipt":"`)); isFound {
+			w.receipts = append(w.receipts, string(after[:bytes.IndexByte(after, '"')]))
 		}
-		end := bytes.IndexByte(after, '"')
-		w.receipts, rest = append(w.receipts, string(after[:end])), after[end:]
 	}
+	return int64(len(w.receipts))
 }
 
 func (w *httpWorker) close() {
@@ -59,7 +63,7 @@ func (w *httpWorker) call(method, path string, body map[string]any) []byte {
 	w.response.Reset()
 	must(w.response.ReadFrom(response.Body))
 	check(response.Body.Close())
-	if response.StatusCode >= 300 || bytes.Contains(w.response.Bytes(), []byte(`"refused":[{`)) {
+	if response.StatusCode >= 300 || method == http.MethodPost && !bytes.HasSuffix(w.response.Bytes(), []byte(`"refused":[]}`+"\n")) {
 		log.Panicf("%s %s: %s %.500s", method, request.URL, response.Status, w.response.Bytes())
 	}
 	return w.response.Bytes()
