@@ -16,7 +16,7 @@ from typing import NamedTuple
 from measure import Row, read_table, run_bench
 
 BENCH = "LEVADA_BENCH_TURNS=1 cargo bench -p levada-benches --"
-KAFKA_BENCH = 'broker/protocols/kafka/clients/bench.py "$LEVADA_PROGRAM" --turns 1 --parts'
+KAFKA_BENCH = 'broker/protocols/kafka/clients/bench.py "$LEVADA_PROGRAM" --alone --turns 1 --parts'
 # Each command makes one turn. Both programs must have all features that it uses.
 LOADS = {
     "writes-and-reads": f"{KAFKA_BENCH} one-node",

@@ -9,11 +9,12 @@ import sys
 import tempfile
 import time
 from collections import defaultdict, namedtuple
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from itertools import islice
 from pathlib import Path
 
 from bench_streams import Queries, Query
-from bench_table import print_head, print_ratio
+from bench_table import print_figure, print_head, print_ratio
 from install import TARGET, install_go, install_java, java_command
 from processes import Kafka, Levada, Sandbox, cpu_seconds, wait_for
 
@@ -68,10 +69,13 @@ def main():
     parser.add_argument("--seconds", type=float, default=1, help="longest time of one load")
     parser.add_argument("--turns", type=int, help="turns of each server after its warm-up; default: 5 in the part one-node, else 3")
     parser.add_argument("--tls", action="store_true", help="both brokers use TLS; omits the bare servers")
+    parser.add_argument("--alone", action="store_true", help="only Levada, to compare two of its programs; for the parts one-node and older")
     options = parser.parse_args()
     parts = options.parts or (["one-node"] if options.tls else list(PARTS))
     if options.tls and parts != ["one-node"]:
         parser.error("--tls is only for the part one-node")
+    if options.alone and set(parts) - {"one-node", "older"}:
+        parser.error("--alone is only for the parts one-node and older")
     install_java("broker")
     if set(parts) - {"streams", "state"}:
         install_go("newest", "load")
@@ -93,11 +97,11 @@ def run_part(part: str, options: argparse.Namespace) -> None:
 
 def run_one_node(sandbox, options):
     kafka_tls, levada_tls = prepare_tls(sandbox) if options.tls else ([], [])
-    kafka, levada = Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS + kafka_tls), Levada(sandbox, options.levada.resolve(), *levada_tls)
-    servers = to_servers([kafka], [levada])
+    kafkas = [] if options.alone else [Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS + kafka_tls)]
+    servers = to_servers(kafkas, [Levada(sandbox, options.levada.resolve(), *levada_tls)])
     if options.tls:
         servers = [server._replace(address=f"tls://{server.address}") for server in servers]
-    else:
+    elif not options.alone:
         for name, arguments in (BARE_NAME, []), (BARE_SYNC_NAME, ["sync"]):
             bare = sandbox.start(LOAD, "bare", *arguments)
             servers.append(Server(name, bare.read(), [bare.child.pid], []))
@@ -116,7 +120,8 @@ def run_tools(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[s
 
 
 def run_older(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[str, tuple[str, Figures]]]:
-    servers = to_servers([Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS)], [Levada(sandbox, options.levada.resolve())])
+    kafkas = [] if options.alone else [Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS)]
+    servers = to_servers(kafkas, [Levada(sandbox, options.levada.resolve())])
     servers = [server for server in servers if server.name in (KAFKA_NAME, CACHE_NAME)]
     loads = {"reads of older records in the page cache": fill_page_cache, "reads of older records from the disk": drop_from_page_cache}
     # Each pass has its own topic, because Levada has checked the bytes after a pass.
@@ -200,13 +205,13 @@ PARTS = {
 
 
 def to_servers(kafkas, levadas):
-    kafka, levada = ((nodes[0].address, [node.process.child.pid for node in nodes]) for nodes in (kafkas, levadas))
-    return [
-        Server(KAFKA_NAME, *kafka, []),
-        Server(CACHE_NAME, *levada, ["durability=page-cache"]),
-        Server(KAFKA_FLUSH_NAME, *kafka, ["flush.messages=1"]),
-        Server(FSYNC_NAME, *levada, ["durability=fsync"]),
+    kinds = [
+        (KAFKA_NAME, kafkas, []),
+        (CACHE_NAME, levadas, ["durability=page-cache"]),
+        (KAFKA_FLUSH_NAME, kafkas, ["flush.messages=1"]),
+        (FSYNC_NAME, levadas, ["durability=fsync"]),
     ]
+    return [Server(name, nodes[0].address, [node.process.child.pid for node in nodes], settings) for name, nodes, settings in kinds if nodes]
 
 
 def prepare_tls(sandbox: Sandbox) -> tuple[list[str], list[str]]:
@@ -290,14 +295,20 @@ def print_rows(prefix: str, results: Results) -> None:
     for load, turns in results.items():
         for name in filter(turns.__contains__, BASELINES):
             what = f"{prefix}{load}, {name}" if has_both_durabilities else prefix + load
-            baselines = [baseline for baseline in BASELINES[name] if baseline in turns]
+            baselines = {baseline: turns[baseline] for baseline in BASELINES[name] if baseline in turns}
             unit = turns[name][0].unit
-            for baseline in baselines:
-                ours, theirs = ([figures.value for figures in turns[server]] for server in (name, baseline))
-                print_ratio(what, ours, baseline, theirs, "{:.0f}" + unit)
+            print_row(what, turns[name], baselines, lambda figures: figures.value, "{:.0f}" + unit)
             if unit == "/s":
-                ours, theirs = ([figures.server_cpu * 1e6 for figures in turns[server]] for server in (name, baselines[0]))
-                print_ratio(f"{what}: CPU time for a record", ours, baselines[0], theirs, "{:.2f} µs")
+                first = dict(islice(baselines.items(), 1))
+                print_row(f"{what}: CPU time for a record", turns[name], first, lambda figures: figures.server_cpu * 1e6, "{:.2f} µs")
+
+
+def print_row(what: str, ours: list[Figures], baselines: dict[str, list[Figures]], pick: Callable[[Figures], float], form: str) -> None:
+    """Prints one row for each baseline, or only the figure if there is none."""
+    if not baselines:
+        print_figure(what, list(map(pick, ours)), form)
+    for baseline, theirs in baselines.items():
+        print_ratio(what, list(map(pick, ours)), baseline, list(map(pick, theirs)), form)
 
 
 if __name__ == "__main__":
