@@ -134,13 +134,14 @@ const SIMULATED: [&str; 18] = [
     "storage/log",
 ];
 /// The seam itself, and tests of an engine.
-const SEAM: [&str; 7] = [
+const SEAM: [&str; 8] = [
     "cluster/partition/src/hang.rs",
     "cluster/partition/src/log_threads.rs",
     "base/threads/src/simulation.rs",
     "base/threads/src/task_usage.rs",
     "base/threads/src/blocking.rs",
     "base/threads/src/scheduler.rs",
+    "engine/engine/src/tests/follow.rs",
     "engine/engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.

@@ -284,6 +284,7 @@ fn an_unreadable_definition_fails_only_the_statements_that_name_it() {
         for sql in ["SHOW STREAMS", "SHOW MATERIALIZED VIEWS", "SHOW CREATE ALL"] {
             assert!(warnings_of(&node.sql(sql).await).concat().contains("definition of orders"), "{sql}");
         }
-        node.sql("SELECT * FROM customers; DROP TABLE customers; DROP VIEW large").await;
+        node.sql("SELECT * FROM customers").await;
+        node.sql("DROP TABLE customers; DROP VIEW large").await;
     });
 }
