@@ -12,7 +12,7 @@ use super::walk::BatchBoundary;
 use crate::storage::write_zeros;
 use crate::{Batch, StorageError};
 
-/// Zeros are written ahead in steps between these, as large as the segment is already.
+/// Zeros are written ahead in steps between these, as large as the small groups since the last large one.
 const AHEAD_BYTES_MIN: u64 = 16 << 10;
 const AHEAD_BYTES_MAX: u64 = 1 << 20;
 /// Above this a group is large: zeros would double its bytes and spare little.
@@ -33,6 +33,8 @@ pub(super) struct Active {
     pub(super) first_crc: Option<u32>,
     pub(super) last_append: Timestamp,
     last_group_bytes: u64,
+    /// The position after the last large group. The next large group would use up a large step of zeros at once.
+    small_groups_from: u64,
     is_ahead_off: bool,
 }
 
@@ -53,6 +55,7 @@ impl Active {
             first_crc: None,
             last_append: last,
             last_group_bytes: 0,
+            small_groups_from: 0,
             is_ahead_off: false,
         }
     }
@@ -80,6 +83,9 @@ impl Active {
         self.file_bytes = self.file_bytes.max(self.end.position);
         self.last_append = now;
         self.last_group_bytes = written;
+        if written > AHEAD_GROUP_BYTES_MAX {
+            self.small_groups_from = self.end.position;
+        }
         Ok(())
     }
 
@@ -133,7 +139,8 @@ impl Active {
         if self.is_ahead_off || self.last_group_bytes == 0 || self.last_group_bytes > AHEAD_GROUP_BYTES_MAX {
             return None;
         }
-        let step = self.end.position.next_power_of_two().clamp(AHEAD_BYTES_MIN, AHEAD_BYTES_MAX);
+        let small_bytes = self.end.position - self.small_groups_from;
+        let step = small_bytes.next_power_of_two().clamp(AHEAD_BYTES_MIN, AHEAD_BYTES_MAX);
         let room = self.file_bytes - self.end.position;
         let to = (self.file_bytes + step).min(segment_bytes);
         let is_short = room < (step / 4).max(2 * self.last_group_bytes);
