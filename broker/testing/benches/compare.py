@@ -90,7 +90,7 @@ def read_figures(rows: list[Row]) -> dict[Figure, float]:
 
 
 def describe(figure: Figure, newer: list[float], older: list[float]) -> str:
-    cells = [figure.load, *(figure.form.format(f"{statistics.median(turns):g}") if turns else "none" for turns in (newer, older))]
+    cells = [figure.load, *(figure.form.format(f"{statistics.median(turns):.10g}") if turns else "none" for turns in (newer, older))]
     if len(newer) != len(older) or 0 in older:
         cells += ["none", "", ""]
     else:
