@@ -155,7 +155,7 @@ impl Group {
         while let Some(timer) = self.timers.pop(ctx.now.tick) {
             match timer {
                 Timer::Member(member) => self.member_due(ctx, &member),
-                Timer::ClassicMember(member) => self.classic_session_ended(ctx, &member),
+                Timer::ClassicMember(member) => self.remove_classic_member(ctx, &member),
                 Timer::ClassicPhase => self.classic_phase_ended(ctx),
                 Timer::Assignor => self.assignor_timed_out(ctx),
                 Timer::Rebalance => self.start_rebalance(ctx, topics),

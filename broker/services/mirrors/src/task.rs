@@ -7,12 +7,12 @@
 mod catalog;
 mod changes;
 mod copy;
+mod decisions;
 mod follow;
 mod halt;
 mod open_keys;
 mod progress;
 mod questions;
-mod rules;
 mod stored;
 mod stream;
 mod tables;
@@ -29,9 +29,9 @@ use tokio::time::{sleep, timeout};
 
 use self::catalog::Catalog;
 use self::changes::ChangeWriter;
+use self::decisions::{Lessons, Source};
 use self::follow::Follower;
 use self::halt::Halt;
-use self::rules::{Lessons, Source};
 use self::stored::LastCommit;
 use self::stream::Stream;
 use self::tables::Tables;

@@ -132,11 +132,6 @@ impl Group {
         self.classic.joins.values().chain(self.classic.syncs.values()).any(|waiting| *waiting == token)
     }
 
-    /// A member's session has ended.
-    pub(super) fn classic_session_ended(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
-        self.remove_classic_member(ctx, member);
-    }
-
     pub(super) fn classic_state(&self) -> GroupState {
         match self.classic.phase {
             Phase::Gathering | Phase::Preparing => GroupState::Assigning,
@@ -261,7 +256,7 @@ impl Group {
         self.timers.set(&Timer::ClassicMember(member.clone()), (!waits).then_some(end));
     }
 
-    fn remove_classic_member(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
+    pub(super) fn remove_classic_member(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
         self.remove_classic_record(ctx, member, &KafkaMemberError::UnknownMember(member.clone()));
         if self.classic.members.is_empty() {
             self.last_classic_member_left(ctx);

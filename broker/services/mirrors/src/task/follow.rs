@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep_until};
 use super::catalog::Catalog;
 use super::changes::ChangeWriter;
 use super::copy::Snapshot;
+use super::decisions::{Backlog, CommitPace, IdleProbe, Source};
 use super::halt::Halt;
 use super::progress::Progress;
 use super::questions::Question;
-use super::rules::{Backlog, CommitPace, IdleProbe, Source};
 use super::stream::{Stream, backlog_after};
 use crate::context::MirrorContext;
 

@@ -12,9 +12,9 @@ use levada_postgres::{Column, Description};
 use levada_queries::CommitRecord;
 use serde::{Deserialize, Serialize};
 
+use super::decisions::Source;
 use super::halt::Halt;
 use super::progress::Progress;
-use super::rules::Source;
 use crate::context::{MirrorContext, source_of};
 
 /// The key of the record with all [`StoredTable`]s. They are large, so only a commit that changes them has it.

@@ -11,9 +11,9 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::catalog::Catalog;
+use super::decisions::Backlog;
 use super::halt::Halt;
 use super::progress::Progress;
-use super::rules::Backlog;
 use crate::context::MirrorContext;
 
 /// Most bytes of messages that are taken at once, except the last message.

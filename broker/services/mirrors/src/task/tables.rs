@@ -15,8 +15,8 @@ use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
 use levada_sql::syntax::parse_type;
 use tokio::time::Instant;
 
+use super::decisions::{Lessons, Source};
 use super::halt::Halt;
-use super::rules::{Lessons, Source};
 use super::stored::{CutRows, StoredTable, TABLES_KEY};
 use super::writer::{Writer, only_partition};
 use crate::context::{MirrorContext, source_of, source_of_name, table_name};
