@@ -49,7 +49,10 @@ def main() -> None:
     blocks = [match["commands"] for match in COMMANDS_AND_TABLE.finditer(page)]
     if len(blocks) != page.count("```sh"):
         sys.exit(f"{FURTHER_ROWS}: a block of commands has no table after it")
-    tables = {block: [row for command in block.splitlines() for row in measure(program, command, folder)] for block in blocks}
+    results = {command: measure(program, command, folder) for block in blocks for command in block.splitlines()}
+    if failed := [command for command, rows in results.items() if not rows]:
+        sys.exit("\n".join(["these commands have failed: mend them, and run again with --resume", *failed]))
+    tables = {block: [row for command in block.splitlines() for row in results[command]] for block in blocks}
     rows = [row for table in tables.values() for row in table]
 
     main_page, main_rows = renew_rows(MAIN_ROWS, rows)
@@ -60,15 +63,20 @@ def main() -> None:
 
 
 def measure(program: Path, command: str, folder: Path) -> list[Row]:
-    """Runs the command, unless the folder has its output."""
+    """Runs the command, unless the folder has its output. A failure gives no rows, so that the later commands still run."""
     result = folder / digest(command.encode())
     print(f"{time.strftime('%X')} {command} >{result}", file=sys.stderr, flush=True)
-    if not result.exists():
-        result.write_text(run_bench(program, command))
-    rows = read_table(LONG_NUMBER.sub(lambda number: f"{float(f'{float(number[0]):.3g}'):,.0f}", result.read_text()))
+    try:
+        output = result.read_text() if result.exists() else run_bench(program, command)
+    except subprocess.CalledProcessError as error:
+        # The benches in Python print the logs of their servers to standard output.
+        print(f"{error.output}failed with the exit code {error.returncode}", file=sys.stderr, flush=True)
+        return []
+    result.write_text(output)
+    rows = read_table(LONG_NUMBER.sub(lambda number: f"{float(f'{float(number[0]):.3g}'):,.0f}", output))
     if rows is None:
-        sys.exit(f"{result}: expected one table and nothing else: mend the bench, delete this file, and run again with --resume")
-    return rows
+        print(f"{result}: expected one table and nothing else: correct this file, or delete it", file=sys.stderr, flush=True)
+    return rows or []
 
 
 def run_bench(program: Path, command: str) -> str:
