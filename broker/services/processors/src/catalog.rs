@@ -97,7 +97,7 @@ impl CatalogEntry {
     }
 
     /// Each kind needs a member that the others lack.
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         from_text(text)
             .map(Self::Declaration)
             .or_else(|| from_text(text).map(Self::View))

@@ -2,20 +2,35 @@
 
 use levada_api::Fate;
 use levada_model::{DefinitionKind, ModuleName, Operation, Resource};
-use levada_sql::Span;
+use levada_processors::CatalogEntry;
 use levada_sql::plan::ObjectKind;
+use levada_sql::{Span, SqlError};
 
 use super::comparison::Comparison;
 use super::conflict;
 use super::definitions::Definition;
 use super::members::member_of;
 use super::step::Step;
+use crate::catalog::describe_unreadable;
 use crate::error::{ApplyError, QueryCause};
 use crate::statements::declarations::{DropScope, user_topic};
 use crate::statements::texts::StoredText;
 use crate::statements::{Attempt, checked_name};
 
 impl Attempt<'_> {
+    /// An unreadable definition may use any topic, module or definition, so nothing is known to be unused. That also
+    /// holds if the principal may not see it.
+    fn check_all_readable(&self) -> Result<(), SqlError> {
+        let mut texts = self.image.declarations.values().chain(self.image.functions.values());
+        if !texts.any(|text| matches!(CatalogEntry::parse(text), CatalogEntry::Unreadable)) {
+            return Ok(());
+        }
+        let catalog = self.catalog();
+        let visible = [catalog.unreadable_sources(), catalog.unreadable_functions()].concat();
+        let cause = describe_unreadable(visible.first().copied().unwrap_or("an object that you may not see"));
+        Err(SqlError::invalid(self.span, format!("cannot tell what is unused and may be pruned, because {cause}")))
+    }
+
     fn authorize_drops(&self, pruned: &[&StoredText]) -> Result<(), QueryCause> {
         for StoredText { kind, name, query, .. } in pruned {
             match kind {
@@ -64,6 +79,9 @@ impl Attempt<'_> {
 impl Comparison<'_> {
     /// Selects them, and checks the permissions.
     pub(super) fn select_pruned(&mut self, definitions: &[Definition]) -> Result<(), QueryCause> {
+        if self.request.prune_removed || !self.request.prune.is_empty() {
+            self.real.check_all_readable()?;
+        }
         let surplus = self.stored.iter().filter(|text| !definitions.iter().any(|definition| definition.replaces(text)));
         self.pruned = surplus.filter(|text| self.fate_of(text) == Fate::Deleted).collect();
         self.real.authorize_drops(&self.pruned)

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use levada_api::{ChangeAction, SqlPlan};
+use levada_metadata::Command;
 use levada_model::{FEATURE_LEVEL, Feature, TopicConfig};
 use levada_processors::StatementChange;
 use levada_queries::ApplyError;
@@ -75,6 +76,26 @@ fn a_project_names_and_prunes_only_what_has_left_its_own_files() {
             ["a", "b", "c", "shared"].map(|view| image.declarations.contains_key(&name(view))),
             [true, false, true, true]
         );
+    });
+}
+
+#[test]
+fn an_unreadable_definition_stops_all_pruning_even_if_the_caller_may_not_see_it() {
+    on_one_node(async |node| {
+        node.sql(DECLARED).await;
+        let declaration = Some(r#"{"name":"newer","topic":"orders","row":{"kind":"newer"}}"#.to_owned().into());
+        let command = Command::Declare { name: name("newer"), declaration };
+        node.processors.engine().propose(&me(), command).await.expect("it is stored");
+        let stranger = principal(&node, "stranger", &["describe topic orders"]).await;
+        for request in [
+            ApplySql { prune: vec!["orders".to_owned()], dry_run: true, ..apply_request("") },
+            ApplySql { prune_removed: true, dry_run: true, ..named("shop", "") },
+        ] {
+            assert_says(refusal(&node, request.clone()).await, "cannot read the definition of newer");
+            let error = node.queries.apply(&stranger, request).await.expect_err("it is refused");
+            assert_says(error, "the definition of an object that you may not see");
+        }
+        finish(&node, apply_request(DECLARED)).await;
     });
 }
 
