@@ -24,7 +24,6 @@ use crate::changes::sources::source_starts;
 use crate::changes::statements::{StatementChange, create_command};
 use crate::document::{SourceUse, use_of};
 use crate::error::ProcessorError;
-use crate::kinds::join::stream_table_of;
 use crate::registry::processors::Processors;
 
 /// The settings that a hidden topic does not take from its result. It keeps all its records, and only on the disks.
@@ -93,7 +92,7 @@ impl Processors {
         }
         let mut updates = updates_of_others(known, &rebuild, &effects);
         updates.extend(self.start_updates(&after, &rebuild, &specs).await);
-        updates.extend(ended_look_ups(known, &rebuild, changes));
+        updates.extend(look_up_updates(known, &rebuild, &specs));
         rebuild.declarations.extend(update_commands(known, &updates));
         let rebuild = Arc::new(rebuild);
         let shadows = self.new_shadows(who, known, after, &rebuild, specs).await?;
@@ -268,18 +267,52 @@ fn updates_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]
     ended.chain(doubled).filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
 }
 
-/// The end of [`Flaw::MirrorLookUps`] for each result in whose new queries no stream looks up a table.
-fn ended_look_ups(known: &Image, rebuild: &Rebuild, changes: &[StatementChange]) -> Vec<(TopicName, ResultUpdate)> {
+/// A rebuilt result keeps [`Flaw::MirrorLookUps`] only if its new queries look up such rows again. Another result gets
+/// the flaw if the rebuild ends a query between it and the mirror, because its earlier rows stay.
+fn look_up_updates(known: &Image, rebuild: &Rebuild, specs: &[Arc<ProcessorSpec>]) -> Vec<(TopicName, ResultUpdate)> {
+    let mut after = known.clone();
+    for name in rebuild.processors() {
+        after.processors.remove(name);
+    }
+    for (stage, spec) in rebuild.stages.iter().zip(specs) {
+        let processor = ProcessorImage { owner: rebuild.owner.clone(), version: 1, paused: false, spec: spec.clone() };
+        after.processors.insert(stage.name.clone(), Arc::new(processor));
+    }
     let mut updates = Vec::new();
     for RebuiltResult { topic, .. } in &rebuild.results {
-        let writers =
-            changes.iter().filter(|change| change.stages.last().is_some_and(|(_, last)| last.has_sink(topic)));
-        let looks_up = writers.flat_map(|change| &change.stages).any(|(_, spec)| stream_table_of(spec).is_some());
-        if !looks_up && known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps) {
+        if known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps)
+            && !looks_up(&after, topic, &|table| {
+                rebuild.result(table).is_none() && may_have_mirrored_rows(known, table)
+            })
+        {
             updates.push((topic.clone(), ResultUpdate::Remove(Flaw::MirrorLookUps)));
         }
     }
+    if known.mirrors.is_empty() {
+        return updates;
+    }
+    for topic in known.topics.keys().filter(|topic| !topic.is_internal() && rebuild.result(topic).is_none()) {
+        if looks_up(known, topic, &|table| known.mirror_of(table).is_some())
+            && !looks_up(&after, topic, &|table| known.mirror_of(table).is_some())
+        {
+            updates.push((topic.clone(), ResultUpdate::Add(Flaw::MirrorLookUps)));
+        }
+    }
     updates
+}
+
+/// Whether a writer of a result joins a stream with a mirrored table, or with a table that is made from one.
+fn looks_up(image: &Image, result: &TopicName, is_mirrored: &dyn Fn(&TopicName) -> bool) -> bool {
+    let stages = image.writers_of(result).flat_map(|writer| image.stages(writer));
+    stages
+        .filter_map(|stage| image.processors.get(&stage))
+        .any(|stage| image.looks_up_mirrored(&stage.spec, is_mirrored))
+}
+
+/// Whether a mirror has written a table, or a query that has ended. Such a query may have read a mirror.
+fn may_have_mirrored_rows(image: &Image, table: &TopicName) -> bool {
+    stored_declaration(image, table).is_some_and(|declaration| declaration.is_mirrored())
+        || image.results.get(table).is_some_and(|result| !result.ended_sources.is_empty())
 }
 
 /// Whether the records of a topic replace each other: SQL declares a table on it, or it has no declaration and is

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use levada_api::{ApplySql, SqlFile};
 use levada_harness::{me, name, pass, simulate};
 use levada_metadata::MirrorChange;
 use serde_json::json;
@@ -90,6 +91,44 @@ fn the_warning_about_a_join_outlasts_each_query_between_the_mirror_and_the_resul
             assert!(is_warned(&node, result).await, "{result}");
         }
         assert!(!is_warned(&node, "totals").await);
+    });
+}
+
+#[test]
+fn a_rebuild_ends_the_warning_only_if_the_table_of_its_join_has_no_rows_of_a_mirror() {
+    simulate(1, async {
+        let (_cluster, node, _mirror) = start(1).await;
+        node.sql("CREATE STREAM s (id BIGINT); CREATE TABLE own (id BIGINT PRIMARY KEY, n BIGINT)").await;
+        node.sql(&format!("INSERT INTO own VALUES (1, 1); {TOTALS}; SELECT * FROM totals")).await;
+        node.sql("CREATE STREAM made AS SELECT s.id, x.n FROM s JOIN totals x ON s.id = x.k").await;
+        node.sql("INSERT INTO s VALUES (1), (8); SELECT * FROM made; TERMINATE totals").await;
+        node.sql("REBUILD made ACCEPT REPEATS ACCEPT LOSS OF made").await;
+        assert_eq!(node.processors.engine().image().rebuilds_of(&name("made")), 1);
+        assert!(is_warned(&node, "made").await);
+
+        node.sql("DROP STREAM made; CREATE STREAM made AS SELECT s.id, o.n FROM s JOIN own o ON s.id = o.id").await;
+        assert!(is_warned(&node, "made").await);
+        node.sql("REBUILD made ACCEPT REPEATS ACCEPT LOSS OF made").await;
+        assert!(!is_warned(&node, "made").await);
+    });
+}
+
+#[test]
+fn the_warning_about_a_join_outlasts_a_query_that_ends_in_the_rebuild_of_another() {
+    simulate(1, async {
+        let (_cluster, node, _mirror) = start(1).await;
+        let copy = "CREATE STREAM copied AS SELECT id, id AS n FROM s";
+        node.sql(&format!("CREATE STREAM s (id BIGINT); {copy}; CREATE STREAM joined AS {JOIN}")).await;
+        node.sql("INSERT INTO s VALUES (1), (8); SELECT * FROM copied; SELECT * FROM joined").await;
+        let files = vec![SqlFile { name: "copied.sql".to_owned(), sql: format!("{copy} WHERE id > 1") }];
+        let request = ApplySql { files, prune: vec!["joined".to_owned()], accept_repeats: true, ..ApplySql::default() };
+        node.queries.apply(&me(), request).await.expect("it begins");
+        let engine = node.processors.engine();
+        let ended = engine.wait_for_image(|image| image.rebuilds_of(&name("copied")) == 1);
+        assert!(tokio::time::timeout(Duration::from_secs(120), ended).await.is_ok());
+        assert_eq!(engine.image().writers_of(&name("joined")).count(), 0);
+        assert!(is_warned(&node, "joined").await);
+        assert!(!is_warned(&node, "copied").await);
     });
 }
 
