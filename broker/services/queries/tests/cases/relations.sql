@@ -12,7 +12,6 @@
 SELECT 1 + 1 AS v; -- rows: [2]
 SELECT id * 2 AS twice, twice + 1 AS v FROM s WHERE twice > 6; -- rows: [9] -- only: declared
 WITH j AS (SELECT * FROM s JOIN t ON s.g = t.g) SELECT id + m AS v FROM j WHERE t_g = 'a' ORDER BY v; -- rows: [2,3]
-  -- stored: [2,3]
   -- warning: FOR CURRENT ROWS -- only: declared
 SELECT LAG(id) OVER w AS v FROM s WINDOW w AS (ORDER BY x DESC) QUALIFY ROW_NUMBER() OVER w = 1; -- rows: [null]
 SELECT id AS v FROM s WHERE id IN ((SELECT 1) UNION (SELECT ((SELECT 1) + 1))) ORDER BY v; -- rows: [1,2]

@@ -78,7 +78,14 @@ async fn run_case(node: &Node, case: &Case, topics: Topics) -> Vec<String> {
             Step::Statement(statement) => statement,
         };
         for way in ways_of(statement, topics) {
-            let Some(outcome) = way.run(node, statement).await else { continue };
+            let Some(outcome) = way.run(node, statement).await else {
+                // Many queries cannot be stored. A case that has `stored` requires it.
+                if statement.stored_rows.is_some() && topics == Topics::Declared {
+                    wrong
+                        .push(format!("line {}: {} has `stored`, but cannot be stored", statement.line, statement.sql));
+                }
+                continue;
+            };
             if !is_expected(statement, way, &outcome) {
                 wrong
                     .push(format!("line {}, {way:?}, {topics:?}: {} gives {outcome:?}", statement.line, statement.sql));
@@ -88,12 +95,18 @@ async fn run_case(node: &Node, case: &Case, topics: Topics) -> Vec<String> {
     wrong
 }
 
-/// In the quick form, a query runs once and in one other way. Its text and the topics select that way.
+/// In the quick form, a query runs once and in one other way. Its text and the topics select that way. A query
+/// with an instruction about one way runs in all ways.
 fn ways_of(statement: &Statement, topics: Topics) -> Vec<Way> {
+    let names_way = statement.stored_rows.is_some() || statement.view_error.is_some();
     if statement.rows.is_none() || statement.sql.contains(" EMIT ") {
+        assert!(!names_way, "line {}: `stored` and `no-view` need `rows`, and a query without EMIT", statement.line);
         return vec![Way::Once];
     }
     let all = vec![Way::Once, Way::Live, Way::View, Way::Stored];
+    if names_way {
+        return all;
+    }
     let other = 1 + (statement.sql.len() + usize::from(topics == Topics::Undeclared)) % (all.len() - 1);
     quick_or_full(vec![Way::Once, all[other]], all)
 }

@@ -9,7 +9,7 @@
 //! | `value: JSON`, `record: key JSON` | a record of that topic |
 //! | `params: [JSON]` | the values for the `?` of the statement before |
 //! | `rows: [JSON]` | its rows. If a row has the column `v`, only that value |
-//! | `stored: [JSON]` | its rows as a stored stream or table, if they or their warning differ |
+//! | `stored: [JSON]` | it can be stored as a stream or table, and has these rows then. Its warning is not checked |
 //! | `no-view: text` | a part of the error with which a materialized view rejects it |
 //! | `warning: text`, `error: text` | a part of its only warning, or of its error |
 //! | `only: declared` | the statement needs the declarations |

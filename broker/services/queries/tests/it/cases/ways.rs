@@ -2,6 +2,7 @@
 
 use levada_harness::me;
 use levada_queries::{QueryCause, QueryError};
+use levada_sql::SqlErrorKind;
 use serde_json::Value;
 
 use super::notation::Statement;
@@ -73,6 +74,8 @@ async fn through_topic(node: &Node, kind: &str, statement: &Statement) -> Result
     Ok(lines)
 }
 
+/// Whether the planner rejects the query itself. A taken name or wrong syntax is a fault of the case.
 fn is_rejection(error: &QueryError) -> bool {
-    matches!(error.cause, QueryCause::Sql(_))
+    let QueryCause::Sql(cause) = &error.cause else { return false };
+    matches!(cause.kind, SqlErrorKind::Invalid | SqlErrorKind::TooLarge)
 }
