@@ -353,10 +353,36 @@ fn an_erased_journal_has_no_record_of_any_generation_and_loses_none() {
     }
 }
 
-#[test]
-fn a_large_journal_is_erased_in_steps_and_keeps_the_entries_that_arrive_meanwhile() {
+/// Its journal has 1 MiB of void bytes after the entries.
+fn disk_with_large_journal() -> SimStorage {
     let disk = Node::with_entries().disk.crash(&CrashPlan::all_lost());
     disk.overwrite(FILE, &[disk.contents(FILE), vec![0xee; 1 << 20]].concat());
+    disk
+}
+
+fn has_void_bytes(disk: &SimStorage) -> bool {
+    disk.crash(&CrashPlan::all_lost()).contents(FILE).chunks(8).any(|bytes| bytes == [0xee; 8])
+}
+
+#[test]
+fn an_erasure_that_a_power_cut_has_ended_is_completed_by_the_next_one() {
+    // The erasure has about 260 writes and syncs.
+    for changes in (0..250).step_by(31) {
+        let node = Node::open(disk_with_large_journal(), 1 << 20).expect("it opens");
+        node.disk.fail_after(changes);
+        node.journal.erase().expect_err("the disk has failed");
+
+        let node = Node::open(node.disk.crash(&CrashPlan::seeded(changes, 512)), 1 << 20).expect("it opens");
+        assert_eq!(node.ends(), [2; LOGS]);
+        assert!(has_void_bytes(&node.disk));
+        node.journal.erase().expect("erased");
+        assert!(!has_void_bytes(&node.disk));
+    }
+}
+
+#[test]
+fn a_large_journal_is_erased_in_steps_and_keeps_the_entries_that_arrive_meanwhile() {
+    let disk = disk_with_large_journal();
     let node = Node::open(disk.crash(&CrashPlan::all_lost()), 1 << 20).expect("it opens");
     let syncs = node.disk.file_syncs();
     node.journal.erase().expect("erased");
@@ -374,8 +400,7 @@ fn a_large_journal_is_erased_in_steps_and_keeps_the_entries_that_arrive_meanwhil
         journal.erase().expect("erased");
         is_erased.store(true, Ordering::Relaxed);
     });
-    let stored = node.disk.crash(&CrashPlan::all_lost()).contents(FILE);
-    assert!(!stored.chunks(8).any(|bytes| bytes == [0xee; 8]));
+    assert!(!has_void_bytes(&node.disk));
     assert_eq!(node.after_power_cut().ends(), node.ends());
 }
 
