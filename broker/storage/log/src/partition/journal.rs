@@ -34,11 +34,14 @@ pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 
 /// The file while it is created.
 const NEW_FILE: &str = "journal.new";
-/// The file grows by zeros, in steps between these, so that most syncs carry no metadata.
+/// The file grows by zeros, so that most syncs carry no metadata. This is the smallest step.
 const GROWTH_BYTES_MIN: u64 = 16 << 10;
-const GROWTH_BYTES_MAX: u64 = 1 << 20;
-/// Zeros are written for rounds of this size, whatever the present load is: all later generations use the same bytes.
-const SMALL_ROUND_BYTES: u64 = 4 << 10;
+/// Most pieces of zeros in one step. The round that grows the file waits for them.
+const GROWTH_PIECES_MAX: u64 = 64;
+/// A piece of zeros is as large as the round that grows the file, within these bounds. Larger pieces would save little,
+/// and would slow the small rounds of later generations, which use the same bytes.
+const PIECE_BYTES_MIN: u64 = 4 << 10;
+const PIECE_BYTES_MAX: u64 = 16 << 10;
 /// Most zeros of one sync while the file is erased. All other syncs of the disk wait behind them.
 const ERASE_STEP_BYTES: u64 = 256 << 10;
 
@@ -234,9 +237,10 @@ impl Journal {
         self.write_at(&*file, &bytes, writer.end)?;
         let mut file_bytes = writer.file_bytes;
         if end + END_MARK_BYTES > file_bytes {
-            let step = end.next_power_of_two().clamp(GROWTH_BYTES_MIN, GROWTH_BYTES_MAX);
+            let piece_bytes = (end - writer.end).next_power_of_two().clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
+            let step = end.next_power_of_two().clamp(GROWTH_BYTES_MIN, GROWTH_PIECES_MAX * piece_bytes);
             file_bytes = (end + END_MARK_BYTES).next_multiple_of(step);
-            write_zeros(&*file, end..file_bytes, SMALL_ROUND_BYTES).map_err(StorageError::at("write", &self.path))?;
+            write_zeros(&*file, end..file_bytes, piece_bytes).map_err(StorageError::at("write", &self.path))?;
         }
         file.sync_data().map_err(StorageError::at("sync", &self.path))?;
         (writer.end, writer.file_bytes) = (end, file_bytes);
@@ -260,7 +264,7 @@ impl Journal {
         let start = ((void_end - 1) / ERASE_STEP_BYTES * ERASE_STEP_BYTES).max(valid_end);
         // A write that failed may have ended anywhere.
         let file_bytes = file.len().map_err(StorageError::at("measure", &self.path))?;
-        write_zeros(&**file, start..void_end.min(file_bytes), SMALL_ROUND_BYTES)
+        write_zeros(&**file, start..void_end.min(file_bytes), PIECE_BYTES_MIN)
             .map_err(StorageError::at("write", &self.path))?;
         file.sync_data().map_err(StorageError::at("sync", &self.path))?;
         if writer.used_end == void_end {

@@ -154,6 +154,19 @@ fn appends_to_many_logs_cost_one_sync_and_outlive_a_power_cut() {
 }
 
 #[test]
+fn small_rounds_grow_the_journal_in_smaller_steps_than_large_rounds() {
+    for (value_bytes, step) in [(800, 256 << 10), (10_000, 1 << 20)] {
+        let mut node = Node::open(disk(), 8 << 20).expect("it is new");
+        let value = "x".repeat(value_bytes);
+        node.append_to_all(&value).expect("stored");
+        while node.disk.contents(FILE).len() <= 1 << 20 {
+            node.append_to_all(&value).expect("stored");
+        }
+        assert_eq!(node.disk.contents(FILE).len(), (1 << 20) + step);
+    }
+}
+
+#[test]
 fn a_log_with_entries_syncs_its_roll_although_it_may_roll_without() {
     let mut node = Node::open(disk(), 1 << 20).expect("it is new");
     node.logs[0].allow_unsynced_rolls(true);
