@@ -7,7 +7,7 @@
 SELECT after->ctiy AS v FROM t; -- rows: [null,null]
   -- warning: in after, the last 100 records of t have no field ctiy: did you mean city?
 SELECT 1 FROM t WHERE UCASE(after->home->ctiy) = 'FARO'; -- warning: in after->home, the last
-SELECT COUNT(*) AS v FROM t GROUP BY after['ctiy']; -- rows: [2] -- stored: []
+SELECT COUNT(*) AS v FROM t GROUP BY after['ctiy']; -- rows: [2]
   -- warning: have no field ctiy: did you mean city?
 SELECT after->hom->city AS v FROM t; -- rows: [null,null] -- warning: no field hom: did you mean home?
 SELECT stops[1]->ctiy AS v FROM t; -- rows: [null,null] -- warning: have no field ctiy: did you mean city?

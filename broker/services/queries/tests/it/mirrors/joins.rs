@@ -101,7 +101,8 @@ fn a_rebuild_ends_the_warning_only_if_the_table_of_its_join_has_no_rows_of_a_mir
         node.sql("CREATE STREAM s (id BIGINT); CREATE TABLE own (id BIGINT PRIMARY KEY, n BIGINT)").await;
         node.sql(&format!("INSERT INTO own VALUES (1, 1); {TOTALS}; SELECT * FROM totals")).await;
         node.sql("CREATE STREAM made AS SELECT s.id, x.n FROM s JOIN totals x ON s.id = x.k").await;
-        node.sql("INSERT INTO s VALUES (1), (8); SELECT * FROM made; TERMINATE totals").await;
+        node.sql("INSERT INTO s VALUES (1), (8); SELECT * FROM made").await;
+        node.sql("TERMINATE totals").await;
         node.sql("REBUILD made ACCEPT REPEATS ACCEPT LOSS OF made").await;
         assert_eq!(node.processors.engine().image().rebuilds_of(&name("made")), 1);
         assert!(is_warned(&node, "made").await);
@@ -119,7 +120,8 @@ fn the_warning_about_a_join_outlasts_a_query_that_ends_in_the_rebuild_of_another
         let (_cluster, node, _mirror) = start(1).await;
         let copy = "CREATE STREAM copied AS SELECT id, id AS n FROM s";
         node.sql(&format!("CREATE STREAM s (id BIGINT); {copy}; CREATE STREAM joined AS {JOIN}")).await;
-        node.sql("INSERT INTO s VALUES (1), (8); SELECT * FROM copied; SELECT * FROM joined").await;
+        node.sql("INSERT INTO s VALUES (1), (8); SELECT * FROM copied").await;
+        node.sql("SELECT * FROM joined").await;
         let files = vec![SqlFile { name: "copied.sql".to_owned(), sql: format!("{copy} WHERE id > 1") }];
         let request = ApplySql { files, prune: vec!["joined".to_owned()], accept_repeats: true, ..ApplySql::default() };
         node.queries.apply(&me(), request).await.expect("it begins");

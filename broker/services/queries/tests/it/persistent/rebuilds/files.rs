@@ -86,16 +86,17 @@ fn an_unreadable_definition_stops_all_pruning_even_if_the_caller_may_not_see_it(
         let declaration = Some(r#"{"name":"newer","topic":"orders","row":{"kind":"newer"}}"#.to_owned().into());
         let command = Command::Declare { name: name("newer"), declaration };
         node.processors.engine().propose(&me(), command).await.expect("it is stored");
+        finish(&node, apply_request(DECLARED)).await;
         let stranger = principal(&node, "stranger", &["describe topic orders"]).await;
         for request in [
             ApplySql { prune: vec!["orders".to_owned()], dry_run: true, ..apply_request("") },
             ApplySql { prune_removed: true, dry_run: true, ..named("shop", "") },
         ] {
-            assert_says(refusal(&node, request.clone()).await, "cannot read the definition of newer");
+            let error = node.queries.apply(&Principal::operator(), request.clone()).await.expect_err("it is refused");
+            assert_says(error, "cannot read the definition of newer");
             let error = node.queries.apply(&stranger, request).await.expect_err("it is refused");
             assert_says(error, "the definition of an object that you may not see");
         }
-        finish(&node, apply_request(DECLARED)).await;
     });
 }
 
