@@ -9,8 +9,8 @@ use levada_model::TopicName;
 use levada_sql::plan::{Plan, Stage};
 
 const LATE_ROWS: &str = "so a record that arrives before the mirror has its row is joined with the older row or with \
-    none, and stays so: for the current rows, use LIVE or CREATE MATERIALIZED VIEW, or write FOR CURRENT ROWS after \
-    the table";
+    none, and stays so: for the current rows, use LIVE or CREATE MATERIALIZED VIEW, or CREATE TABLE with FOR \
+    CURRENT ROWS after the joined table";
 
 /// One for each table that a stream looks up, if it is mirrored, or if processors make it from a mirrored one.
 pub(crate) fn mirrored_join_warnings(
