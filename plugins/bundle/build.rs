@@ -4,7 +4,10 @@
 use std::env;
 use std::fmt::Write as _;
 use std::fs;
+use std::io::Read;
 
+use flate2::Compression;
+use flate2::read::DeflateEncoder;
 use levada_wasm_build as wasm;
 
 /// The directories in `plugins/examples` with the modules of the demo, sorted by name.
@@ -36,9 +39,12 @@ fn main() {
         let built = wasm::build("the example modules", &arguments, &sources);
         for name in EXAMPLES {
             let file = format!("{}.wasm", name.replace('-', "_"));
-            let copy = wasm::out_dir().join(&file);
-            fs::copy(built.join(&file), &copy).expect("a built module can be copied");
-            writeln!(list, "    Example {{ name: {name:?}, wasm: include_bytes!({copy:?}) }},").expect("a String");
+            let module = fs::read(built.join(&file)).expect("the module was built");
+            let mut packed = Vec::new();
+            DeflateEncoder::new(&module[..], Compression::default()).read_to_end(&mut packed).expect("it is in memory");
+            let copy = wasm::out_dir().join(format!("{name}.deflate"));
+            fs::write(&copy, packed).expect("the output directory is writable");
+            writeln!(list, "    ({name:?}, include_bytes!({copy:?})),").expect("a String");
         }
     }
     fs::write(wasm::out_dir().join("examples.rs"), list + "]\n").expect("the output directory is writable");

@@ -2,6 +2,16 @@
 //! crate's build script builds them from source. Not here: the conversion to components, which the broker does at
 //! upload.
 
+use std::io::Read;
+use std::sync::LazyLock;
+
+use flate2::bufread::DeflateDecoder;
+
+/// The name of each example, and its module with DEFLATE. That saves 2 MB in the program, which seldom needs them.
+const PACKED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/examples.rs"));
+static EXAMPLES: LazyLock<Vec<Example>> =
+    LazyLock::new(|| PACKED.iter().map(|(name, packed)| Example { name, wasm: unpack(packed).leak() }).collect());
+
 /// An example module.
 #[derive(Clone, Copy, Debug)]
 pub struct Example {
@@ -15,8 +25,8 @@ pub struct Example {
 /// Returns all example modules, sorted by name. The list is empty without the feature `modules`, and if the build had
 /// no Rust target for WebAssembly.
 #[must_use]
-pub const fn examples() -> &'static [Example] {
-    EXAMPLES
+pub fn examples() -> &'static [Example] {
+    &EXAMPLES
 }
 
 /// Returns the module with this name.
@@ -25,7 +35,11 @@ pub fn example(name: &str) -> Option<&'static Example> {
     EXAMPLES.iter().find(|example| example.name == name)
 }
 
-const EXAMPLES: &[Example] = include!(concat!(env!("OUT_DIR"), "/examples.rs"));
+fn unpack(packed: &[u8]) -> Vec<u8> {
+    let mut wasm = Vec::new();
+    DeflateDecoder::new(packed).read_to_end(&mut wasm).expect("the build script has packed it");
+    wasm
+}
 
 #[cfg(test)]
 mod tests {
