@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 TIMEOUT_S = 120
@@ -46,6 +46,14 @@ class Side:
 
     def commit(self, group: str, topic: str, offset: int) -> None:
         self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, offset)])])[group].result()
+
+    def has_coordinator(self, group: str) -> bool:
+        """A new Kafka creates its topic of offsets at the first use. A consumer of librdkafka reports an error meanwhile."""
+        try:
+            self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result()
+        except KafkaException:
+            return False
+        return True
 
     def has_members(self, group: str) -> bool:
         return bool(self.admin.describe_consumer_groups([group])[group].result().members)
