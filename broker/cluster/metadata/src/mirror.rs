@@ -306,7 +306,7 @@ impl Image {
     }
 
     /// The results that may lack rows of any mirror.
-    pub(crate) fn results_of_look_ups(&self) -> BTreeSet<TopicName> {
+    pub fn results_of_look_ups(&self) -> BTreeSet<TopicName> {
         if self.mirrors.is_empty() {
             return BTreeSet::new();
         }
@@ -332,7 +332,8 @@ impl Image {
         }
     }
 
-    fn results_looking_up(&self, is_mirrored: &dyn Fn(&TopicName) -> bool) -> BTreeSet<TopicName> {
+    /// The results of the streams that look up these tables, or tables that are made from them.
+    pub fn results_looking_up(&self, is_mirrored: &dyn Fn(&TopicName) -> bool) -> BTreeSet<TopicName> {
         let mut results = BTreeSet::new();
         for processor in self.processors.values() {
             if self.looks_up_mirrored(&processor.spec, is_mirrored) {

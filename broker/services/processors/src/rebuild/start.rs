@@ -278,35 +278,20 @@ fn look_up_updates(known: &Image, rebuild: &Rebuild, specs: &[Arc<ProcessorSpec>
         let processor = ProcessorImage { owner: rebuild.owner.clone(), version: 1, paused: false, spec: spec.clone() };
         after.processors.insert(stage.name.clone(), Arc::new(processor));
     }
+    let still_doubtful =
+        after.results_looking_up(&|table| rebuild.result(table).is_none() && may_have_mirrored_rows(known, table));
     let mut updates = Vec::new();
     for RebuiltResult { topic, .. } in &rebuild.results {
-        if known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps)
-            && !looks_up(&after, topic, &|table| {
-                rebuild.result(table).is_none() && may_have_mirrored_rows(known, table)
-            })
-        {
+        if known.flaws_of(topic).any(|flaw| *flaw == Flaw::MirrorLookUps) && !still_doubtful.contains(topic) {
             updates.push((topic.clone(), ResultUpdate::Remove(Flaw::MirrorLookUps)));
         }
     }
-    if known.mirrors.is_empty() {
-        return updates;
-    }
-    for topic in known.topics.keys().filter(|topic| !topic.is_internal() && rebuild.result(topic).is_none()) {
-        if looks_up(known, topic, &|table| known.mirror_of(table).is_some())
-            && !looks_up(&after, topic, &|table| known.mirror_of(table).is_some())
-        {
+    for topic in known.results_of_look_ups().difference(&after.results_of_look_ups()) {
+        if !topic.is_internal() && rebuild.result(topic).is_none() {
             updates.push((topic.clone(), ResultUpdate::Add(Flaw::MirrorLookUps)));
         }
     }
     updates
-}
-
-/// Whether a writer of a result joins a stream with a mirrored table, or with a table that is made from one.
-fn looks_up(image: &Image, result: &TopicName, is_mirrored: &dyn Fn(&TopicName) -> bool) -> bool {
-    let stages = image.writers_of(result).flat_map(|writer| image.stages(writer));
-    stages
-        .filter_map(|stage| image.processors.get(&stage))
-        .any(|stage| image.looks_up_mirrored(&stage.spec, is_mirrored))
 }
 
 /// Whether a mirror has written a table, or a query that has ended. Such a query may have read a mirror.
