@@ -157,5 +157,5 @@ impl ResultCheck<'_> {
 }
 
 pub(super) fn describe_losses(name: &TopicName, losses: &[String]) -> String {
-    format!("{name} loses rows, because {}", losses.join(", and "))
+    format!("{name} may lose rows, because {}", losses.join(", and "))
 }

@@ -41,7 +41,7 @@ impl<'a> ResultCheck<'a> {
                 if let Some(read) = fresh_topic(self.engine, name).await?
                     && self.engine.may_be_compacted(&read).await?
                 {
-                    losses.insert(format!("compaction has removed earlier records of its source {name}"));
+                    losses.insert(format!("compaction may have removed earlier records of its source {name}"));
                 }
             }
         }

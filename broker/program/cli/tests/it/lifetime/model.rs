@@ -34,7 +34,7 @@ pub(super) struct Model {
     /// What the database has of each item.
     stock: Rows,
     last_id: usize,
-    has_compacted: bool,
+    may_be_compacted: bool,
 }
 
 /// A stream, or a result that is computed from one.
@@ -83,7 +83,7 @@ impl Model {
             customers: BTreeMap::new(),
             stock: Rows::new(),
             last_id: 0,
-            has_compacted: false,
+            may_be_compacted: false,
         }
     }
 
@@ -138,12 +138,17 @@ impl Model {
 impl Model {
     /// Each compacted topic keeps the last record of each key, and no tombstone.
     pub(super) fn compact(&mut self) {
-        self.has_compacted = true;
+        self.may_be_compacted = true;
         let returns = &mut self.relation(RETURNS).kept;
         let last: BTreeMap<_, _> = returns.iter().map(|sale| (sale.item, sale.id)).collect();
         returns.retain(|sale| last[sale.item] == sale.id);
         let last: BTreeMap<_, _> = self.prices.drain(..).map(|change| (change.item, change)).collect();
         self.prices = last.into_values().filter(|change| change.price.is_some()).collect();
+    }
+
+    /// A restored log does not know whether it was compacted, as the reference of rebuilds says.
+    pub(super) fn restore(&mut self) {
+        self.may_be_compacted = true;
     }
 
     /// The default retention has passed. A stored stream has the retention of its source, so those of [`ORDERS`] lose
@@ -301,8 +306,8 @@ impl Model {
     /// Why the rebuild of a result may need the confirmation of a loss.
     pub(super) fn loss(&self, name: &str) -> Option<&'static str> {
         let source = self.source(name)?;
-        let reads_compacted_history = self.has_compacted && (name == PRICED || source == RETURNS);
-        self.relations[name].loss.or(reads_compacted_history.then_some("compaction has removed history that it reads"))
+        let reads_compacted_history = self.may_be_compacted && (name == PRICED || source == RETURNS);
+        self.relations[name].loss.or(reads_compacted_history.then_some("the history that it reads may be compacted"))
     }
 
     /// The results whose rows `project` changes: those with another text, and their dependants.

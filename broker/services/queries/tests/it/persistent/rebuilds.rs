@@ -172,7 +172,7 @@ fn a_loss_that_arises_while_it_builds_fails_it() {
         start_held_rebuild(&node).await;
         node.sql("INSERT INTO paid (shop, total) VALUES ('a', 5); RESUME shops").await;
         until_ended(&node).await;
-        assert_says(shown_rebuild(&node).await, "failed: paid loses rows");
+        assert_says(shown_rebuild(&node).await, "failed: paid may lose rows");
         assert_eq!(sums(&node).await.0, json!([15, 30, 7]));
     });
 }

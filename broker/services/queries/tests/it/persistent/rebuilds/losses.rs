@@ -29,7 +29,7 @@ fn compaction_at_any_replica_is_a_loss_for_a_stream_also_after_it_is_turned_off(
         node.sql(&format!("CREATE STREAM ev (card STRING KEY, amount INT); {TOTALS}")).await;
         node.sql("INSERT INTO ev VALUES ('a', 10), ('a', 20), ('a', 30); REBUILD totals").await;
         node.compact("ev").await;
-        assert_says(node.error("REBUILD totals").await, "compaction has removed earlier records of its source ev");
+        assert_says(node.error("REBUILD totals").await, "compaction may have removed earlier records of its source ev");
         let config = [("cleanup.policy".to_owned(), Some(json!("delete")))].into();
         node.alter_topic(&me(), &name("ev"), AlterTopic { config, ..AlterTopic::default() }).await.expect("altered");
         assert_says(cluster.node(2).error("REBUILD totals").await, "add ACCEPT LOSS OF totals");
