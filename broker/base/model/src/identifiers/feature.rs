@@ -11,7 +11,7 @@ use thiserror::Error;
 use crate::NodeId;
 
 /// The level of this version. All features until the next release share it.
-pub const FEATURE_LEVEL: u32 = 17;
+pub const FEATURE_LEVEL: u32 = 18;
 
 macro_rules! features {
     ($($name:ident = $level:literal, $wording:literal;)*) => {
